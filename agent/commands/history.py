@@ -15,6 +15,8 @@ if TYPE_CHECKING:
 
 __all__ = ["COMMAND"]
 
+_BEFORE_HISTORY = "before this agent's history begins"
+
 
 def run(context: Context) -> int:
     """Print one line per entry, oldest first."""
@@ -28,17 +30,23 @@ def run(context: Context) -> int:
                 raise
             raise CommandError("this agent keeps no history; it is Consul, or older") from None
     try:
+        entries = found["Entries"]
+        since = local_moment(found["Since"])
+        begins = []
+        if "since" not in query and entries and entries[0]["Text"] == _BEFORE_HISTORY:
+            # On the first day, most of the default period lies before the agent's first start.
+            since = local_moment(entries[0]["End"])
+            entries = entries[1:]
+            begins = [(since, "-", "begins", "this agent has no record of the time before")]
         lines = [
-            (one["Start"], length_of(one), str(one["Kind"]), str(one["Text"]))
-            for one in found["Entries"]
+            (one["Start"], length_of(one), str(one["Kind"]), str(one["Text"])) for one in entries
         ]
         for rollout in found.get("Rollouts", ()):  # from release 0.5.0 on
             event = f"{rollout['Name']} {short_payload(rollout['Payload'])}".strip()
             state = "finished" if rollout["Finished"] else f"not finished, ID {rollout['ID']}"
             lines.append((rollout["Start"], "-", "rollout", f"{event}: {state}"))
         lines.sort(key=lambda line: str(line[0]))
-        rows = [(local_moment(start), *rest) for start, *rest in lines]
-        since = local_moment(found["Since"])
+        rows = [*begins, *((local_moment(start), *rest) for start, *rest in lines)]
     except (KeyError, TypeError):
         raise CommandError("Error reading the history: the answer is not a history") from None
     if context.json:
@@ -53,7 +61,7 @@ def run(context: Context) -> int:
 COMMAND = Command(
     "history",
     "[options]",
-    "Lists failures, partitions, flapping, lost datacenters and missing leaders as one agent saw "
+    "Lists failures, missing members, partitions, flapping, lost datacenters and missing leaders as one agent saw "
     "them, with joins, leaves, rollouts and the times that it did not see. An agent with a data directory "
     "keeps 30 days. Times are local, and UTC in JSON, which also has reasons and next steps.",
     flags=(

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 
 __all__ = [
     "DATACENTER_PROBLEMS",
+    "MACHINE_ANSWERS",
     "MAX_NAMED",
     "PARTITION_WINDOW",
     "cut_off",
@@ -31,6 +32,8 @@ PARTITION_WINDOW = 60.0
 """Failures within this many seconds may have one cause."""
 PARTITION_SHARE = 0.1
 """The smallest share of the pool that is called a part."""
+MACHINE_ANSWERS = frozenset({Tcp.REFUSED, Tcp.SILENT, Tcp.CLOSED})
+"""The ways in which a ping fails although it has reached the machine."""
 DATACENTER_PROBLEMS = {
     "lost": (
         ("is lost", "are lost"),
@@ -53,7 +56,7 @@ DATACENTER_PROBLEMS = {
 def machine_answers(change: Change) -> bool:
     """Tell whether the machine of a failed member could still be reached."""
     tcp = change.probe.tcp if change.probe else Tcp.UNTRIED
-    return change.heard or change.early or tcp in {Tcp.REFUSED, Tcp.SILENT, Tcp.CLOSED}
+    return change.heard or change.early or tcp in MACHINE_ANSWERS
 
 
 def cut_off(failures: Iterable[Change], size: int) -> list[Change]:
@@ -62,7 +65,7 @@ def cut_off(failures: Iterable[Change], size: int) -> list[Change]:
     The other side cannot be observed. A machine that answered our TCP probe is not cut off,
     and if most did, the processes have ended.
     """
-    failed = [one for one in failures if not one.is_old_failure]
+    failed = [change for change in failures if change.probe or not change.is_old_failure]
     times = [change.at for change in failed]
     spans = (range(n, bisect_right(times, at + PARTITION_WINDOW)) for n, at in enumerate(times))
     burst = [failed[n] for n in max(spans, key=len, default=range(0))]

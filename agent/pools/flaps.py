@@ -70,6 +70,10 @@ class Flaps:
             del episodes[next(iter(episodes))]
             log.warning("too many members have returned to count all flaps limit=%d", MAX_EPISODES)
 
+    def forget(self, name: str) -> None:
+        """End the episode of a member that is gone."""
+        self._episodes.pop(name, None)
+
     def flapping(self, now: float) -> dict[str, Episode]:
         """Return the episodes of the members that are flapping."""
         self._expire(now)

@@ -1,8 +1,8 @@
-"""Serf, Consul and release 0.3.0 only pass on the queries with which agents take turns."""
+"""Serf, Consul and release 0.3.0 only pass on the queries with which agents take election."""
 
 import pytest
 
-from agent.monitoring.notifications.turns import Turns, key_of, tag_of
+from agent.monitoring.notifications.election import SenderElection, key_of, tag_of
 from simulations.local.agent import LocalAgent
 from simulations.local.wait import eventually
 from tests.support.agents import running
@@ -27,9 +27,9 @@ async def test_other_software_runs_no_handler_and_logs_no_warning(
         async with running("ours", pool={"query_timeout_mult": 1}) as ours:
             cluster = ours.agent.cluster
             await cluster.join(["{}:{}".format(*one.gossip) for one in others])
-            turns = Turns(cluster, tag_of("http://127.0.0.1/hook"))
+            election = SenderElection(cluster, tag_of("http://127.0.0.1/hook"))
 
-            async with turns.take([key_of("id", "open")], since=float("inf")) as is_ours:
+            async with election.take([key_of("id", "open")], since=float("inf")) as is_ours:
                 assert is_ours
             cluster.query("last")
             await eventually(lambda: ran.exists() and ran.read_text().count("last") == 2, within=30)

@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager, contextmanager
 from dataclasses import replace
 from unittest.mock import patch
 
-from gossip.swim.evidence import Probe, State
+from gossip.swim.evidence import Probe, State, Tcp
 from gossip.swim.journal import Case
 from gossip.swim.members import Record, Status
 from gossip.wire.serf import LeaveIntent
@@ -21,6 +21,17 @@ class Invented:
 
     def __init__(self, agent):
         self.node = agent.agent.cluster.node
+        self.silent = set()  # members that do not answer a ping, although they have not failed
+        agent.agent.cluster.ping = self._ping
+
+    async def _ping(self, names, _timeout):
+        results = {}
+        for name in names:
+            if name in self.silent:
+                results[name] = Tcp.UNREACHABLE
+            elif self.node.journal.state(name) is not State.FAILED:
+                results[name] = None
+        return results
 
     def join(self, *names, tags=None):
         for name in names:

@@ -8,7 +8,7 @@ from hashlib import sha256
 from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:
-    from agent.monitoring.incidents.incident import Kind
+    from agent.monitoring.incidents.incident import Ending, Kind
     from gossip.swim.evidence import Change
 
 __all__ = ["MAX_MEMBERS", "Entry", "Gap", "Horizon", "Mark", "identify"]
@@ -57,12 +57,15 @@ class Entry:
         members: each member with the time at which it became part of the entry.
         down: the members for which the incident is not over.
         evidence: the failures of the first few members.
-        subject: the datacenter, or the `Gap`.
-        count: the members on our side of a partition, the returns of a flapping member, or the live
-            servers while there is no leader.
+        subject: the datacenter, the `Gap`, or the live member that has a failed one's address.
+        count: the members on our side of a partition, the returns of a flapping member, the seconds
+            within which a missing one was expected, or the live servers while there is no leader.
         is_covered: a partition, flapping or a lost datacenter includes it, so it is not listed.
         is_end_unseen: it was open when the agent stopped, and over when the agent was back.
         number: its key in the ledger. An `id` repeats if a member starts again at its incarnation.
+        side: our side of a partition, if it is the smaller one.
+        gone: the members that did not return, with the reason.
+        left_behind: those that were still down at the end. They have moved to other entries.
     """
 
     id: str
@@ -78,6 +81,10 @@ class Entry:
     is_covered: bool = False
     is_end_unseen: bool = False
     number: int = 0
+    side: list[str] = field(default_factory=list)
+    gone: dict[str, Ending] = field(default_factory=dict)
+    left_behind: list[str] = field(default_factory=list)
+    ending: Ending | None = None
 
 
 def identify(kind: Kind, *facts: object) -> str:

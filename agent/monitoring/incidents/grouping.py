@@ -1,30 +1,54 @@
 """Joins the failures of one pool into incidents.
 
-    failure --- waits until the pool settles ---> datacenter, partition or failed --- return ---> ends
+A failure first waits, because only what follows shows whether it stands alone:
 
-An entry never changes its kind. If a failure turns out to be part of something larger, it runs to
-its end for the listeners, but is covered: only the larger entry is listed.
-Arguments and attributes named `now` or `_at` are monotonic; entries have Unix times.
+    fails --> WAITING --the pool settles--> in an open entry --returns, or is removed--> released
+               |   ^                          |
+               |   +--------------------------+  its partition or datacenter is back without it
+               v
+            RECOVERED --the pool settles--> in an entry that has already ended
+
+    fails after announcing a stop --> PLANNED --is late--> in a `missing` entry
+
+The pool has settled when no member has failed for `SETTLING` seconds and none is in doubt. Then lost
+datacenters take their failures, a partition takes its own, and the rest become `failed` entries.
+
+Invariants, which `test_grouping_model.py` checks:
+
+* A failed member is waiting, planned or down in an open entry.
+* No two open entries have the same ID.
+* An entry ends as `returned` only if none of its members is down.
+
+Example: the cable of c and d is pulled. At a, c fails after 6 s and waits, since d is suspect. d
+fails at 7 s, and at 10 s both become one partition. At c, a roll call shows that only d answers. So
+its first failure, much later, opens a partition that names c and d too, under the same ID.
+
+Arguments and attributes named `now` or `at` are monotonic; entries have Unix times.
 """
 
 from __future__ import annotations
 
-from dataclasses import replace
+from dataclasses import dataclass
+from enum import Enum, auto
 from math import inf
 from typing import TYPE_CHECKING
 
-from agent.monitoring.conclusions import PARTITION_WINDOW, cut_off, machine_answers
+from agent.monitoring.conclusions import MACHINE_ANSWERS, machine_answers
 from agent.monitoring.datacenters import federation_of
-from agent.monitoring.incidents.entry import MAX_MEMBERS, Entry, Gap, identify
-from agent.monitoring.incidents.incident import Kind
+from agent.monitoring.incidents.entry import MAX_MEMBERS, Gap
+from agent.monitoring.incidents.flapping import Flapping
+from agent.monitoring.incidents.incident import Ending, Kind
+from agent.monitoring.incidents.missing import end_missing, open_missing
+from agent.monitoring.incidents.open_entries import RUNNING, groups
+from agent.monitoring.incidents.partitions import Partitions, Phase
 from agent.monitoring.incidents.routine import Routine
-from agent.pools.flaps import STEADY, WINDOW
 from gossip.swim.evidence import State
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
-    from agent.monitoring.incidents.ledger import Ledger
+    from agent.monitoring.incidents.entry import Entry
+    from agent.monitoring.incidents.open_entries import OpenEntries
+    from agent.monitoring.incidents.roll_call import RollCall
+    from agent.monitoring.incidents.schedule import Schedule
     from agent.pools.pool import Pool
     from gossip.swim.evidence import Change
 
@@ -33,19 +57,28 @@ __all__ = ["RESUME_TIMEOUT", "Grouping"]
 SETTLING = 3.0
 """Seconds without another failure after which the waiting ones become incidents."""
 MAX_SETTLING = 20.0
-"""Seconds that a failure waits at most, while others follow or members are suspect."""
+"""Seconds that a failure waits at most, while others follow or members are in doubt."""
 FLAP_SETTLING = 60.0
 """Seconds after which the failure of a flapping member is an incident of its own."""
 RESUME_TIMEOUT = 60.0
-"""Seconds after the start within which the pool must confirm an incident of the last run."""
-MAX_SEPARATE = 3
-"""Members that fail or flap together and still get an entry each."""
-MAX_OPEN = 256
-"""Open failures per pool. More failures are added to the newest entry."""
-MAX_EVIDENCE = 8
-"""Failures per entry whose evidence is kept."""
+"""Seconds after its start by which an agent knows all members that the pool still lists."""
 
-_RUNNING = frozenset({State.ALIVE, State.SUSPECT})
+
+class _Stage(Enum):
+    WAITING = auto()
+    RECOVERED = auto()
+    PLANNED = auto()
+
+
+@dataclass(slots=True)
+class _Failure:
+    """A failure that is in no entry. An old one is `learned_at` long after it happened."""
+
+    change: Change
+    learned_at: float
+    stage: _Stage = _Stage.WAITING
+    ended_at: float = inf
+    ending: Ending = Ending.RETURNED
 
 
 class Grouping:
@@ -53,311 +86,335 @@ class Grouping:
 
     Args:
         pool: the pool to follow.
-        datacenter: our own. The WAN pool leaves its servers to the LAN pool.
-        ledger: takes the entries, and has those of earlier runs.
-        wall_time: turns a monotonic time into a Unix time.
-        changed: is called for an incident that has opened, changed or ended.
-        now: the start of this run.
+        entries: its open incidents.
+        roll_call: pings its members.
+        lan: for the WAN pool, the grouping of the LAN pool.
+        now: when this agent started.
     """
 
     def __init__(
         self,
         pool: Pool,
-        datacenter: str,
-        ledger: Ledger,
-        wall_time: Callable[[float], float],
-        changed: Callable[[Entry], None],
-        *,
+        entries: OpenEntries,
+        roll_call: RollCall,
+        lan: Grouping | None,
         now: float,
     ) -> None:
-        self._pool, self._cluster, self._datacenter = pool, pool.cluster, datacenter
-        self._ledger, self._wall_time, self._changed = ledger, wall_time, changed
-        self._started_at = self._updated_at = now
-        self._read = 0
+        self.entries = entries
+        self._pool = pool
+        self._cluster = pool.cluster
+        self._roll_call = roll_call
+        self._roll = roll_call.last
+        self._lan = lan
+        self._started_at = now
+        self._updated_at = now
         self._met_at: float | None = None  # when the first other member appeared
-        self._waiting: dict[str, Change] = {}  # failures that still last
-        self._brief: list[tuple[Change, float]] = []  # those that ended meanwhile, and when
-        self._learned_at = -inf  # of an old failure, which the pool may yet contradict
-        self._partition: Entry | None = None  # the newest
-        self._grown_at = self._healed_at = -inf
-        ours = [one for one in ledger.entries.values() if one.pool == pool.name]
-        self._routine = Routine(pool.name, ledger)
-        self._open = [one for one in ours if one.end is None and one.kind is not Kind.LEADERLESS]
-        self._resumed = {name for one in self._open for name in one.down}
-        self._due_at = inf
+        self._read = 0  # the number of the last change that was taken
+        self._lasting: dict[str, _Failure] = {}
+        self._recovered: list[_Failure] = []
+        self._routine = Routine(pool.name, entries.ledger)
+        self._partitions = Partitions(pool, entries, roll_call.with_evidence)
+        self._flapping = Flapping(pool, entries, now)
+        self._resumed = set(entries.by_failed_member())  # down before this start
 
     @property
     def unrecorded_at(self) -> float:
         """The time of the oldest failure that is in no entry yet."""
-        return min((one.at for one in self._unsettled() if not one.is_old_failure), default=inf)
+        changes = (failure.change for failure in self._unsettled())
+        return min((change.at for change in changes if not change.is_old_failure), default=inf)
 
-    def update(self, now: float) -> float:
-        """Bring the entries up to date. Return when to update again, even without a change."""
-        changes = self._new_changes(now)
-        self._updated_at = now
-        if not changes and now < self._due_at and not self._resumed:
-            return self._due_at
-        self._due_at = inf
-        holders = self._holders()
+    @property
+    def is_undecided(self) -> bool:
+        """Whether waiting failures may yet show that this agent is cut off."""
+        return not all(machine_answers(failure.change) for failure in self._unsettled())
+
+    def is_cut_off(self, schedule: Schedule) -> bool:
+        """Tell whether the fault may be on this side, so that the agent cannot judge the rest."""
+        if self._partitions.is_outnumbered(schedule):
+            return True
+        newest = [change for e in self.entries.of(Kind.FAILED)[-1:] for change in e.evidence]
+        return self._pool.seeds.isolated and not all(map(machine_answers, newest))
+
+    def knows_pool(self, schedule: Schedule) -> bool:
+        """Tell whether a member that this agent does not list is really gone."""
+        is_new = schedule.waits_until(self._started_at + RESUME_TIMEOUT)
+        return not is_new and (self._met_at is not None or not self._pool.seeds.isolated)
+
+    def update(self, schedule: Schedule) -> None:
+        """Bring the entries up to date."""
+        changes = self._new_changes(schedule.now)
+        self._updated_at = schedule.now
+        open_by_member = self.entries.by_failed_member() if changes else {}
         for change in changes:
-            self._take(change, holders)
-        if self._resumed:
-            self._give_up_resumed(now)
-        self._follow_flapping(now)
-        self._follow_partitions(now)
-        self._settle(now)
-        return self._due_at
-
-    def _wait_until(self, at: float, now: float) -> bool:
-        """Tell whether `at` is still ahead, and if so, update again then."""
-        if now < at:
-            self._due_at = min(self._due_at, at)
-        return now < at
+            self._take(change, open_by_member, schedule)
+        if self._resumed and self.knows_pool(schedule):
+            self._release_unlisted(schedule.now)
+        for entry, at in self._partitions.healed(schedule):
+            self._end_early(entry, at)
+        self._flapping.update(schedule)
+        self._follow_absences(schedule)
+        self._follow_roll_call(schedule)
+        self._settle(schedule)
 
     # Changes
 
     def _new_changes(self, now: float) -> list[Change]:
-        cluster, read = self._cluster, self._read
-        changes, self._read = cluster.changes(read), cluster.changes_version
+        cluster = self._cluster
+        read = self._read
+        changes = cluster.changes(read)
+        self._read = cluster.changes_version
         if len(changes) < self._read - read:  # a burst has overrun the ring
             first = changes[0].number
-            last = (one for one in cluster.last_changes().values() if read < one.number < first)
-            changes = sorted(last, key=lambda one: one.number) + changes
-            if len(changes) < self._read - read:
-                self._ledger.gap(Gap.OVERRUN, *map(self._wall_time, (self._updated_at, now)))
-                self._resumed.update(self._holders())  # some may be forgotten by now
-        return changes
+            last = (c for c in cluster.last_changes().values() if read < c.number < first)
+            changes = sorted(last, key=lambda change: change.number) + changes
+        if len(changes) < self._read - read:
+            wall_time = self.entries.wall_time
+            self.entries.ledger.gap(Gap.OVERRUN, wall_time(self._updated_at), wall_time(now))
+            self._resumed.update(self.entries.by_failed_member())  # some may be forgotten by now
+        # The WAN pool leaves the servers of our own datacenter to the LAN pool.
+        if self._lan:
+            return [c for c in changes if not c.member.endswith(f".{self.entries.datacenter}")]
+        return [change for change in changes if change.member != cluster.config.name]
 
-    def _holders(self) -> dict[str, list[Entry]]:
-        """Return the open entries in which each member is down."""
-        holders: dict[str, list[Entry]] = {}
-        for entry in self._open:
-            for name in entry.down if entry.kind is not Kind.FLAPPING else ():
-                holders.setdefault(name, []).append(entry)
-        return holders
-
-    def _take(self, change: Change, holders: dict[str, list[Entry]]) -> None:
-        name, after = change.member, change.after
-        if name == self._cluster.config.name or self._is_for_lan(name):
+    def _take(
+        self, change: Change, open_by_member: dict[str, list[Entry]], schedule: Schedule
+    ) -> None:
+        name = change.member
+        failure = self._lasting.get(name)
+        is_planned = failure is not None and failure.stage is _Stage.PLANNED
+        # To an agent with a loose cable, everybody else seems to flap.
+        if not is_planned and not self._partitions.is_outnumbered(schedule):
+            self._flapping.count(change)
+        if change.after is not State.FAILED:
+            entries = open_by_member.pop(name, [])
+            self._met_at = self._met_at or change.at
+            self._end_failure(change, entries)
+            self._list_routine(change, was_down=bool(entries), is_planned=is_planned)
+        elif name in open_by_member:
             return
-        if after is State.FAILED:
-            if name not in holders:
-                self._waiting[name] = change
-                self._learned_at = self._updated_at if change.is_old_failure else self._learned_at
-            return
-        self._met_at = self._met_at or change.at
-        is_first_contact = change.at <= self._met_at + SETTLING
-        if (failure := self._waiting.pop(name, None)) and not failure.is_old_failure:
-            self._brief.append((failure, change.at))
-        for entry in (held := holders.pop(name, [])):
-            entry.is_end_unseen = is_first_contact and name in self._resumed
-            self._release(entry, name, change.at, is_back=after in _RUNNING)
-        if after is State.LEFT and change.before is not State.NONE:
-            self._routine.left(name, self._wall_time(change.at))
-        elif after in _RUNNING and change.before in {State.NONE, State.LEFT} and not held:
-            # After a restart, the pool that this agent finds again is no news.
-            is_rejoin = self._ledger.has_past and self._met_at < self._started_at + RESUME_TIMEOUT
-            is_news = not (is_rejoin and is_first_contact)
-            self._routine.arrived(name, self._wall_time(change.at), is_news=is_news)
-
-    def _is_for_lan(self, name: str) -> bool:
-        return self._pool.history.wan and name.endswith(f".{self._datacenter}")
-
-    # Open incidents
-
-    def _begin(self, kind: Kind, changes: list[Change], subject: str = "") -> Entry:
-        first = min((one.member, one.incarnation) for one in changes)
-        start = self._wall_time(min(one.at for one in changes))
-        key = identify(kind, self._pool.name, self._datacenter, *first)
-        self._open.append(entry := Entry(key, kind, self._pool.name, start, subject=subject))
-        return entry
-
-    def _add(self, entry: Entry, changes: Iterable[Change]) -> None:
-        for change in changes:
-            entry.members.setdefault(change.member, round(self._wall_time(change.at), 3))
-            entry.down.add(change.member)
-            if entry.kind is Kind.FAILED and len(entry.evidence) < MAX_EVIDENCE:
-                entry.evidence.append(change)
-        self._changed(entry)
-
-    def _release(self, entry: Entry, name: str, at: float, *, is_back: bool = False) -> None:
-        """Note that the incident is over for one member."""
-        if entry.end is not None:
-            return
-        entry.down.discard(name)
-        if entry.kind is Kind.PARTITION and is_back:
-            self._healed_at = at
-        if not entry.down or (entry.kind is Kind.DATACENTER and is_back):
-            self._end(entry, at)
+        elif partition := self._partitions.expecting(name):
+            self.entries.add(partition, [change])
+            open_by_member[name] = [partition]
         else:
-            self._changed(entry)
+            self._lasting[name] = _Failure(
+                change, schedule.now if change.is_old_failure else change.at
+            )
 
-    def _end(self, entry: Entry, at: float) -> None:
-        """End an incident. Members that are still down are judged again."""
-        self._open.remove(entry)
-        entry.end = max(entry.start, self._wall_time(at))
-        held, last = self._holders() if entry.down else {}, self._cluster.last_changes()
-        for name in sorted(entry.down - held.keys()):
-            if name in last and last[name].after is State.FAILED:
-                self._waiting[name] = replace(last[name], at=max(at, last[name].at))
-        for other in {other for name in entry.down for other in held.get(name, ())}:
-            other.is_covered = False
-            self._ledger.put(other)
-        entry.down.clear()
-        self._changed(entry)
+    def _end_failure(self, change: Change, entries: list[Entry]) -> None:
+        name = change.member
+        ending = self._ending(change.after, change.lasted)
+        failure = self._lasting.pop(name, None)
+        if failure and failure.stage is _Stage.WAITING and not failure.change.is_old_failure:
+            failure.stage = _Stage.RECOVERED
+            failure.ended_at = change.at
+            failure.ending = ending
+            self._recovered.append(failure)
+        for entry in entries:
+            entry.is_end_unseen = self._is_first_contact(change) and name in self._resumed
+            self._release(entry, name, change.at, ending)
+        if change.before is State.FAILED and ending is not Ending.RETURNED:
+            self._flapping.note_gone(name, change.at, ending)
 
-    def _give_up_resumed(self, now: float) -> None:
-        """End the incidents of members that the pool no longer lists."""
-        if self._wait_until(self._started_at + RESUME_TIMEOUT, now) or self._pool.seeds.isolated:
-            return
-        for name, entries in self._holders().items():
-            for entry in entries if self._cluster.state_of(name) is not State.FAILED else ():
+    def _list_routine(self, change: Change, *, was_down: bool, is_planned: bool) -> None:
+        at = self.entries.wall_time(change.at)
+        was_away = is_planned or change.before in {State.NONE, State.LEFT}
+        if change.after is State.LEFT and change.before is not State.NONE:
+            self._routine.left(change.member, at)
+        elif change.after in RUNNING and was_away and not was_down:
+            # After a restart, the pool that this agent finds again is no news.
+            is_restart = (
+                self.entries.ledger.has_past and change.at < self._started_at + RESUME_TIMEOUT
+            )
+            is_news = not (is_restart and self._is_first_contact(change))
+            self._routine.arrived(change.member, at, is_news=is_news)
+
+    def _is_first_contact(self, change: Change) -> bool:
+        return self._met_at is None or change.at <= self._met_at + SETTLING
+
+    # Ends
+
+    def _ending(self, state: State, down_for: float) -> Ending:
+        """Return why a member that had failed is in this other state now."""
+        if state in RUNNING:
+            return Ending.RETURNED
+        # The member that reaps it first may have dated the failure a little earlier.
+        is_expired = down_for > self._cluster.config.reconnect_timeout - SETTLING
+        if is_expired and state in {State.FORGOTTEN, State.NONE}:
+            return Ending.GIVEN_UP
+        return Ending.REMOVED
+
+    def _release(self, entry: Entry, name: str, at: float, ending: Ending) -> None:
+        self.entries.release(entry, name, at, ending)
+        if ending is Ending.RETURNED and entry.kind is Kind.PARTITION:
+            self._partitions.note_return(at)
+        if ending is Ending.RETURNED and entry.kind is Kind.DATACENTER:
+            if entry.end is None:
+                self._end_early(entry, at)
+            entry.ending = Ending.RETURNED  # one server is enough
+
+    def _end_early(self, entry: Entry, at: float) -> None:
+        """End an incident although members are still down. Their failures wait again."""
+        self.entries.end(entry, at)
+        listed = self.entries.by_failed_member()
+        last = self._cluster.last_changes()
+        for name in entry.left_behind:
+            if name not in listed and self._cluster.state_of(name) is State.FAILED:
+                self._lasting[name] = _Failure(last[name], self._updated_at)
+
+    def _release_unlisted(self, now: float) -> None:
+        """End the incidents of members that went while this agent was not looking."""
+        for name, entries in self.entries.by_failed_member().items():
+            if (state := self._cluster.state_of(name)) is State.FAILED:
+                continue
+            for entry in entries:
+                down_for = self.entries.wall_time(now) - entry.members.get(name, entry.start)
                 entry.is_end_unseen = True
-                self._release(entry, name, now)
+                self._release(entry, name, now, self._ending(state, down_for))
         self._resumed.clear()
 
-    def _of(self, kind: Kind) -> list[Entry]:
-        return [one for one in self._open if one.kind is kind]
+    # Failures that are in no entry
 
-    def _cover(self, larger: Entry) -> None:
-        """Take the failures that `larger` includes off the list."""
-        for entry in self._ledger.entries.values():
-            is_within = entry.kind is Kind.FAILED and (entry.end or inf) >= larger.start - 0.01
-            is_ours = is_within and entry.pool == larger.pool and not entry.is_covered
-            if is_ours and entry.members.keys() <= larger.members.keys():
-                entry.is_covered, larger.start = True, min(larger.start, entry.start)
-                self._ledger.put(entry)
-
-    def _follow_flapping(self, now: float) -> None:
-        episodes, last = self._pool.history.flapping(), self._cluster.last_changes()
-        entries = self._of(Kind.FLAPPING)
-        known = {name for entry in entries for name in entry.down}
-        for name in sorted(episodes.keys() - known):
-            if self._is_for_lan(name):
-                continue
-            change = replace(last[name], at=episodes[name].returns[0])
-            if len(entries) <= MAX_SEPARATE or len(entries[-1].members) >= MAX_MEMBERS:
-                entries.append(self._begin(Kind.FLAPPING, [change]))
-            self._add(entries[-1], [change])
-        for entry in entries:
-            if not (still := entry.down & episodes.keys()):
-                entry.down.clear()
-                at = max((last[name].at for name in entry.members if name in last), default=now)
-                self._end(entry, max(at, self._started_at))
-                continue
-            self._wait_until(min(episodes[name].last_at for name in still) + STEADY, now)
-            count = max(episodes[name].count for name in still)
-            if (count, still) != (entry.count, entry.down) or not still <= known:
-                entry.count, entry.down = count, still
-                if not still <= known:
-                    self._cover(entry)
-                self._changed(entry)
-
-    def _follow_partitions(self, now: float) -> None:
-        """End a partition from which most members have returned, and the rest do not."""
-        for entry in self._of(Kind.PARTITION):
-            is_healed = 2 * len(entry.down) <= len(entry.members) and self._healed_at > -inf
-            if is_healed and not self._wait_until(self._healed_at + PARTITION_WINDOW, now):
-                self._end(entry, max(self._healed_at, now - PARTITION_WINDOW))
-
-    # Failures that wait
-
-    def _unsettled(self) -> list[Change]:
-        flapping = {name for entry in self._of(Kind.FLAPPING) for name in entry.down}
-        changes = (*self._waiting.values(), *(change for change, _ in self._brief))
-        return [one for one in changes if one.member not in flapping]
-
-    def _settle(self, now: float) -> None:
-        flapping = {name for entry in self._of(Kind.FLAPPING) for name in entry.down}
-        self._brief = [pair for pair in self._brief if pair[0].member not in flapping]
-        for name in sorted(flapping & self._waiting.keys()):
-            if not self._wait_until(self._waiting[name].at + FLAP_SETTLING, now):
-                self._open_failures([self._waiting.pop(name)])
-        if not (changes := sorted(map(self._fuller, self._unsettled()), key=lambda one: one.at)):
+    def _follow_absences(self, schedule: Schedule) -> None:
+        expected = self._pool.absences.expected()
+        for name, failure in self._lasting.items():
+            # Only a server's own datacenter calls it missing. To the others it has then failed.
+            if name not in expected or (
+                self._lan and not schedule.waits_until(expected[name].due_at)
+            ):
+                failure.stage = _Stage.WAITING
+            elif failure.stage is _Stage.WAITING:
+                failure.stage = _Stage.PLANNED
+                if not failure.change.is_old_failure:
+                    self._routine.left(name, self.entries.wall_time(failure.change.at))
+        if self._lan:
             return
-        due_at = changes[-1].at + SETTLING
-        if not all(map(machine_answers, changes)) and self._cluster.suspects():
-            due_at = inf  # they may be on the same side of a partition
-        due_at = max(min(due_at, changes[0].at + MAX_SETTLING), self._learned_at + SETTLING)
-        if len(changes) < MAX_MEMBERS and self._wait_until(due_at, now):
+        end_missing(self._pool, self.entries, schedule.now, knows_pool=self.knows_pool(schedule))
+        # After a restart of the whole pool, the others need time to start too.
+        is_new = self.entries.ledger.has_past and schedule.waits_until(
+            self._started_at + RESUME_TIMEOUT
+        )
+        if not is_new and not self._partitions.is_outnumbered(schedule):
+            open_missing(self._pool, self.entries, schedule)
+
+    def _follow_roll_call(self, schedule: Schedule) -> None:
+        waiting = [f for f in self._lasting.values() if f.stage is _Stage.WAITING]
+        for failure in waiting:
+            failure.change = self._roll_call.with_evidence(failure.change)
+        if self._lan:
+            return  # the sides of the WAN pool are its datacenters
+        changes = [failure.change for failure in waiting]
+        is_explained = not waiting and any(e.side for e in self.entries.of(Kind.PARTITION))
+        is_new = self._roll is not self._roll_call.last
+        self._roll = self._roll_call.last
+        if is_explained:
             return
-        ended = {change.number: at for change, at in self._brief}
-        self._brief = []
-        self._waiting = {name: one for name, one in self._waiting.items() if name in flapping}
-        rest = self._open_partition(self._open_datacenters(changes), ended, now)
-        self._open_failures([one for one in rest if one.number not in ended])
-        brief = [one for one in rest if one.number in ended]
-        for group in _groups(brief):
-            self._add(entry := self._begin(Kind.FAILED, group), group)
-            entry.down.clear()
-            self._end(entry, max(ended[one.number] for one in group))
+        if is_new:
+            lost = [change for change in changes if not self._roll_call.answered(change)]
+            self._partitions.note_roll(self._roll, lost)
+        self._roll_call.follow(changes, schedule)
 
-    def _fuller(self, change: Change) -> Change:
-        """Add our probe that failed just after the verdict, or an old failure's incarnation."""
-        if change.is_old_failure:
-            return replace(change, incarnation=self._cluster.failed_incarnation(change.member))
-        case = None if change.probe else self._cluster.case_of(change.member)
-        return replace(change, probe=case.probe) if case and case.probe else change
+    def _unsettled(self) -> list[_Failure]:
+        flapping = self.entries.down(Kind.FLAPPING)
+        failures = (*self._lasting.values(), *self._recovered)
+        return [
+            f for f in failures if f.stage is not _Stage.PLANNED and f.change.member not in flapping
+        ]
 
-    def _open_failures(self, changes: list[Change]) -> None:
-        for group in _groups(changes):
-            entries = self._of(Kind.FAILED)
-            is_added = len(entries) >= MAX_OPEN and len(entries[-1].members) < MAX_MEMBERS
-            self._add(entries[-1] if is_added else self._begin(Kind.FAILED, group), group)
-
-    def _open_datacenters(self, changes: list[Change]) -> list[Change]:
-        """Open an entry for each newly lost datacenter, and return the other failures."""
-        if not self._pool.history.wan:
-            return changes
-        failed = self._pool.history.census().changes_to(State.FAILED)
-        known = {entry.subject: entry for entry in self._of(Kind.DATACENTER)}
-        for one in federation_of(self._pool, self._datacenter, lambda _: True).datacenters:
-            servers = [change for change in failed if change.member.endswith(f".{one.name}")]
-            if one.state == "lost" and servers:
-                entry = known.get(one.name) or self._begin(Kind.DATACENTER, servers, one.name)
-                if one.name not in known:  # it was lost with its last server
-                    entry.start = self._wall_time(servers[-1].at)
-                self._add(entry, servers)
-                changes = [change for change in changes if change.member not in entry.members]
-        return changes
-
-    def _open_partition(
-        self, changes: list[Change], ended: dict[int, float], now: float
-    ) -> list[Change]:
-        """Open or extend a partition if the failures show one, and return the other failures."""
-        entry, census = self._partition, self._pool.history.census()
-        if entry and (entry.end is None or now - self._healed_at < 2 * MAX_SETTLING):
-            # When the parts meet again, the other side's verdicts briefly fail members here.
-            changes = [one for one in changes if one.number not in ended or machine_answers(one)]
-        grows = entry and entry.end is None and len(entry.members) < MAX_MEMBERS
-        if entry and grows and now - self._grown_at < PARTITION_WINDOW:
-            lost = [one for one in changes if not (machine_answers(one) or one.is_old_failure)]
-        else:
-            alone = {name for one in self._of(Kind.FAILED) for name in one.down}
-            earlier = [
-                self._fuller(census.last[name])
-                for name in sorted(alone & census.last.keys())
-                if now - census.last[name].at < WINDOW
+    def _settle(self, schedule: Schedule) -> None:
+        if self._lan and self._lan.is_cut_off(schedule):
+            self._recovered.clear()
+            return
+        self._settle_flapping(schedule)
+        failures = self._unsettled()
+        if not failures:
+            return
+        if len(failures) < MAX_MEMBERS and schedule.waits_until(
+            self._settles_at(failures, schedule)
+        ):
+            return
+        self._recovered.clear()
+        for failure in failures:
+            if failure.stage is _Stage.WAITING:
+                del self._lasting[failure.change.member]
+        if self._partitions.phase(schedule.now) is not Phase.CALM:
+            # When the sides meet again, the verdicts of Serf and older agents briefly fail members.
+            failures = [
+                f for f in failures if f.stage is _Stage.WAITING or _has_own_cause(f.change)
             ]
-            failures = sorted(earlier + changes, key=lambda one: one.at)
-            lost = cut_off(failures, len(census.last) - census.counts[State.LEFT])
-            if {one.member for one in lost} <= alone or len({one.member for one in lost}) < 2:
-                return changes
-            entry = self._partition = self._begin(Kind.PARTITION, lost)
-            self._healed_at = -inf
-        if lost:
-            self._grown_at = now
-            self._add(entry, lost)
-            self._cover(entry)
-            here = census.changes_to(State.ALIVE, State.SUSPECT, State.LEAVING)
-            entry.count = sum(one.member not in entry.members for one in here)
-            lasting = {one.member for one in lost if one.number not in ended}
-            for one in sorted(lost, key=lambda one: ended.get(one.number, inf)):
-                if one.member not in lasting:
-                    self._release(entry, one.member, ended[one.number], is_back=True)
-        taken = {one.number for one in lost}
-        return [one for one in changes if one.number not in taken]
+        failures.sort(key=lambda failure: failure.change.at)
+        self._open_failed(self._open_partition(self._open_datacenters(failures), schedule.now))
+
+    def _settle_flapping(self, schedule: Schedule) -> None:
+        """Leave short failures to the entry of the flapping, and report one that lasts."""
+        flapping = self.entries.down(Kind.FLAPPING)
+        self._recovered = [f for f in self._recovered if f.change.member not in flapping]
+        for name in sorted(flapping & self._lasting.keys()):
+            failure = self._lasting[name]
+            is_waiting = failure.stage is _Stage.WAITING
+            if is_waiting and not schedule.waits_until(failure.change.at + FLAP_SETTLING):
+                self._open_failed([self._lasting.pop(name)])
+
+    def _settles_at(self, failures: list[_Failure], schedule: Schedule) -> float:
+        times = [failure.learned_at for failure in failures]
+        if self._partitions.is_outnumbered(schedule):  # the roll call has named the rest already
+            return min(times) + SETTLING
+        if self.is_undecided and self._has_doubts():
+            return min(times) + MAX_SETTLING
+        return min(max(times) + SETTLING, min(times) + MAX_SETTLING)
+
+    def _has_doubts(self) -> bool:
+        """Tell whether more members may be about to fail for the same reason."""
+        if self._roll_call.is_running or self._cluster.suspects():
+            return True
+        last = self._cluster.last_changes()
+        silent = (last[name] for name in self._roll.silent if name in last)
+        return any(change.after is State.ALIVE and change.at < self._roll.at for change in silent)
+
+    # New entries. Each step returns the failures that it did not take.
+
+    def _open_datacenters(self, failures: list[_Failure]) -> list[_Failure]:
+        if not self._lan:
+            return failures
+        failed = self._pool.history.census().changes_to(State.FAILED)
+        known = {entry.subject: entry for entry in self.entries.of(Kind.DATACENTER)}
+        for remote in federation_of(
+            self._pool, self.entries.datacenter, lambda _: True
+        ).datacenters:
+            servers = [change for change in failed if change.member.endswith(f".{remote.name}")]
+            if remote.state != "lost" or not servers:
+                continue
+            if entry := known.get(remote.name):
+                self.entries.add(entry, servers)
+            else:
+                entry = self.entries.begin_with(Kind.DATACENTER, servers)
+                entry.subject = remote.name
+                entry.start = self.entries.wall_time(servers[-1].at)  # lost with its last server
+            failures = [f for f in failures if f.change.member not in entry.members]
+        return failures
+
+    def _open_partition(self, failures: list[_Failure], now: float) -> list[_Failure]:
+        entry, lost = self._partitions.take([failure.change for failure in failures], now)
+        if entry is None:
+            return failures
+        taken = {change.number for change in lost}
+        self._release_recovered(entry, [f for f in failures if f.change.number in taken])
+        return [failure for failure in failures if failure.change.number not in taken]
+
+    def _open_failed(self, failures: list[_Failure]) -> None:
+        for stage in (_Stage.RECOVERED, _Stage.WAITING):
+            for group in groups([failure for failure in failures if failure.stage is stage]):
+                entry = self.entries.begin_with(Kind.FAILED, [f.change for f in group])
+                if len(entry.members) == 1:
+                    entry.subject = self._pool.history.successor_of(group[0].change.member)
+                self._release_recovered(entry, group)
+
+    def _release_recovered(self, entry: Entry, failures: list[_Failure]) -> None:
+        newest = {failure.change.member: failure for failure in failures}
+        for name, failure in sorted(newest.items(), key=lambda item: item[1].ended_at):
+            if failure.stage is _Stage.RECOVERED:
+                self._release(entry, name, failure.ended_at, failure.ending)
 
 
-def _groups(changes: list[Change]) -> list[list[Change]]:
-    return [changes] if len(changes) > MAX_SEPARATE else [[one] for one in changes]
+def _has_own_cause(change: Change) -> bool:
+    """Tell whether this agent itself found the member's process gone or stuck."""
+    return change.probe is not None and change.probe.tcp in MACHINE_ANSWERS

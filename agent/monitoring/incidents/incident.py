@@ -5,13 +5,14 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import StrEnum
 
-__all__ = ["Incident", "Kind"]
+__all__ = ["Ending", "Incident", "Kind"]
 
 
 class Kind(StrEnum):
     """What an entry is about."""
 
     FAILED = "failed"
+    MISSING = "missing"
     PARTITION = "partition"
     FLAPPING = "flapping"
     DATACENTER = "datacenter"
@@ -27,6 +28,14 @@ class Kind(StrEnum):
         return self not in {Kind.JOINED, Kind.LEFT, Kind.RESTARTED, Kind.NOT_SEEN}
 
 
+class Ending(StrEnum):
+    """Why an incident is over, from the best reason to the worst."""
+
+    RETURNED = "returned"
+    REMOVED = "removed"
+    GIVEN_UP = "given up"
+
+
 @dataclass(slots=True, frozen=True)
 class Incident:
     """Changes that belong together, from their start to their end. Times are Unix times.
@@ -34,9 +43,13 @@ class Incident:
     Attributes:
         id: the same at all agents that saw the same beginning. It never changes.
         pool: ``lan`` or ``wan``; empty for `Kind.NOT_SEEN`.
-        members: sorted names. A lost datacenter has its servers; a missing leader has none.
+        members: sorted names. A partition has its smaller side, a lost datacenter its servers, and
+            a missing leader none.
         end: None while it lasts.
-        text: one line. Like `reason` and `next`, it contains names, which are untrusted text.
+        text: one line of the history. Like the other texts, it contains names, which are untrusted.
+        news: sentences that can stand alone in a chat. Release 0.4.0 stored none.
+        ending: the worst among its members. None while it lasts, or if release 0.4.0 ended it.
+        unreachable: the larger side of a partition, if this agent is on the smaller one.
     """
 
     id: str
@@ -48,3 +61,6 @@ class Incident:
     text: str
     reason: str
     next: str
+    news: str = ""
+    ending: Ending | None = None
+    unreachable: tuple[str, ...] = ()

@@ -51,7 +51,7 @@ class Ledger:
     Attributes:
         entries: by their number, in the order in which they were first recorded.
         marks: by name and minute, oldest first.
-        has_past: the file told of an earlier run.
+        has_past: the file told of an earlier start.
     """
 
     def __init__(self, path: Path | None, machine: Machine) -> None:
@@ -97,6 +97,14 @@ class Ledger:
                 log.warning("the history drops its oldest event marks bytes=%d", MAX_MARK_BYTES)
             while self._mark_bytes > MAX_MARK_BYTES * 0.75:
                 self._drop_mark(next(iter(self.marks)))
+
+    def follow_clock(self, step: float) -> None:
+        """Move the open incidents along with a clock that was set, so that they keep their length."""
+        for entry in self.entries.values():
+            if entry.end is None and entry.kind.is_incident:
+                entry.start += step
+                entry.members = {name: round(at + step, 3) for name, at in entry.members.items()}
+                self.put(entry)
 
     def expire(self) -> None:
         """Drop what is older than `RETENTION`."""
@@ -156,7 +164,7 @@ class Ledger:
         self._mark_bytes = sum(_mark_size(name) for name, _ in self.marks)
         if stored.damaged or stored.ending is Gap.DAMAGED:
             log.warning("the history is damaged; the loss is marked path=%s", Value(path))
-        else:
+        elif stored.is_current:
             self._file_bytes = stored.size
         for start, end in stored.damaged:
             self.gap(Gap.DAMAGED, start, max(start, end))

@@ -75,6 +75,8 @@ def render(incident: Incident) -> dict[str, Any]:
         "Members": list(incident.members),
         "Start": timestamp(incident.start),
         "End": None if incident.end is None else timestamp(incident.end),
+        "Ending": incident.ending,
+        "Unreachable": list(incident.unreachable),
         "Text": incident.text,
         "Reason": incident.reason,
         "Next": incident.next,
@@ -88,7 +90,8 @@ def timestamp(at: float) -> str:
 
 
 def _has(entry: Entry, member: str, shows: Callable[[str], bool] | None) -> bool:
-    return member in entry.members and (shows is None or shows(member))
+    is_concerned = member in entry.members or member in entry.side
+    return is_concerned and (shows is None or shows(member))
 
 
 def _narrowed(entry: Entry, shows: Callable[[str], bool] | None, member: str) -> list[Entry]:
@@ -105,10 +108,17 @@ def _narrowed(entry: Entry, shows: Callable[[str], bool] | None, member: str) ->
     copy.evidence = sorted(evidence, key=lambda one: one.member != member)
     if shows is not None:
         copy.evidence = [redact(one, shows) for one in copy.evidence]
-        is_partial = len(members) < len(entry.members)
+        copy.gone = {name: entry.gone[name] for name in filter(shows, entry.gone)}
+        copy.left_behind = list(filter(shows, entry.left_behind))
+        if entry.side:
+            copy.side = list(filter(shows, entry.side)) or [HIDDEN]
+        if entry.kind is Kind.FAILED and entry.subject and not shows(entry.subject):
+            copy.subject = HIDDEN
+        whole = len(entry.members), entry.side, entry.left_behind
+        is_partial = (len(members), copy.side, copy.left_behind) != whole
         if is_partial or not members:  # a guess of a hidden name could be checked against the ID
             copy.id = identify(entry.kind, entry.number, entry.start)
-        if is_partial or entry.kind is Kind.PARTITION:
+        if entry.kind is Kind.PARTITION or (is_partial and entry.kind is not Kind.MISSING):
             copy.count = 0
     return [copy]
 
@@ -143,4 +153,4 @@ def _is_restart(entry: Entry) -> bool:
     """Tell whether processes failed and soon returned. Most agents get no evidence of their own."""
     is_short = entry.end is not None and entry.end - entry.start <= NEAR
     is_reachable = all(one.probe is None or machine_answers(one) for one in entry.evidence)
-    return entry.kind is Kind.FAILED and is_short and is_reachable
+    return entry.kind is Kind.FAILED and is_short and is_reachable and not entry.gone

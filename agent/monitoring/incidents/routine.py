@@ -20,7 +20,7 @@ MAX_SPAN = 6 * 3600.0
 
 
 class Routine:
-    """Continues the last entry of each kind, also one of an earlier run. Times are Unix times."""
+    """Continues the last entry of each kind, also one of an earlier start. Times are Unix times."""
 
     def __init__(self, pool: str, ledger: Ledger) -> None:
         self._pool, self._ledger = pool, ledger

@@ -1,6 +1,6 @@
 """The format of the history file, and the blocking calls that read and write it.
 
-The first line is ``gossip-history 1``. Each other line is a CRC-32 in hex, a space and a JSON pair:
+The first line is ``gossip-history 2``. Each other line is a CRC-32 in hex, a space and a JSON pair:
 
     ["horizon", [entries, why, marks]]    comes first
     ["entry", {...}]                      replaces the earlier entry with that number
@@ -8,6 +8,7 @@ The first line is ``gossip-history 1``. Each other line is a CRC-32 in hex, a sp
     ["seen", at], ["stopped", at]         all up to this time is above; ends each write
 
 So whatever is cut off or damaged lies between two known times, and becomes a gap.
+Version 1 lacks the kind `missing`, and the fields of an entry from `side` on.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from typing import TYPE_CHECKING, Any
 from zlib import crc32
 
 from agent.monitoring.incidents.entry import Entry, Gap, Horizon, Mark
-from agent.monitoring.incidents.incident import Kind
+from agent.monitoring.incidents.incident import Ending, Kind
 from gossip.swim.evidence import Change, Probe, State, Tcp, Way
 
 if TYPE_CHECKING:
@@ -28,7 +29,7 @@ if TYPE_CHECKING:
 
 __all__ = ["HEADER", "MAX_FILE_BYTES", "Stored", "append", "entry_line", "line"]
 
-VERSION = 1
+VERSION = 2
 HEADER = b"gossip-history %d\n" % VERSION
 MAX_FILE_BYTES = 4 << 20
 """The file is rewritten instead of growing beyond this size."""
@@ -44,6 +45,7 @@ def line(kind: str, value: object) -> bytes:
 def entry_line(entry: Entry) -> bytes:
     """Encode an entry."""
     data = {one.name: getattr(entry, one.name) for one in fields(entry)}
+    data = {name: value for name, value in data.items() if value or name in {"id", "pool", "start"}}
     evidence = [
         {key: value for key, value in asdict(one).items() if value or key in {"at", "member"}}
         for one in entry.evidence
@@ -70,6 +72,7 @@ class Stored:
         seen: the last time up to which the file is complete, if there is one.
         ending: why nothing is known after `seen`.
         damaged: the earlier times from which records are lost.
+        is_current: the file has this version, so lines may be appended to it.
     """
 
     def __init__(self) -> None:
@@ -80,6 +83,7 @@ class Stored:
         self.ending = Gap.DAMAGED
         self.damaged: list[tuple[float, float]] = []
         self.size = 0
+        self.is_current = False
         self._is_losing = False
 
     def read(self, path: Path) -> None:
@@ -89,7 +93,8 @@ class Stored:
         self.size = len(data)
         if (header := _ANY_HEADER.match(data)) and int(header[1]) > VERSION:
             raise OSError(f"its format is version {int(header[1])}; this agent reads {VERSION}")
-        for text in data.removeprefix(HEADER).splitlines(keepends=True):
+        self.is_current = data.startswith(HEADER)
+        for text in data[header.end() if header else 0 :].splitlines(keepends=True):
             self.ending = Gap.DAMAGED  # unless a time follows
             try:
                 self._take(text)
@@ -118,7 +123,10 @@ class Stored:
 
 def _entry(data: dict[str, Any]) -> Entry:
     entry = Entry(**data)
-    entry.kind, entry.down = Kind(entry.kind), set(entry.down)
+    entry.kind = Kind(entry.kind)
+    entry.down = set(entry.down)
+    entry.gone = {name: Ending(ending) for name, ending in entry.gone.items()}
+    entry.ending = entry.ending and Ending(entry.ending)
     entry.evidence = [_change(one) for one in data["evidence"]]
     return entry
 

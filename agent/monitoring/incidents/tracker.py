@@ -8,14 +8,21 @@ from __future__ import annotations
 import asyncio
 import logging
 from contextlib import suppress
+from dataclasses import replace
 from math import inf
 from typing import TYPE_CHECKING
 
-from agent.monitoring.incidents.entry import Entry, Gap, identify
-from agent.monitoring.incidents.grouping import RESUME_TIMEOUT, Grouping
-from agent.monitoring.incidents.incident import Kind
+from agent.monitoring.incidents.entry import Entry, Gap
+from agent.monitoring.incidents.grouping import Grouping
+from agent.monitoring.incidents.incident import Ending, Kind
+from agent.monitoring.incidents.leader import Leaderless
 from agent.monitoring.incidents.ledger import Ledger
+from agent.monitoring.incidents.open_entries import OpenEntries
+from agent.monitoring.incidents.roll_call import MAX_FAILED, TIMEOUT, RollCall
+from agent.monitoring.incidents.schedule import Schedule
 from agent.monitoring.incidents.wording import describe
+from gossip.errors import GossipError
+from gossip.swim.evidence import Probe, State
 from gossip.system.machine import machine_of
 
 if TYPE_CHECKING:
@@ -23,6 +30,7 @@ if TYPE_CHECKING:
 
     from agent.agent import Agent
     from agent.monitoring.incidents.incident import Incident
+    from agent.pools.pool import Pool
     from gossip.system.tasks import Tasks
 
 __all__ = ["Tracker"]
@@ -35,8 +43,6 @@ MIN_PAUSE = 0.25
 """Seconds between two updates at least, so that a burst of changes shares one."""
 MIN_GAP = 5.0
 """The shortest stall or step of the clock that is recorded, in seconds."""
-LEADER_SETTLING = 5.0
-"""Seconds without a leader that make an incident. An ordinary start or handover takes less."""
 EXPIRY_INTERVAL = 3600.0
 """Seconds between removals of old entries. A clock that is wrong for less time removes none."""
 
@@ -61,8 +67,6 @@ class Tracker:
         self._started_at = self._updated_at = self._stalled_at = now = self._machine.clock()
         self._offset = self._machine.wall() - now
         self._save_at, self._expire_at = now, now + EXPIRY_INTERVAL
-        self._leaderless: Entry | None = None
-        self._leaderless_at: float | None = None  # since when this run has seen no leader
         self._stall: Entry | None = None
 
     async def start(self) -> None:
@@ -72,18 +76,22 @@ class Tracker:
         now = self._started_at = self._updated_at = self._stalled_at = self._machine.clock()
         pools = {pool.name for pool in agent.pools}
         for entry in list(ledger.entries.values()):
-            if entry.end is None and entry.kind is Kind.LEADERLESS:
-                self._leaderless = entry
-            elif entry.end is None and entry.pool not in pools:  # a gap, or a pool that is off now
+            if entry.end is None and entry.pool not in pools:  # a gap, or a pool that is off now
                 entry.end = max(entry.start, self.now())
                 ledger.put(entry)
+                if entry.kind.is_incident:
+                    entry.ending = Ending.GIVEN_UP
+                    entry.gone |= dict.fromkeys(entry.down, Ending.GIVEN_UP)
+                    self._changed(entry)
         agent.events.on_event = ledger.mark
+        datacenter = agent.config.datacenter
         for pool in agent.pools:
-            grouping = Grouping(
-                pool, agent.config.datacenter, ledger, self.wall_time, self._changed, now=now
-            )
-            self._groupings.append(grouping)
+            entries = OpenEntries(pool.name, datacenter, ledger, self.wall_time, self._changed)
+            roll_call = RollCall(pool.cluster, self._tasks, self._wake.set)
+            lan = self._groupings[0] if self._groupings else None
+            self._groupings.append(Grouping(pool, entries, roll_call, lan, now))
             self._tasks.spawn(self._wake_on(pool.cluster.changed))
+        self._leaderless = Leaderless(agent, self._groupings[0])
         self._tasks.spawn(self._wake_on(agent.cluster.members_changed))  # tags name the leader
         self._tasks.spawn(self._run())
 
@@ -92,6 +100,7 @@ class Tracker:
         self.listeners.clear()
         if self._groupings:
             self._update()
+            await self._tasks.cancel()  # the update may have begun a roll call
         seen, self._groupings = self._seen(), []
         await self.ledger.close(seen)
 
@@ -105,6 +114,51 @@ class Tracker:
         if self._groupings:
             self._update()
             self._wake.set()  # the time of the next update may have changed
+
+    async def seems_over(self, incident: Incident) -> bool:
+        """Ping the members of an open incident, and tell whether they answer again.
+
+        After a repair, the pool can take half a minute to find them. A ping that fails gives the
+        cause to an entry that lacks one.
+        """
+        pool = self._pool_of(incident)
+        entries = (e for e in self.ledger.entries.values() if e.id == incident.id and e.end is None)
+        if pool is None or (entry := next(entries, None)) is None or entry.kind is Kind.FLAPPING:
+            return False
+        if entry.kind is not Kind.MISSING and any(
+            pool.cluster.state_of(name) is State.NONE for name in entry.down
+        ):
+            return True  # from before this start; the pool has yet to confirm it
+        names = sorted(entry.down)
+        if entry.kind is Kind.LEADERLESS and not entry.count:
+            names = [server.name for server in self._agent.servers.lan_members()]
+        try:
+            results = await pool.cluster.ping(names[:MAX_FAILED], TIMEOUT)
+        except GossipError:  # the pool is closed
+            return False
+        for index, change in enumerate(entry.evidence):
+            if entry.end is None and not change.probe and (tcp := results.get(change.member)):
+                entry.evidence[index] = replace(change, probe=Probe(TIMEOUT, tcp))
+                self._changed(entry)
+        self.refresh()
+        answers = sum(tcp is None for tcp in results.values())
+        return answers > 0 and 2 * answers >= len(results)
+
+    def failed_again(self, incident: Incident) -> list[str]:
+        """Return the members of an ended incident that are failed by now."""
+        if (pool := self._pool_of(incident)) is None:
+            return []
+        return [name for name in incident.members if pool.cluster.state_of(name) is State.FAILED]
+
+    def is_held(self, incident: Incident) -> bool:
+        """Tell whether announced maintenance covers all members of an incident."""
+        if (pool := self._pool_of(incident)) is None or not incident.members:
+            return False
+        now = self._machine.clock()
+        return all(pool.absences.held_until(name) > now for name in incident.members)
+
+    def _pool_of(self, incident: Incident) -> Pool | None:
+        return next((pool for pool in self._agent.pools if pool.name == incident.pool), None)
 
     def now(self) -> float:
         """Return the Unix time."""
@@ -133,7 +187,10 @@ class Tracker:
         """Record and report what has happened, and return when to update again."""
         now = self._machine.clock()
         self._follow_clock(now)
-        due_at = min(self._follow_leader(now), *(one.update(now) for one in self._groupings))
+        schedule = Schedule(now)
+        for grouping in self._groupings:
+            grouping.update(schedule)
+        self._leaderless.update(schedule)
         news, self._news = self._news, {}
         if now >= self._expire_at:
             self._expire_at = now + EXPIRY_INTERVAL
@@ -148,7 +205,7 @@ class Tracker:
                     listener(incident)
                 except Exception:
                     log.exception("a listener to incidents failed")
-        return min(due_at, self._save_at)
+        return min(schedule.due_at, self._save_at)
 
     def _seen(self) -> float:
         """Return the time up to which the entries are complete."""
@@ -168,6 +225,7 @@ class Tracker:
             return  # a stall between the two readings would look like a step
         step, self._offset = wall - now - self._offset, wall - now
         if abs(step) >= MIN_GAP:
+            self.ledger.follow_clock(step)
             why = Gap.CLOCK_AHEAD if step > 0 else Gap.CLOCK_BACK
             self.ledger.gap(why, min(before, self.wall_time(self._updated_at)), wall)
             self._save_at, self._expire_at = now, now + EXPIRY_INTERVAL
@@ -190,34 +248,3 @@ class Tracker:
         else:
             self._stall = self.ledger.gap(Gap.STALLED, start, end)
         self._save_at = -inf
-
-    def _follow_leader(self, now: float) -> float:
-        """Open or end the incident of a missing leader, and return when to update again."""
-        agent, entry = self._agent, self._leaderless
-        if agent.leaving:  # it has resigned, and no longer hears of a successor
-            return inf
-        if agent.lacks_leader():
-            since = self._leaderless_at = self._leaderless_at or now
-            if entry is None and now < since + LEADER_SETTLING:
-                return since + LEADER_SETTLING
-            if entry is None:
-                self._open_leaderless(since)
-            return inf
-        if entry is not None:
-            entry.is_end_unseen = self._leaderless_at is None
-            met_at = self._started_at + RESUME_TIMEOUT  # until then it may not know the servers
-            if entry.is_end_unseen and not agent.leader() and now < met_at:
-                return met_at
-            entry.end = max(entry.start, self.wall_time(now))
-            self._changed(entry)
-        self._leaderless = self._leaderless_at = None
-        return inf
-
-    def _open_leaderless(self, since: float) -> None:
-        agent, datacenter = self._agent, self._agent.config.datacenter
-        last = agent.cluster.last_changes()
-        names = sorted(one.name for one in agent.servers.lan_members() if one.name in last)
-        key = identify(Kind.LEADERLESS, datacenter, [(one, last[one].incarnation) for one in names])
-        entry = self._leaderless = Entry(key, Kind.LEADERLESS, "lan", self.wall_time(since))
-        entry.subject, entry.count = datacenter, len(agent.servers.of(datacenter))
-        self._changed(entry)

@@ -2,22 +2,24 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from shlex import quote
+from typing import TYPE_CHECKING, NamedTuple
 
-from agent.monitoring.conclusions import datacenter_texts, leaderless_texts, partition_story
+from agent.monitoring.conclusions import datacenter_texts, leaderless_texts
 from agent.monitoring.incidents.entry import Gap
-from agent.monitoring.incidents.incident import Incident, Kind
+from agent.monitoring.incidents.incident import Ending, Incident, Kind
 from agent.pools.flaps import STEADY
 from agent.pools.phrases import counted, some_names
-from gossip.stories import brief_cause, flapping, tell
+from gossip.stories import brief_cause, duration, flapping, tell
 
 if TYPE_CHECKING:
     from agent.monitoring.incidents.entry import Entry
 
-__all__ = ["describe"]
+__all__ = ["describe", "lasted"]
 
 _NOT_RUNNING = "this agent was not running"
 _ASK_ANOTHER = "Read the history of another agent."
+_READ_SERVER_LOGS = "Read the logs of the servers for the cause."
 _GAPS = {
     Gap.NEW: ("before this agent's history begins", "It has no record of this time."),
     Gap.STOPPED: (_NOT_RUNNING, "It was stopped."),
@@ -45,65 +47,201 @@ _GAPS = {
 }
 
 
+_ENDINGS = {
+    Ending.RETURNED: ("is back", "are back"),
+    Ending.REMOVED: ("was removed from the pool", "were removed from the pool"),
+    Ending.GIVEN_UP: ("never returned, and was given up", "never returned, and were given up"),
+}
+_ENDED = "its process ended"
+
+
+class _Texts(NamedTuple):
+    """The fields of `Incident` with these names."""
+
+    text: str
+    reason: str = ""
+    next: str = ""
+    news: str = ""
+
+
 def describe(entry: Entry, own: str, now: float) -> Incident:
     """Return the entry as the agent named `own` tells it."""
     names = sorted(entry.members)
-    text, reason, step = _texts(entry, names, own, now)
-    if entry.is_end_unseen:
+    text, reason, step, news = _texts(entry, names, own, now)
+    if entry.ending and not (entry.kind is Kind.FAILED and entry.count):
+        text += f" ({entry.ending})"
+    if entry.is_end_unseen and entry.end is not None:
         reason += " It was over when this agent ran again, so it may have ended earlier."
-    if entry.end is not None and entry.kind in {Kind.LEADERLESS, Kind.DATACENTER}:
-        step = "Read the logs of the servers for the cause."
     return Incident(
-        entry.id, entry.kind, entry.pool, tuple(names), entry.start, entry.end, text, reason, step
+        entry.id,
+        entry.kind,
+        entry.pool,
+        tuple(entry.side or names),
+        entry.start,
+        entry.end,
+        text,
+        reason,
+        step,
+        news,
+        entry.ending,
+        unreachable=tuple(names) if entry.side else (),
     )
 
 
-def _texts(entry: Entry, names: list[str], own: str, now: float) -> tuple[str, str, str]:
-    named, is_open = some_names(names), entry.end is None
+def lasted(seconds: float) -> str:
+    """Return a duration in two units at most."""
+    minutes, rest = divmod(max(round(seconds), 0), 60)
+    if minutes >= 60:
+        return f"{minutes // 60} h {minutes % 60} m"
+    return f"{minutes} m {rest} s" if minutes else f"{rest} s"
+
+
+def _texts(entry: Entry, names: list[str], own: str, now: float) -> _Texts:
     match entry.kind:
         case Kind.FAILED:
             texts = _failed(entry, names)
+        case Kind.MISSING:
+            texts = _missing(entry, names)
         case Kind.PARTITION:
-            verb = ("is", "are") if is_open else ("was", "were")
-            rest = counted(entry.count, "member") if entry.count else "the rest"
-            text = f"{named} {verb[len(names) > 1]} cut off from {rest}"
-            texts = text, *partition_story(names, own, names[0])
-        case Kind.FLAPPING if entry.count and len(names) == 1:
-            story = flapping(names[0], entry.count, (entry.end or now) - entry.start, STEADY)
-            reason = story.text if is_open else "It has been steady since, or has left."
-            texts = f"{named} failed and returned {entry.count} times", reason, story.next
+            texts = _partition(entry, names, own)
         case Kind.FLAPPING:
-            step = flapping(names[0], 0, 0, STEADY).next
-            texts = f"{named} kept failing and returning", "Several members flapped at once.", step
+            texts = _flapping(entry, names, now)
         case Kind.DATACENTER:
-            text, reason, step = datacenter_texts("lost", [entry.subject])
-            texts = text if is_open else f"Datacenter {entry.subject} was lost", reason, step
+            texts = _datacenter(entry, names)
         case Kind.LEADERLESS:
-            text, reason, step = leaderless_texts(entry.subject, has_servers=bool(entry.count))
-            texts = text if is_open else f"{entry.subject} had no leader", reason, step
+            texts = _leaderless(entry)
         case Kind.NOT_SEEN:
-            texts = *_GAPS[Gap(entry.subject)], _ASK_ANOTHER
+            texts = _Texts(*_GAPS[Gap(entry.subject)], _ASK_ANOTHER)
         case Kind.RESTARTED:
-            texts = f"{named} left and came back", "", ""
+            texts = _Texts(f"{some_names(names)} left and came back")
         case Kind.JOINED | Kind.LEFT:
-            texts = f"{named} {entry.kind}", "", ""
+            texts = _Texts(f"{some_names(names)} {entry.kind}")
     return texts
 
 
-def _failed(entry: Entry, names: list[str]) -> tuple[str, str, str]:
+def _failed(entry: Entry, names: list[str]) -> _Texts:
     text = f"{some_names(names)} failed"
     if entry.count:
         text += " and returned, one after another"
     elif entry.end is None and 0 < len(entry.down) < len(names):
         text += f"; still down: {some_names(sorted(entry.down))}"
     if not entry.evidence:
-        return text, "Only the evidence about other members of this entry was kept.", ""
-    change, wan = entry.evidence[0], entry.pool == "wan"
-    reason, step = tell(change, wan=wan)
+        return _Texts(text, "Only the evidence about other members of this entry was kept.")
+    change = entry.evidence[0]
+    reason, step = tell(change, wan=entry.pool == "wan", successor=entry.subject)
+    cause = brief_cause(change, successor=entry.subject)
+    news = f"{text}: {cause}."
+    if len(names) > 1:
+        news = f"{text}. As for {change.member}, {cause}."
     if change.is_old_failure:
         text += " while this agent was not watching"
     elif len(names) == 1:
-        text = f"{names[0]}: {brief_cause(change)}"
-    if entry.end is not None:  # it may have returned, or have been forced to leave
-        step = f"If this was not planned, read the log of {change.member} for the cause."
-    return text, reason, step
+        text = f"{names[0]}: {cause}"
+    if entry.end is None:
+        return _Texts(text, reason, step, news)
+    news = _outcome(entry, names)
+    if len(names) == 1:
+        past = "its process had ended" if cause == _ENDED else cause
+        news += f" {past[0].upper()}{past[1:]}."
+    step = f"If this was not planned, read the log of {change.member} for the cause."
+    return _Texts(text, reason, step, news)
+
+
+def _missing(entry: Entry, names: list[str]) -> _Texts:
+    subject = "They were" if len(names) > 1 else "It was"
+    reason = f"{subject} shut down, and expected back within {duration(entry.count)}."
+    if entry.end is not None:
+        text = f"{_with_verb(names, 'was', 'were')} missing"
+        return _Texts(text, reason, news=f"{_outcome(entry, names)} {reason}")
+    down = sorted(entry.down) or names
+    text = f"{_with_verb(down, 'is', 'are')} missing"
+    argument = ("-- " if down[0].startswith("-") else "") + quote(down[0])
+    step = (
+        f"Check whether {down[0]} has booted and its agent has started. "
+        f"If it is gone for good: gossip force-leave {argument}"
+    )
+    return _Texts(text, reason, step, f"{text}. {reason}")
+
+
+def _partition(entry: Entry, lost: list[str], own: str) -> _Texts:
+    smaller = entry.side or lost
+    count = len(lost) if entry.side else entry.count
+    rest = counted(count, "member") if count else "the rest"
+    far = some_names(lost) if entry.side else "their machines"
+    if entry.end is None:
+        text = f"{_with_verb(smaller, 'is', 'are')} cut off from {rest}"
+        reason = f"Either the network is cut, or {far} are down."
+        step = f"Check the network between {own} and {lost[0]}. The parts rejoin by themselves."
+        return _Texts(text, reason, step, f"{text}. {reason}")
+    text = f"{_with_verb(smaller, 'was', 'were')} cut off from {rest}"
+    reason = f"Either the network was cut, or {far} were down."
+    if entry.side and not entry.gone:
+        reaches = _with_verb(smaller, "reaches", "reach")
+        news = f"{reaches} {rest} again {_after(entry)}.{_left_behind(entry)}"
+    else:
+        subject = "They" if len(lost) > 1 else "It"
+        news = f"{_outcome(entry, lost)} {subject} had been unreachable.{_left_behind(entry)}"
+    return _Texts(text, reason + _left_behind(entry), news=news)
+
+
+def _flapping(entry: Entry, names: list[str], now: float) -> _Texts:
+    story = flapping(names[0], entry.count, (entry.end or now) - entry.start, STEADY)
+    if entry.count and len(names) == 1:
+        text = f"{names[0]} failed and returned {entry.count} times"
+        reason = story.text
+    else:
+        text = f"{some_names(names)} kept failing and returning"
+        reason = f"{_with_verb(names, 'is', 'are')} flapping."
+    if entry.end is not None and entry.ending is None:
+        reason = "The flapping has stopped."
+    elif entry.ending is Ending.RETURNED:
+        reason = f"{_with_verb(names, 'runs', 'run')} steadily again {_after(entry)} of flapping."
+    elif entry.ending:
+        reason = f"{_outcome(entry, names)} That ends the flapping."
+    return _Texts(text, reason, story.next, reason)
+
+
+def _datacenter(entry: Entry, names: list[str]) -> _Texts:
+    if entry.end is None:
+        text, reason, step = datacenter_texts("lost", [entry.subject])
+        return _Texts(text, reason, step, f"{text}. {reason}")
+    news = f"Datacenter {entry.subject} is back {_after(entry)}."
+    if entry.ending is not Ending.RETURNED:
+        news = f"Datacenter {entry.subject} has no servers any more. {_outcome(entry, names)}"
+    reason = "All its servers had failed in the WAN pool."
+    return _Texts(f"Datacenter {entry.subject} was lost", reason, _READ_SERVER_LOGS, news)
+
+
+def _leaderless(entry: Entry) -> _Texts:
+    if entry.end is None:
+        text, reason, step = leaderless_texts(entry.subject, has_servers=bool(entry.count))
+        return _Texts(text, reason, step, f"{text}. {reason}")
+    reason = "Servers were alive, but none of them led." if entry.count else "No server was alive."
+    news = f"{entry.subject} has a leader again {_after(entry)}. {reason}"
+    if entry.ending is not Ending.RETURNED:
+        news = f"{entry.subject} goes on without servers {_after(entry)}, so it has no catalog."
+    return _Texts(f"{entry.subject} had no leader", reason, _READ_SERVER_LOGS, news)
+
+
+def _outcome(entry: Entry, names: list[str]) -> str:
+    """Say what became of each member, as in "a is back, and b was removed from the pool after 9 s"."""
+    clauses = []
+    for ending, verbs in _ENDINGS.items():
+        if group := [name for name in names if entry.gone.get(name, Ending.RETURNED) is ending]:
+            clauses.append(_with_verb(group, *verbs))
+    return f"{', and '.join(clauses)} {_after(entry)}."
+
+
+def _after(entry: Entry) -> str:
+    length = lasted((entry.end or entry.start) - entry.start)
+    return f"after at most {length}" if entry.is_end_unseen else f"after {length}"
+
+
+def _left_behind(entry: Entry) -> str:
+    if not entry.left_behind:
+        return ""
+    return f" {some_names(entry.left_behind)} did not return, which is a separate incident."
+
+
+def _with_verb(names: list[str], singular: str, plural: str) -> str:
+    return f"{some_names(names)} {plural if len(names) > 1 else singular}"

@@ -3,17 +3,29 @@
 from __future__ import annotations
 
 import re
+from dataclasses import replace
 from html import escape
 from typing import TYPE_CHECKING, Any
 
+from agent.monitoring.incidents.incident import Ending
 from agent.monitoring.incidents.listing import timestamp
+from agent.monitoring.incidents.wording import lasted
 from agent.pools.phrases import shorten, some_names
 
 if TYPE_CHECKING:
     from agent.config.schema import AgentConfig
     from agent.monitoring.incidents.incident import Incident
 
-__all__ = ["alert", "chat_text", "message", "state_of", "trial_alert", "trial_message"]
+__all__ = [
+    "alert",
+    "chat_text",
+    "message",
+    "state_of",
+    "trial_alert",
+    "trial_message",
+    "with_other_sides",
+    "with_relapse",
+]
 
 MAX_TEXT = 2000
 """Characters of a text before it is escaped."""
@@ -32,21 +44,41 @@ def state_of(incident: Incident) -> str:
 
 def message(incident: Incident, config: AgentConfig) -> dict[str, Any]:
     """Return the body for a webhook."""
-    heading = f"Open in {config.datacenter}"
-    if incident.end is not None:
-        heading = f"Resolved in {config.datacenter} after {_lasted(incident.end - incident.start)}"
     return {
         "id": incident.id,
         "state": state_of(incident),
         "kind": incident.kind.value,
         "members": incident.members,
-        "text": chat_text(f"{heading}: {incident.text}. {_story(incident)}"),
+        "unreachable": incident.unreachable,
+        "ending": incident.ending,
+        "text": chat_text(_chat_line(incident, config.datacenter)),
         "start": timestamp(incident.start),
         "end": None if incident.end is None else timestamp(incident.end),
         "pool": incident.pool,
         "datacenter": config.datacenter,
         "sender": config.node_name,
     }
+
+
+def with_other_sides(incident: Incident, cut_off: set[str]) -> Incident:
+    """Return the end of this agent's cut, told also for other agents that were `cut_off`."""
+    if cut_off <= set(incident.members):
+        return incident
+    names = sorted(cut_off.union(incident.members))
+    news = (
+        f"The network is back after {_length(incident)}. "
+        f"{some_names(names)} had been cut off from each other."
+    )
+    rest = tuple(name for name in incident.unreachable if name not in cut_off)
+    return replace(incident, members=tuple(names), unreachable=rest, news=news)
+
+
+def with_relapse(incident: Incident, failed: list[str]) -> Incident:
+    """Return the end of an incident without words of recovery, if members have `failed` since."""
+    if not failed:
+        return incident
+    news = f"{some_names(failed)} failed again. An earlier outage had lasted {_length(incident)}."
+    return replace(incident, news=news)
 
 
 def alert(incident: Incident, config: AgentConfig, expires_at: float) -> dict[str, Any]:
@@ -57,7 +89,8 @@ def alert(incident: Incident, config: AgentConfig, expires_at: float) -> dict[st
     labels = {"kind": incident.kind.value, "id": incident.id, "pool": incident.pool}
     texts = {
         "summary": incident.text,
-        "description": _story(incident),
+        "description": (incident.ending and incident.news) or _story(incident),
+        "ending": incident.ending or "",
         "members": some_names(list(incident.members), MAX_ANNOTATED) if incident.members else "",
     }
     end = expires_at if incident.end is None else incident.end
@@ -76,6 +109,8 @@ def trial_message(config: AgentConfig, now: float) -> dict[str, Any]:
         "state": "test",
         "kind": "test",
         "members": [],
+        "unreachable": [],
+        "ending": None,
         "text": _trial_text(config),
         "start": timestamp(now),
         "end": None,
@@ -115,16 +150,24 @@ def _chat_word(text: str) -> str:
     return f"{before}`{word}`{after}"
 
 
+def _chat_line(incident: Incident, datacenter: str) -> str:
+    news = incident.news or f"{incident.text}. {incident.reason}"
+    if incident.end is None:
+        step = f" Next: {incident.next}" if incident.next else ""
+        return f"Open in {datacenter}: {news}{step}"
+    if incident.ending is None:  # queued by release 0.4.0
+        return f"Closed in {datacenter} after {_length(incident)}: {incident.text}."
+    heading = "Resolved" if incident.ending is Ending.RETURNED else "Closed"
+    return f"{heading} in {datacenter}: {news}"
+
+
+def _length(incident: Incident) -> str:
+    return lasted((incident.end or incident.start) - incident.start)
+
+
 def _story(incident: Incident) -> str:
     return f"{incident.reason} Next: {incident.next}" if incident.next else incident.reason
 
 
 def _trial_text(config: AgentConfig) -> str:
     return chat_text(f"Test from {config.node_name} in {config.datacenter}: notifications arrive.")
-
-
-def _lasted(seconds: float) -> str:
-    minutes, rest = divmod(max(round(seconds), 0), 60)
-    if minutes >= 60:
-        return f"{minutes // 60} h {minutes % 60} m"
-    return f"{minutes} m {rest} s" if minutes else f"{rest} s"

@@ -6,7 +6,8 @@
 
 An agent asks for the turn and lists its messages. The others answer if they know that one was
 delivered, if they are posting, or if they ask too and their name sorts first. Silence grants the
-turn, so a lost packet, a partition or a dead agent can cause a repeat, but no loss.
+turn, so a lost packet, a partition or a dead agent can cause a repeat, but no loss. An agent whose
+own message the asker could include answers with the verb `SHARED`.
 
     payload   verb (1 byte), the receiver's tag (8 bytes), entries
     entry     a message's key (8 bytes), seconds since its delivery (float; 0 in a question)
@@ -36,10 +37,12 @@ if TYPE_CHECKING:
     from gossip.aio import Cluster
     from gossip.events import QueryReceived
 
-__all__ = ["MAX_BATCH", "Turns", "key_of", "tag_of"]
+__all__ = ["MAX_BATCH", "SenderElection", "key_of", "tag_of"]
 
 MAX_BATCH = 16
-"""Messages per turn. Their entries fit into a query."""
+"""Messages per turn."""
+MAX_KEYS = 3 * MAX_BATCH + 1
+"""Keys that a turn can concern. Their entries fit into a query."""
 MAX_DELIVERED = 2048
 """Deliveries that are remembered per receiver. A forgotten one may be repeated."""
 MIN_WINDOW = 2.0
@@ -57,6 +60,7 @@ class _Verb(IntEnum):
     ASK = 1
     BUSY = 2
     DELIVERED = 3
+    SHARED = 4
 
 
 class _State(Enum):
@@ -77,16 +81,19 @@ def key_of(incident_id: str, state: str) -> bytes:
     return hashlib.blake2b(text, digest_size=8).digest()
 
 
-class Turns:
+class SenderElection:
     """This agent's part in the agreement about one receiver.
 
     Attributes:
         delivered: the monotonic time at which any agent last delivered a message, by key.
+        sharers: the agents that answered the last question with `SHARED`.
     """
 
     def __init__(self, cluster: Cluster, tag: bytes) -> None:
         self.delivered: dict[bytes, float] = {}
-        self._cluster, self._tag = cluster, tag
+        self.sharers: set[str] = set()
+        self._cluster = cluster
+        self._tag = tag
         self._state = _State.IDLE
         self._free_at = -inf  # until then the turn is another agent's
 
@@ -114,6 +121,7 @@ class Turns:
         """Ask for the turn, and yield whether this agent has it. Then announce what it delivered."""
         try:
             self._state = _State.ASKING
+            self.sharers = set()
             if time.monotonic() < since + PATIENCE:
                 await self._ask(keys)
             if self._state is not _State.ASKING:
@@ -129,8 +137,8 @@ class Turns:
         finally:
             self._state = _State.IDLE
 
-    def hear(self, query: QueryReceived) -> bytes | None:
-        """Handle a query, and return the answer if it needs one."""
+    def hear(self, query: QueryReceived, *, shares: bytes = b"") -> bytes | None:
+        """Handle a query, and return the answer if it needs one. Our messages share the key `shares`."""
         own = self._cluster.config.name
         verb, entries = self._decode(query.payload)
         if query.source == own:
@@ -142,12 +150,14 @@ class Turns:
         if self._state is _State.POSTING or (self._state is _State.ASKING and own < query.source):
             return self._encode(_Verb.BUSY, known)
         self._give_way()
+        if any(key == shares for key, _ in entries):
+            return self._encode(_Verb.SHARED, known)
         return self._encode(_Verb.DELIVERED, known) if known else None
 
     async def _ask(self, keys: Sequence[bytes]) -> None:
         payload = _HEAD.pack(_Verb.ASK, self._tag) + b"".join(_ENTRY.pack(key, 0) for key in keys)
         with suppress(GossipError):  # an agent that cannot ask posts
-            query = self._cluster.query(NOTIFY_QUERY, payload, tags=_OURS, timeout=self._window())
+            query = self._cluster.query(NOTIFY_QUERY, payload, tags=_OURS, timeout=self.window())
             async with query as replies:
                 async for reply in replies:
                     if isinstance(reply, QueryAnswer):
@@ -155,12 +165,15 @@ class Turns:
                         self._learn(entries)
                         if verb is _Verb.BUSY:
                             self._give_way()
+                        elif verb is _Verb.SHARED and self._cluster.member(reply.node):
+                            self.sharers.add(reply.node)
 
     def _give_way(self) -> None:
         """Leave time for another agent to ask, post and announce."""
-        self._state, self._free_at = _State.IDLE, time.monotonic() + 2 * self._window()
+        self._state, self._free_at = _State.IDLE, time.monotonic() + 2 * self.window()
 
-    def _window(self) -> float:
+    def window(self) -> float:
+        """Return the seconds for which an agent waits for objections."""
         return max(self._cluster.query_timeout(), MIN_WINDOW)
 
     def _learn(self, entries: Iterable[tuple[bytes, float]]) -> None:
@@ -178,5 +191,5 @@ class Turns:
         head, entries = payload[: _HEAD.size], payload[_HEAD.size :]
         for verb in _Verb:
             if head == _HEAD.pack(verb, self._tag) and not len(entries) % _ENTRY.size:
-                return verb, list(_ENTRY.iter_unpack(entries[: MAX_BATCH * _ENTRY.size]))
+                return verb, list(_ENTRY.iter_unpack(entries[: MAX_KEYS * _ENTRY.size]))
         return None, []

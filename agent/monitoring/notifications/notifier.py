@@ -9,9 +9,11 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
 from agent.model.receivers import Format
-from agent.monitoring.notifications.outbox import AlertOutbox, Outbox, Sender, WebhookOutbox
+from agent.monitoring.notifications.alert_outbox import AlertOutbox
+from agent.monitoring.notifications.election import SenderElection, tag_of
+from agent.monitoring.notifications.outbox import Outbox, Sender
 from agent.monitoring.notifications.stored import Stored, load, save
-from agent.monitoring.notifications.turns import Turns, tag_of
+from agent.monitoring.notifications.webhook_outbox import WebhookOutbox
 from agent.net.dial import Dialer
 from agent.net.names import Names
 from gossip.serf.incoming_queries import NOTIFY_QUERY
@@ -47,7 +49,7 @@ class Notifier:
         self._agent, self._tracker = agent, tracker
         folder, self._names = agent.config.local_dir, Names()
         self._path = folder / FILE if folder else None
-        self._sender = Sender(agent.config, Dialer(self._names), self._current, self._save_soon)
+        self._sender = Sender(agent.config, Dialer(self._names), tracker, self._save_soon)
         self._running: dict[str, _Running] = {}
         self._is_loaded = False
         self._joined_at = time.monotonic() + JOIN_TIME
@@ -78,7 +80,7 @@ class Notifier:
             if count := sum(len(one.waiting) for one in stored.values()):
                 log.error("notifications for removed receivers dropped count=%d", count)
             self._is_loaded = True
-            for incident in self._current():
+            for incident in self._tracker.current():
                 self._add(incident)
             self._save_soon()
 
@@ -100,8 +102,8 @@ class Notifier:
         if receiver.format is Format.ALERTMANAGER:
             outbox = AlertOutbox(self._sender, receiver)
         else:
-            outbox = WebhookOutbox(self._sender, receiver, Turns(self._agent.cluster, tag))
-            outbox.turns.delivered = stored.delivered
+            outbox = WebhookOutbox(self._sender, receiver, SenderElection(self._agent.cluster, tag))
+            outbox.election.delivered = stored.delivered
         outbox.queue = stored.waiting
 
         async def run() -> None:
@@ -109,9 +111,6 @@ class Notifier:
             await outbox.run()
 
         return _Running(outbox, self._tasks.spawn(run()))
-
-    def _current(self) -> list[Incident]:
-        return [one for one in self._tracker.current() if one.kind.is_incident]
 
     def _add(self, incident: Incident) -> None:
         for outbox, _ in self._running.values():
@@ -135,7 +134,7 @@ class Notifier:
             state = {
                 name: Stored(
                     list(one.queue),
-                    dict(one.turns.delivered) if isinstance(one, WebhookOutbox) else {},
+                    dict(one.election.delivered) if isinstance(one, WebhookOutbox) else {},
                 )
                 for name, (one, _) in self._running.items()
             }

@@ -1,4 +1,9 @@
-"""The messages that wait for one receiver, and the attempts to deliver them in order."""
+"""The messages that wait for one receiver, and the attempts to deliver them in order.
+
+A message must be true when it is sent, which can be long after it was queued. So it follows its
+incident while it waits, the end of an incident replaces its waiting `open`, and an `open` is
+checked with a ping before it goes out.
+"""
 
 from __future__ import annotations
 
@@ -7,13 +12,14 @@ import logging
 import time
 from abc import ABC, abstractmethod
 from contextlib import suppress
+from dataclasses import dataclass
 from math import inf
 from typing import TYPE_CHECKING, NamedTuple
 
 from agent.logs.lines import Value
-from agent.monitoring.notifications.bodies import alert, message, state_of
+from agent.monitoring.notifications.bodies import state_of
+from agent.monitoring.notifications.election import MAX_BATCH
 from agent.monitoring.notifications.posting import PostError, RejectedError, post
-from agent.monitoring.notifications.turns import MAX_BATCH, key_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -21,11 +27,10 @@ if TYPE_CHECKING:
     from agent.config.schema import AgentConfig
     from agent.model.receivers import Receiver
     from agent.monitoring.incidents.incident import Incident
-    from agent.monitoring.notifications.turns import Turns
+    from agent.monitoring.incidents.tracker import Tracker
     from agent.net.dial import Dialer
-    from gossip.events import QueryReceived
 
-__all__ = ["AlertOutbox", "Outbox", "Sender", "Waiting", "WebhookOutbox"]
+__all__ = ["Outbox", "Sender", "Waiting"]
 
 log = logging.getLogger(__name__)
 
@@ -34,36 +39,51 @@ MAX_WAITING = 256
 MAX_WAIT = 24 * 3600.0
 """Seconds after which an undelivered message is dropped in the same way."""
 FIRST_RETRY, LAST_RETRY = 10.0, 300.0
-"""Seconds after a failed attempt. The pause doubles from the first value to the last."""
-START_SLACK = 30.0
-"""Seconds by which another agent may deliver an incident before it starts here."""
-REFRESH_INTERVAL = 60.0
-"""Seconds between two posts of an open alert."""
-ALERT_LIFE = 5 * REFRESH_INTERVAL
-"""Seconds after which Alertmanager ends an alert that no agent has posted again."""
-_OVER = "over"
-"""A state that is never sent. Its time is when the last end that this agent saw was delivered."""
+"""Seconds after a failed attempt. The backoff doubles from the first value to the last."""
+RECHECK = 10.0
+"""Seconds after which a message that was put off is looked at again."""
+MAX_DOUBT = 90.0
+"""Seconds for which an `open` is put off at most, while its members answer but do not rejoin."""
+SLOW_CONNECTION = 0.9
+"""Seconds after which a new connection must have needed a second try."""
 
 
 class Sender(NamedTuple):
-    """What the outboxes of an agent share. `current` returns the open incidents."""
+    """What the outboxes of an agent share."""
 
     config: AgentConfig
     dialer: Dialer
-    current: Callable[[], list[Incident]]
+    tracker: Tracker
     on_change: Callable[[], None]
 
 
-class Waiting(NamedTuple):
-    """A message. `since` is the monotonic time at which it was queued."""
+@dataclass(slots=True, eq=False)
+class Waiting:
+    """A message. Its times are monotonic, so that setting the clock changes no decision.
+
+    Attributes:
+        since: when it was queued, or last held back.
+        started_at: when its incident began.
+        due_at: it is not sent before this time.
+        doubted_at: since when its members have answered pings.
+        is_held: announced maintenance covered it at the last look.
+    """
 
     incident: Incident
     since: float
+    started_at: float
+    due_at: float = -inf
+    doubted_at: float = inf
+    is_held: bool = False
 
     @property
-    def key(self) -> bytes:
-        """The same at all agents."""
-        return key_of(self.incident.id, state_of(self.incident))
+    def is_open(self) -> bool:
+        """Whether it reports the beginning of its incident."""
+        return self.incident.end is None
+
+
+class _OutdatedError(Exception):
+    """The body stopped being true while the connection was made."""
 
 
 class Outbox(ABC):
@@ -78,38 +98,45 @@ class Outbox(ABC):
         self.queue: list[Waiting] = []
         self.problem = ""
         self._sender = sender
+        self._tracker = sender.tracker
         self._wake = asyncio.Event()
 
     def add(self, incident: Incident) -> None:
         """Queue the state of an incident, or bring its waiting message up to date."""
-        new = Waiting(incident, time.monotonic())
-        same = [at for at, one in enumerate(self.queue) if one.incident.id == incident.id]
-        if same and (last := self.queue[same[-1]]).key == new.key:
-            self.queue[same[-1]] = last._replace(incident=incident)
+        now = time.monotonic()
+        opening = next((m for m in self.queue if m.is_open and m.incident.id == incident.id), None)
+        if opening and incident.end is None:
+            opening.incident = incident
         else:
-            self.queue.append(new)
+            message = Waiting(incident, now, now - (self._tracker.now() - incident.start))
+            message.due_at = now + self._delay(incident)
+            message.is_held = self._tracker.is_held(incident)
+            if opening:
+                message.is_held |= opening.is_held
+                self.queue.remove(opening)
+            self.queue.append(message)
         if len(self.queue) > MAX_WAITING:
             self.drop(self.queue[0], f"more than {MAX_WAITING} are waiting")
         self._sender.on_change()
         self._wake.set()
 
-    def drop(self, one: Waiting, reason: str) -> None:
+    def drop(self, message: Waiting, reason: str) -> None:
         """Give up a message, and log it."""
-        self._remove(one)
+        self._remove(message)
+        incident = message.incident
         log.error(
             "notification dropped receiver=%s state=%s incident=%s reason=%s",
-            *map(Value, (self.receiver.host, state_of(one.incident), one.incident.text, reason)),
+            *map(Value, (self.receiver.host, state_of(incident), incident.text, reason)),
         )
 
     async def run(self) -> None:
         """Deliver until cancelled."""
-        pause = FIRST_RETRY
+        backoff = FIRST_RETRY
         while True:
-            for one in [one for one in self.queue if time.monotonic() - one.since > MAX_WAIT]:
-                self.drop(one, f"not delivered within {MAX_WAIT / 3600:g} hours")
-            if not self.queue:
-                pause = FIRST_RETRY
-                self._wake.clear()
+            for message in [m for m in self.queue if time.monotonic() - m.since > MAX_WAIT]:
+                self.drop(message, f"not delivered within {MAX_WAIT / 3600:g} hours")
+            if not self._due():
+                backoff = FIRST_RETRY
                 await self._wait()
             try:
                 await self._attempt()
@@ -117,123 +144,105 @@ class Outbox(ABC):
                 self.problem = str(error)
                 log.warning(
                     "cannot notify receiver=%s error=%s retry_seconds=%g",
-                    *(Value(self.receiver.host), Value(error), pause),
+                    *(Value(self.receiver.host), Value(error), backoff),
                 )
-                await asyncio.sleep(pause)
-                pause = min(2 * pause, LAST_RETRY)
-
-    async def _wait(self) -> None:
-        """Return when there may be something to send."""
-        await self._wake.wait()
+                await self._back_off(backoff)
+                backoff = min(2 * backoff, LAST_RETRY)
 
     @abstractmethod
     async def _attempt(self) -> None:
         """Send what is due, and remove it from the queue. Raise `PostError` to be tried again."""
 
+    def _delay(self, _incident: Incident) -> float:
+        """Return the seconds for which a new message waits."""
+        return 0.0
+
+    def _idle_until(self) -> float:
+        """Return when the next attempt is due, unless a message is added."""
+        now = time.monotonic()
+        return min((m.due_at for m in self.queue if m.due_at > now), default=inf)
+
+    async def _wait(self) -> None:
+        self._wake.clear()
+        seconds = self._idle_until() - time.monotonic()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(min(seconds + 0.01, RECHECK if self.queue else MAX_WAIT)):
+                await self._wake.wait()
+
+    async def _back_off(self, seconds: float) -> None:
+        """Wait, but only until this agent is no longer cut off. The receiver may then be in reach."""
+        began_at = time.monotonic()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                while not any(
+                    m.since > began_at and m.incident.unreachable and not m.is_open
+                    for m in self.queue
+                ):
+                    self._wake.clear()
+                    await self._wake.wait()
+
+    def _due(self) -> list[Waiting]:
+        """Return the messages to send now. None overtakes an earlier one with its ID."""
+        now = time.monotonic()
+        due: list[Waiting] = []
+        put_off: set[str] = set()
+        for message in self.queue:
+            if message.is_open and message.due_at <= now:
+                message.is_held = self._tracker.is_held(message.incident)
+                if message.is_held:
+                    message.since = now
+                    message.due_at = now + RECHECK
+            if message.due_at > now or message.incident.id in put_off:
+                put_off.add(message.incident.id)
+            else:
+                due.append(message)
+        return due
+
+    async def _verify(self, messages: list[Waiting]) -> None:
+        """Put off each `open` whose members answer again. Its end will soon replace it."""
+
+        async def verify(message: Waiting) -> None:
+            if not await self._tracker.seems_over(message.incident):
+                message.doubted_at = inf
+                return
+            now = time.monotonic()
+            message.doubted_at = min(message.doubted_at, now)
+            if now < message.doubted_at + MAX_DOUBT:
+                message.due_at = now + RECHECK
+
+        await asyncio.gather(*(verify(m) for m in messages[:MAX_BATCH] if m.is_open))
+
     async def _post(self, body: object, sent: list[Waiting]) -> bool:
-        """Send a body and remove its messages. Return False if the receiver rejects it."""
+        """Send a body, and remove its messages. Return whether the receiver took it."""
+        began_at = time.monotonic()
+
+        async def connected() -> None:
+            # It may be the very repair of the network that has let this connection through.
+            is_slow = time.monotonic() - began_at > SLOW_CONNECTION
+            await self._verify([m for m in sent if is_slow or m.incident.unreachable])
+            if not set(sent) <= set(self._due()):
+                raise _OutdatedError
+
         try:
-            await post(self._sender.dialer, self.receiver, body)
+            await post(self._sender.dialer, self.receiver, body, connected)
+        except _OutdatedError:
+            return False
         except RejectedError as error:
             self.problem = str(error)
-            for one in sent:
-                self.drop(one, self.problem)
+            for message in sent:
+                self.drop(message, self.problem)
             return False
         self.problem = ""
-        for one in sent:
-            self._remove(one)
+        for message in sent:
+            self._remove(message)
+            incident = message.incident
             log.info(
                 "notified receiver=%s state=%s incident=%s",
-                *map(Value, (self.receiver.host, state_of(one.incident), one.incident.text)),
+                *map(Value, (self.receiver.host, state_of(incident), incident.text)),
             )
         return True
 
-    def _remove(self, one: Waiting) -> None:
-        """Remove a message, also if `add` has brought it up to date meanwhile."""
-        for at, other in enumerate(self.queue):
-            if other.since == one.since and other.key == one.key:
-                del self.queue[at]
-                self._sender.on_change()
-                return
-
-
-class WebhookOutbox(Outbox):
-    """Posts each message that no other agent has delivered."""
-
-    def __init__(self, sender: Sender, receiver: Receiver, turns: Turns) -> None:
-        super().__init__(sender, receiver)
-        self.turns = turns
-
-    def hear(self, query: QueryReceived) -> bytes | None:
-        """Handle another agent's query, and return the answer if it needs one."""
-        answer = self.turns.hear(query)
-        self._remove_delivered()
-        return answer
-
-    async def _attempt(self) -> None:
-        since = time.monotonic()
-        while self._remove_delivered():
-            await self.turns.pause(since)
-            if not self._remove_delivered():
-                return
-            keys = [one.key for one in self.queue[:MAX_BATCH]]
-            async with self.turns.take(keys, since) as is_ours:
-                if is_ours:
-                    await self._post_batch(keys)
-                    return
-
-    async def _post_batch(self, keys: list[bytes]) -> None:
-        for key in keys:
-            if not self._remove_delivered() or (one := self.queue[0]).key != key:
-                continue
-            if await self._post(message(one.incident, self._sender.config), [one]):
-                self.turns.note(key, time.monotonic())
-                self._note_end(one)
-
-    def _remove_delivered(self) -> bool:
-        """Remove the messages that some agent has delivered. Return whether any are left."""
-        undelivered: set[str] = set()
-        for one in list(self.queue):
-            if one.incident.id in undelivered or not self._is_delivered(one):
-                undelivered.add(one.incident.id)
-            else:
-                self._remove(one)
-                self._note_end(one)
-                self.problem = self.problem if self.queue else ""
-        return bool(self.queue)
-
-    def _is_delivered(self, one: Waiting) -> bool:
-        """An ID can recur, so a delivery counts only if it cannot be about an earlier incident."""
-        incident, delivered = one.incident, self.turns.delivered
-        opened_at, resolved_at, earlier_end = (
-            delivered.get(key_of(incident.id, state), -inf) for state in ("open", "resolved", _OVER)
-        )
-        started_at = incident.start - time.time() + time.monotonic()
-        if incident.end is not None:
-            return resolved_at > max(started_at - START_SLACK, opened_at)
-        if resolved_at < started_at:
-            earlier_end = max(earlier_end, resolved_at)
-        return opened_at > max(started_at - START_SLACK, earlier_end)
-
-    def _note_end(self, one: Waiting) -> None:
-        if one.incident.end is not None:
-            self.turns.note(key_of(one.incident.id, _OVER), self.turns.delivered[one.key])
-
-
-class AlertOutbox(Outbox):
-    """Posts to Alertmanager without asking other agents, because it merges equal alerts."""
-
-    async def _wait(self) -> None:
-        with suppress(TimeoutError):
-            async with asyncio.timeout(REFRESH_INTERVAL if self._sender.current() else None):
-                await self._wake.wait()
-
-    async def _attempt(self) -> None:
-        sent = list(self.queue)
-        ended = [one.incident for one in sent if one.incident.end is not None]
-        newest = {one.id: one for one in (*ended, *self._sender.current())}
-        expires_at = time.time() + ALERT_LIFE
-        if body := [alert(one, self._sender.config, expires_at) for one in newest.values()]:
-            await self._post(body, sent)
-        for one in sent:
-            self._remove(one)
+    def _remove(self, message: Waiting) -> None:
+        if message in self.queue:
+            self.queue.remove(message)
+            self._sender.on_change()

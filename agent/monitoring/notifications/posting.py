@@ -20,6 +20,8 @@ from agent.net.names import Names
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
     from agent.config.schema import AgentConfig
     from agent.model.receivers import Receiver
 
@@ -38,13 +40,18 @@ class RejectedError(PostError):
     """The receiver objects to this body, so sending it again would not help."""
 
 
-async def post(dialer: Dialer, receiver: Receiver, body: object) -> None:
-    """Send JSON. Raise `PostError` unless the answer is 2xx."""
+async def post(
+    dialer: Dialer,
+    receiver: Receiver,
+    body: object,
+    connected: Callable[[], Awaitable[None]] | None = None,
+) -> None:
+    """Send JSON, unless `connected` raises first. Raise `PostError` unless the answer is 2xx."""
     # A name may be invalid UTF-8, for which strict parsers would refuse the whole body.
     data = json.dumps(body, ensure_ascii=False).encode("utf-8", "replace")
     request = Request(receiver.url, "POST", [("Content-Type", "application/json")], data)
     try:
-        async with asyncio.timeout(TIMEOUT), send(dialer, request) as response:
+        async with asyncio.timeout(TIMEOUT), send(dialer, request, connected) as response:
             status = response.status
     except TimeoutError:
         raise PostError(f"no answer within {TIMEOUT:g}s") from None

@@ -3,6 +3,7 @@
     {"Version": 1, "Outboxes": {"TAG FORMAT": {"Waiting": [[incident, time]], "Delivered": {key: time}}}}
 
 Times are Unix times in the file, and monotonic times in memory. The file has no URL.
+Release 0.4.0 neither writes nor reads an incident's `news`, `ending` and `unreachable`.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from dataclasses import asdict
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from agent.logs.lines import Value
-from agent.monitoring.incidents.incident import Incident, Kind
+from agent.monitoring.incidents.incident import Ending, Incident, Kind
 from agent.monitoring.notifications.outbox import Waiting
 from gossip.system.files import remove_unfinished, write_private
 
@@ -77,7 +78,10 @@ def _stored(values: Any) -> Stored:
         return time.monotonic() - max(time.time() - _time(at), 0)
 
     return Stored(
-        [Waiting(_incident(one), monotonic(since)) for one, since in values["Waiting"]],
+        [
+            Waiting(_incident(one), monotonic(since), monotonic(one["start"]))
+            for one, since in values["Waiting"]
+        ],
         {bytes.fromhex(key): monotonic(at) for key, at in values["Delivered"].items()},
     )
 
@@ -88,6 +92,9 @@ def _incident(values: Any) -> Incident:
         members=tuple(map(str, values["members"])),
         start=_time(values["start"]),
         end=None if values["end"] is None else _time(values["end"]),
+        news=str(values.get("news", "")),
+        ending=Ending(values["ending"]) if values.get("ending") else None,
+        unreachable=tuple(map(str, values.get("unreachable", ()))),
         **{name: str(values[name]) for name in ("id", "pool", "text", "reason", "next")},
     )
 

@@ -12,8 +12,8 @@ import pytest
 from agent.config.parse import parse
 from agent.config.schema import AgentConfigError
 from agent.model.receivers import Format, Receiver
-from agent.monitoring.incidents.incident import Incident, Kind
-from agent.monitoring.notifications import outbox, stored, turns
+from agent.monitoring.incidents.incident import Ending, Incident, Kind
+from agent.monitoring.notifications import alert_outbox, election, outbox, stored
 from agent.monitoring.notifications.bodies import chat_text
 from gossip.serf.incoming_queries import NOTIFY_QUERY
 from tests.support.agents import eventually, running
@@ -64,7 +64,7 @@ class Scene:
         return self.report(one, names)
 
     def end(self, incident, names=None):
-        self.report(replace(incident, end=time.time()), names)
+        self.report(replace(incident, end=time.time(), ending=Ending.RETURNED, news="Back."), names)
 
     async def overview(self, name):
         return (await self.agents[name].get("/v1/agent/overview")).json
@@ -73,7 +73,7 @@ class Scene:
 @pytest.fixture
 async def scene(monkeypatch):
     set_wall_clock(monkeypatch, asyncio.get_running_loop().here().wall)
-    monkeypatch.setattr(turns, "random", random.Random(1))
+    monkeypatch.setattr(election, "random", random.Random(1))
     async with AsyncExitStack() as stack:
         yield Scene(stack)
 
@@ -102,10 +102,7 @@ async def test_each_receiver_is_told_once_by_the_agents_that_have_it(scene, capl
     wanted = [(state, "failed", one.id) for state in ("open", "resolved") for one in incidents]
     assert chat.told == pager.told == wanted
     assert chat.bodies[0]["text"] == "Open in dc1: db-00: its process ended. R. Next: N."
-    assert (
-        chat.bodies[20]["text"]
-        == "Resolved in dc1 after 1 m 0 s: db-00: its process ended. R. Next: N."
-    )
+    assert chat.bodies[20]["text"] == "Resolved in dc1: Back."
     assert [one.message for one in caplog.records if one.levelname != "INFO"] == []
     await scene.agents["k"].agent.cluster.fire("last")
     assert (await anext(heard)).name == "last"
@@ -152,8 +149,10 @@ async def test_the_only_agent_that_reaches_the_receiver_gets_its_turn(scene, fai
     await scene.start("abcz", chat)
     chat.status = lambda body: 200 if body["sender"] == "z" else failure
 
-    scene.end(scene.open())
-    await asyncio.sleep(turns.PATIENCE + QUIET)
+    incident = scene.open()
+    await asyncio.sleep(election.PATIENCE + QUIET)
+    scene.end(incident)
+    await asyncio.sleep(election.PATIENCE + QUIET)
 
     assert chat.told == [OPEN, RESOLVED]
 
@@ -165,7 +164,9 @@ async def test_an_id_that_recurs_is_sent_again_also_if_only_one_agent_sees_it(sc
 
     for names in ("ab", "ab", "b", "a"):
         count = len(chat.bodies)
-        scene.end(scene.open(names=names), names)
+        incident = scene.open(names=names)
+        await chat.has(count + 1)
+        scene.end(incident, names)
         await chat.has(count + 2)
         await asyncio.sleep(1)
     await asyncio.sleep(QUIET)
@@ -197,7 +198,8 @@ async def test_a_receiver_that_is_down_is_named_and_tried_again_also_after_a_res
     assert "HTTP 503" in seen["Reason"]
     assert len(times) == 8
     assert times[-1] - times[-2] < outbox.LAST_RETRY + 5
-    assert chat.told[1:3] == [OPEN, RESOLVED]
+    assert chat.told[1] == RESOLVED
+    assert OPEN not in chat.told
     assert (await scene.overview("a"))["Problems"] == []
     assert SECRET not in f"{seen} {caplog.text} {(tmp_path / 'notifications.json').read_text()}"
 
@@ -229,7 +231,7 @@ async def test_malformed_queries_change_nothing(scene, caplog):
     chat = await scene.hook()
     await scene.start("a", chat)
     await scene.start("b")
-    head, key = b"\x03" + turns.tag_of(chat.url), turns.key_of("db", "open")
+    head, key = b"\x03" + election.tag_of(chat.url), election.key_of("db", "open")
     caplog.clear()
 
     for payload in (b"", head + key, head + key + b"\xff" * 4, b"\x09" + head[1:] + key + bytes(4)):
@@ -258,6 +260,7 @@ async def test_each_side_of_a_partition_sends_once(scene):
 
     assert sorted(body["sender"] in "abc" for body in opened) == [False, True]
     assert {(body["state"], body["kind"]) for body in opened} == {("open", "partition")}
+    assert len({(body["id"], *body["members"]) for body in opened}) == 1
     resolved = chat.bodies[2:]
     assert {body["state"] for body in resolved} == {"resolved"}
     assert sorted(body["id"] for body in resolved) == sorted({body["id"] for body in opened})
@@ -270,7 +273,7 @@ async def test_an_open_alert_is_posted_again_before_it_expires(scene):
     await scene.start("b", pool=WATCHFUL)
 
     await scene.stop("b")
-    await manager.has(3, within=3 * outbox.REFRESH_INTERVAL)
+    await manager.has(3, within=3 * alert_outbox.REFRESH_INTERVAL)
 
     (first,), (last,) = manager.bodies[0], manager.bodies[-1]
     assert first["labels"] == last["labels"]

@@ -75,6 +75,6 @@ async def test_a_kill_a_partition_and_a_restart_of_the_observer(tmp_path):
         ]
         assert [event["Name"] for event in history["Events"]] == ["deploy"]
         text = await play.command("history", "-since=1h")
-        assert "partition  web-4 and web-5 were cut off from 3 members\n" in text
+        assert "partition  web-4 and web-5 were cut off from 3 members (returned)\n" in text
         assert "not seen   this agent was not running\n" in text
         assert before[0]["Reason"] in await play.command("explain", "web-2")

@@ -116,6 +116,24 @@ class GroupingMachine(RuleBasedStateMachine):
         lasting = {name for name, at in self.failed_at.items() if self.loop.time() - at > LASTING}
         assert lasting <= listed
 
+    @invariant()
+    def open_incidents_share_no_id(self):
+        ids = [entry.id for entry in self.open_entries()]
+        assert len(ids) == len(set(ids))
+
+    @invariant()
+    def each_end_has_a_true_reason(self):
+        opened = set()
+        for incident, failed in self.heard:
+            assert (incident.end is None) == (incident.ending is None)
+            if incident.end is None:
+                opened.add(incident.id)
+            elif incident.id in opened:  # one that never opened is reported some time after its end
+                opened.remove(incident.id)
+                assert incident.ending != "returned" or failed.isdisjoint(
+                    incident.unreachable or incident.members
+                )
+
     def open_entries(self):
         return [entry for entry in self.tracker.ledger.entries.values() if entry.end is None]
 

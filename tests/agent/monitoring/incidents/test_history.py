@@ -63,35 +63,36 @@ async def test_a_failure_opens_after_settling_and_ends_with_the_return():
         assert agent.monitor.incidents.current() == heard != []
         others.join("a")
         (entry,) = await entries(agent)
-    assert (entry["Text"], round(seconds(entry))) == ("a: its process ended", 250)
+    assert (entry["Text"], round(seconds(entry))) == ("a: its process ended (returned)", 250)
     assert "TCP was refused" in entry["Reason"]
     assert [(one.id, one.end is None) for one in heard] == [(entry["ID"], x) for x in (True, False)]
 
 
 @pytest.mark.parametrize("between", [1, 10])
 async def test_a_healed_partition_is_one_entry_however_its_failures_arrive(between):
-    async with watching(*"abcde") as (agent, others):
+    async with watching(*"abcdef") as (agent, others):
         for name in "abc":
             others.fail(name, tcp=Tcp.UNREACHABLE)
             await asyncio.sleep(between)
         await asyncio.sleep(SETTLED)
-        assert await lines(agent) == [("a, b and c are cut off from 3 members", True)]
+        assert await lines(agent) == [("a, b and c are cut off from 4 members", True)]
         others.join(*"abc")
         others.fail("d")  # a verdict from the other side
         others.join("d")
         await asyncio.sleep(SETTLED)
-        assert await lines(agent) == [("a, b and c were cut off from 3 members", False)]
+        assert await lines(agent) == [("a, b and c were cut off from 4 members (returned)", False)]
         assert agent.monitor.incidents.current() == []
 
 
 async def test_a_member_that_stays_down_after_a_partition_is_a_failure():
-    async with watching(*"abcde") as (agent, others):
+    async with watching(*"abcdef") as (agent, others):
         others.fail(*"abc", tcp=Tcp.UNREACHABLE)
         await asyncio.sleep(100)
         others.join(*"ab")
         await asyncio.sleep(100)
         partition, failure = await entries(agent)
     assert (round(seconds(partition)), failure["Members"], failure["End"]) == (100, ["c"], None)
+    assert (partition["Members"], partition["Ending"]) == (["a", "b"], "returned")
 
 
 async def test_flapping_is_one_entry_and_a_lasting_failure_is_another():
@@ -104,8 +105,58 @@ async def test_flapping_is_one_entry_and_a_lasting_failure_is_another():
         assert await lines(agent) == [("a failed and returned 7 times", True)]
         others.fail("a", tcp=Tcp.REFUSED)
         await asyncio.sleep(400)
-        expected = [("a failed and returned 7 times", False), ("a: its process ended", True)]
+        expected = [("a failed and returned 7 times", True), ("a: its process ended", True)]
         assert await lines(agent) == expected
+        others.begin_to_leave("a")
+        assert [entry["Ending"] for entry in await entries(agent)] == ["removed", "removed"]
+
+
+async def test_an_agent_that_is_cut_off_names_itself_and_not_the_leader():
+    async with watching(*"abcde") as (agent, others):
+        for _ in range(4):  # a loose cable
+            others.silent = set("abcde")
+            agent.agent.had_server = True
+            others.fail(*"ab", tcp=Tcp.UNREACHABLE)
+            await asyncio.sleep(15)
+            others.fail("c")
+            await asyncio.sleep(10)
+            (incident,) = agent.monitor.incidents.current()
+            assert (incident.members, incident.unreachable) == (("one",), tuple("abcde"))
+            others.silent = set()
+            agent.agent.had_server = False
+            others.join(*"abc")
+            await asyncio.sleep(5)
+        assert await lines(agent) == [("one was cut off from 5 members (returned)", False)] * 4
+
+
+async def test_an_incident_says_how_it_ended():
+    async with watching(*"abcd") as (agent, others):
+        heard = []
+        agent.monitor.incidents.listeners.append(heard.append)
+        agent.agent.cluster.set_reconnect_timeout(100)
+        others.fail(*"abc", tcp=Tcp.REFUSED)
+        await asyncio.sleep(27)
+        others.join("a")
+        await agent.put("/v1/agent/force-leave/b?prune")
+        await asyncio.sleep(200)
+        endings = [entry["Ending"] for entry in await entries(agent)]
+    assert endings == ["returned", "removed", "given up"]
+    assert heard[0].news == "a failed: its process ended."
+    assert heard[3].news == "a is back after 27 s. Its process had ended."
+    assert heard[4].news.startswith("b was removed from the pool after 27 s.")
+    assert heard[5].news.startswith("c never returned, and was given up after 1 m")
+
+
+@pytest.mark.parametrize("step", [3 * 3600, -3600])
+async def test_an_incident_keeps_its_length_when_the_clock_is_set(monkeypatch, step):
+    async with watching(*"ab") as (agent, others):
+        others.fail("a", tcp=Tcp.REFUSED)
+        await asyncio.sleep(10)
+        wall = VirtualMachine.wall
+        monkeypatch.setattr(VirtualMachine, "wall", lambda self: wall(self) + step)
+        await asyncio.sleep(5)
+        others.join("a")
+        assert [round(seconds(entry)) for entry in await entries(agent)] == [15]
 
 
 @pytest.mark.parametrize(
@@ -159,7 +210,7 @@ async def test_a_lost_datacenter_and_a_missing_leader_are_incidents():
         assert await lines(web) == [("dc1 has no leader: catalog and keys are down", True)]
         async with server("two", "dc1", dev=True, pool=STEADY) as two:
             await join(web, two)
-            assert await lines(web) == [("dc1 had no leader", False)]
+            assert await lines(web) == [("dc1 had no leader (returned)", False)]
 
 
 async def test_an_agent_that_joins_later_gives_a_failure_the_same_id():
@@ -204,8 +255,8 @@ async def test_a_restart_resumes_or_ends_incidents_and_explain_knows_the_past(tm
     assert (gap["Text"], round(seconds(gap))) == ("this agent was not running", 12)
     assert [(one["Name"], one["Count"]) for one in events] == [("deploy", 2)]
     assert [(one["State"], one["Past"][-1]["Text"]) for one in told] == [
-        ("alive", "b: its process ended"),
-        ("forgotten", "c: its process ended"),
+        ("alive", "b: its process ended (returned)"),
+        ("forgotten", "c: its process ended (removed)"),
     ]
 
 

@@ -69,9 +69,9 @@ async def test_a_kill_leaves_a_gap_from_the_last_write(path):
 
 
 async def test_a_file_of_a_newer_release_is_kept_aside(path, caplog):
-    path.write_bytes(newer := b"gossip-history 2\nsomething else")
+    path.write_bytes(newer := b"gossip-history 3\nsomething else")
     await add(ledger := await opened(path), "a")
-    assert (ledger.horizon.why, "version 2" in caplog.text) == (Gap.UNREADABLE, True)
+    assert (ledger.horizon.why, "version 3" in caplog.text) == (Gap.UNREADABLE, True)
     assert path.with_suffix(".unread").read_bytes() == newer
     assert (await opened(path)).horizon.why is Gap.UNREADABLE
 
@@ -122,4 +122,8 @@ async def test_a_file_of_version_1_opens_whole(path, caplog):
         "web-4 and web-5 were cut off from 3 members",
     ]
     assert [mark.name for mark in ledger.marks.values()] == ["deploy"]
+
+    await ledger.close(now())
+    assert path.read_bytes().startswith(b"gossip-history 2\n")
+    assert (await opened(path)).entries.keys() >= ledger.entries.keys()
     assert caplog.text == ""

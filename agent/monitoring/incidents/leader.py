@@ -1,0 +1,75 @@
+"""Keeps an incident open while this agent's datacenter has no leader."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from agent.monitoring.incidents.entry import Entry, identify
+from agent.monitoring.incidents.incident import Ending, Kind
+from gossip.events import MemberStatus
+
+if TYPE_CHECKING:
+    from agent.agent import Agent
+    from agent.monitoring.incidents.grouping import Grouping
+    from agent.monitoring.incidents.schedule import Schedule
+
+__all__ = ["Leaderless"]
+
+SETTLING = 5.0
+"""Seconds without a leader that make an incident. An ordinary start or handover takes less."""
+
+
+class Leaderless:
+    """Follows the leader. `lan` says whether this agent can see enough to judge."""
+
+    def __init__(self, agent: Agent, lan: Grouping) -> None:
+        self._agent = agent
+        self._lan = lan
+        self._entries = lan.entries
+        stored = lan.entries.ledger.entries.values()
+        self._entry = next((e for e in stored if e.kind is Kind.LEADERLESS and e.end is None), None)
+        self._lacking_since: float | None = None
+
+    def update(self, schedule: Schedule) -> None:
+        """Open or end the incident."""
+        if self._agent.leaving:  # it has resigned, and no longer hears of a successor
+            return
+        if not self._agent.lacks_leader():
+            self._end(schedule)
+            self._lacking_since = None
+            return
+        if self._entry is None and self._lan.is_cut_off(schedule):
+            self._lacking_since = None  # the leader may be well on the other side
+            return
+        since = self._lacking_since = self._lacking_since or schedule.now
+        if not (self._entry or schedule.waits_until(since + SETTLING) or self._lan.is_undecided):
+            self._open(since)
+
+    def _open(self, since: float) -> None:
+        servers = self._agent.servers
+        datacenter = self._entries.datacenter
+        last = self._agent.cluster.last_changes()
+        names = sorted(server.name for server in servers.lan_members() if server.name in last)
+        key = identify(Kind.LEADERLESS, datacenter, [(n, last[n].incarnation) for n in names])
+        start = self._entries.wall_time(since)
+        alive = len(servers.of(datacenter))
+        self._entry = Entry(key, Kind.LEADERLESS, "lan", start, subject=datacenter, count=alive)
+        self._entries.changed(self._entry)
+
+    def _end(self, schedule: Schedule) -> None:
+        if (entry := self._entry) is None:
+            return
+        servers = self._agent.servers
+        if self._agent.leader() or servers.of(servers.datacenter):
+            entry.ending = Ending.RETURNED
+        elif self._lan.knows_pool(schedule) and not self._expects_server():
+            entry.ending = Ending.REMOVED  # this agent was restarted in a pool without servers
+        else:
+            return
+        entry.is_end_unseen = self._lacking_since is None
+        entry.end = max(entry.start, self._entries.wall_time(schedule.now))
+        self._entries.changed(entry)
+        self._entry = None
+
+    def _expects_server(self) -> bool:
+        return any(m.status is MemberStatus.FAILED for m in self._agent.servers.lan_members())

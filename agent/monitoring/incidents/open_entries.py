@@ -1,0 +1,166 @@
+"""The open incidents of one pool, and the steps in the life of each.
+
+    begin --> add, for each member --> release, for each member --> end
+
+An entry never changes its kind or its ID. If a failure turns out to be part of something larger, it
+runs to its end for the listeners, but is *covered*: the history lists only the larger entry.
+Arguments named `at` are monotonic; entries have Unix times.
+"""
+
+from __future__ import annotations
+
+from math import inf
+from typing import TYPE_CHECKING, TypeVar
+
+from agent.monitoring.incidents.entry import MAX_MEMBERS, Entry, identify
+from agent.monitoring.incidents.incident import Ending, Kind
+from gossip.swim.evidence import State
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
+
+    from agent.monitoring.incidents.ledger import Ledger
+    from gossip.swim.evidence import Change
+
+__all__ = ["MAX_SEPARATE", "RUNNING", "OpenEntries", "groups"]
+
+MAX_SEPARATE = 3
+"""Members that fail or flap together and still get an entry each."""
+MAX_OPEN = 256
+"""Open entries of one kind. More members are added to the newest."""
+MAX_EVIDENCE = 8
+"""Failures per entry whose evidence is kept."""
+RUNNING = frozenset({State.ALIVE, State.SUSPECT})
+"""The states in which a member counts as back."""
+
+_T = TypeVar("_T")
+
+
+def groups(items: list[_T]) -> list[list[_T]]:
+    """Split simultaneous troubles into entries: one each if they are few, else one for all."""
+    if len(items) > MAX_SEPARATE:
+        return [items]
+    return [[item] for item in items]
+
+
+class OpenEntries:
+    """Starts with the entries that the previous start left open.
+
+    Attributes:
+        wall_time: turns a monotonic time into a Unix time.
+        changed: reports an entry that has opened, changed or ended.
+    """
+
+    def __init__(
+        self,
+        pool: str,
+        datacenter: str,
+        ledger: Ledger,
+        wall_time: Callable[[float], float],
+        changed: Callable[[Entry], None],
+    ) -> None:
+        self.datacenter = datacenter
+        self.ledger = ledger
+        self.wall_time = wall_time
+        self.changed = changed
+        self._pool = pool
+        self._open = [
+            entry
+            for entry in ledger.entries.values()
+            if entry.pool == pool and entry.end is None and entry.kind is not Kind.LEADERLESS
+        ]
+
+    def of(self, *kinds: Kind) -> list[Entry]:
+        """Return the entries of these kinds, oldest first."""
+        return [entry for entry in self._open if entry.kind in kinds]
+
+    def down(self, kind: Kind) -> set[str]:
+        """Return the members for which an incident of this kind is not over."""
+        return {name for entry in self.of(kind) for name in entry.down}
+
+    def by_failed_member(self) -> dict[str, list[Entry]]:
+        """Return the entries that wait for each failed member."""
+        found: dict[str, list[Entry]] = {}
+        for entry in self.of(Kind.FAILED, Kind.PARTITION, Kind.DATACENTER):
+            for name in entry.down:
+                found.setdefault(name, []).append(entry)
+        return found
+
+    def identify(self, kind: Kind, name: str, version: object) -> str:
+        """Return an ID that other agents derive too, and that no open entry has.
+
+        `version` is usually the member's incarnation. That can repeat after a restart.
+        """
+        key = identify(kind, self._pool, self.datacenter, name, version)
+        taken = {entry.id for entry in self._open}
+        while key in taken:
+            key = identify(kind, key)
+        return key
+
+    def begin(self, kind: Kind, key: str, at: float) -> Entry:
+        """Return a new entry, which is reported once it has members. At the limit, reuse the last."""
+        others = self.of(kind)
+        if len(others) >= MAX_OPEN and len(others[-1].members) < MAX_MEMBERS:
+            return others[-1]
+        entry = Entry(key, kind, self._pool, self.wall_time(at))
+        self._open.append(entry)
+        return entry
+
+    def begin_with(self, kind: Kind, changes: list[Change]) -> Entry:
+        """Open an entry for these changes."""
+        first = min((change.member, change.incarnation) for change in changes)
+        entry = self.begin(kind, self.identify(kind, *first), min(change.at for change in changes))
+        self.add(entry, changes)
+        return entry
+
+    def add(self, entry: Entry, changes: Iterable[Change]) -> None:
+        """Count the members of these changes as down."""
+        for change in changes:
+            self.add_member(entry, change.member, change.at)
+            if entry.kind is Kind.FAILED and len(entry.evidence) < MAX_EVIDENCE:
+                entry.evidence.append(change)
+
+    def add_member(self, entry: Entry, name: str, at: float) -> None:
+        """Count one member as down."""
+        entry.members.setdefault(name, round(self.wall_time(at), 3))
+        entry.down.add(name)
+        entry.gone.pop(name, None)
+        self.changed(entry)
+
+    def release(self, entry: Entry, name: str, at: float, ending: Ending) -> None:
+        """Note that the incident is over for one member. It ends with the last one."""
+        if entry.end is not None:
+            return
+        entry.down.discard(name)
+        if ending is not Ending.RETURNED:
+            entry.gone[name] = ending
+        if entry.down:
+            self.changed(entry)
+        else:
+            self.end(entry, at)
+
+    def end(self, entry: Entry, at: float) -> None:
+        """End an incident. The caller finds another entry for those that are still down."""
+        self._open.remove(entry)
+        entry.end = max(entry.start, self.wall_time(at))
+        entry.ending = max(entry.gone.values(), key=list(Ending).index, default=Ending.RETURNED)
+        entry.left_behind = sorted(entry.down)
+        for name in entry.left_behind:
+            del entry.members[name]
+        for other in self._open:
+            if other.is_covered and not other.down.isdisjoint(entry.down):
+                other.is_covered = False
+                self.ledger.put(other)
+        entry.down.clear()
+        self.changed(entry)
+
+    def cover(self, larger: Entry) -> None:
+        """Take the failures that `larger` includes off the list."""
+        for entry in self.ledger.entries.values():
+            if entry.kind is not Kind.FAILED or entry.pool != larger.pool or entry.is_covered:
+                continue
+            overlaps = (entry.end or inf) >= larger.start - 0.01
+            if overlaps and entry.members.keys() <= larger.members.keys():
+                entry.is_covered = True
+                larger.start = min(larger.start, entry.start)
+                self.ledger.put(entry)

@@ -1,0 +1,205 @@
+"""Recognizes the failures that belong to a partition, and on which side this agent is.
+
+    CALM --many unreachable at once--> GROWING --none for a minute--> STANDING
+      ^                                   |                              |
+      +------------ MERGING <-------------+------- members return -------+
+
+Both sides name the smaller side, and derive the ID from its first member. The larger side takes it
+from the failures. The smaller one takes it from a roll call, because it declares failures slowly.
+An entry's `members` are always those that this agent lost; `side` is set on the smaller side.
+"""
+
+from __future__ import annotations
+
+from enum import Enum, auto
+from math import inf
+from typing import TYPE_CHECKING, NamedTuple
+
+from agent.monitoring.conclusions import MACHINE_ANSWERS, PARTITION_WINDOW, cut_off, machine_answers
+from agent.monitoring.incidents.entry import MAX_MEMBERS
+from agent.monitoring.incidents.incident import Kind
+from agent.monitoring.incidents.open_entries import RUNNING
+from agent.pools.flaps import WINDOW
+from gossip.swim.evidence import State
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from agent.monitoring.incidents.entry import Entry
+    from agent.monitoring.incidents.open_entries import OpenEntries
+    from agent.monitoring.incidents.roll_call import Roll
+    from agent.monitoring.incidents.schedule import Schedule
+    from agent.pools.pool import Pool
+    from gossip.swim.evidence import Change
+
+__all__ = ["Partitions", "Phase"]
+
+MERGE_TIME = 40.0
+"""Seconds after a repair in which suspicions from the time of the cut can still run out."""
+
+
+class Phase(Enum):
+    """The state of the newest partition."""
+
+    CALM = auto()
+    GROWING = auto()
+    STANDING = auto()
+    MERGING = auto()
+
+
+class _Minority(NamedTuple):
+    """A roll call has shown that `side`, with this agent, reaches none of the more numerous `far`.
+
+    `incarnation` is that of the first of `side` then. It changes as soon as the sides meet again.
+    """
+
+    side: list[str]
+    far: frozenset[str]
+    incarnation: int
+    at: float
+
+
+class Partitions:
+    """The partitions of one pool. `with_evidence` completes a failure. Times are monotonic."""
+
+    def __init__(
+        self, pool: Pool, entries: OpenEntries, with_evidence: Callable[[Change], Change]
+    ) -> None:
+        self._pool = pool
+        self._entries = entries
+        self._with_evidence = with_evidence
+        self._minority: _Minority | None = None
+        self._grown_at = -inf
+        self._returned_at = -inf
+
+    def phase(self, now: float) -> Phase:
+        """Return the present phase."""
+        is_open = bool(self._entries.of(Kind.PARTITION))
+        if self._returned_at >= self._grown_at and now < self._returned_at + MERGE_TIME:
+            return Phase.MERGING
+        if not is_open:
+            return Phase.CALM
+        return Phase.GROWING if now < self._grown_at + PARTITION_WINDOW else Phase.STANDING
+
+    def is_outnumbered(self, schedule: Schedule) -> bool:
+        """Tell whether this agent is on the smaller side of a cut, or has just been."""
+        if self._minority and not schedule.waits_until(self._minority.at + MERGE_TIME):
+            self._minority = None
+        return bool(self._minority) or any(e.side for e in self._entries.of(Kind.PARTITION))
+
+    def note_roll(self, roll: Roll, waiting: list[Change]) -> None:
+        """Decide from a roll call and the failures that are in no entry which side is ours."""
+        failures = [*self._earlier(roll.at), *waiting]
+        failures = [change for change in failures if roll.at - change.at < WINDOW]
+        far = roll.silent.union(change.member for change in failures if not _port_answers(change))
+        if self.phase(roll.at) is Phase.GROWING:
+            far |= self._entries.of(Kind.PARTITION)[-1].down
+        # Suspects were not pinged. If the others' machines answer, their processes have ended too.
+        pings = roll.results | {c.member: c.probe.tcp for c in failures if c.probe}
+        failed_pings = [tcp for tcp in pings.values() if tcp]
+        if 2 * sum(tcp in MACHINE_ANSWERS for tcp in failed_pings) > len(failed_pings):
+            return
+        side = self._side_without(far)
+        if not side or not _is_smaller(side, far):
+            return
+        if self._minority and len(self._minority.side) <= len(side):  # the repair may have begun
+            self._minority = self._minority._replace(at=roll.at)
+        else:
+            incarnation = self._pool.cluster.incarnation_of(side[0])
+            self._minority = _Minority(side, far, incarnation, roll.at)
+
+    def note_return(self, at: float) -> None:
+        """Note that a member of a partition is back."""
+        self._returned_at = at
+
+    def expecting(self, name: str) -> Entry | None:
+        """Return the partition in which this agent has lost a member before it was declared failed."""
+        for entry in self._entries.of(Kind.PARTITION):
+            if entry.side and name in entry.members:
+                return entry
+        return None
+
+    def healed(self, schedule: Schedule) -> list[tuple[Entry, float]]:
+        """Return the partitions from which most have returned while the rest do not, and since when."""
+        found = []
+        for entry in self._entries.of(Kind.PARTITION):
+            last = self._pool.cluster.last_changes()
+            if self._returned_at < self._grown_at or self._returned_at == -inf:
+                continue
+            back = sum(name in last and last[name].after in RUNNING for name in entry.members)
+            if back >= len(entry.down) and not schedule.waits_until(
+                self._returned_at + PARTITION_WINDOW
+            ):
+                found.append((entry, self._returned_at))
+        return found
+
+    def take(self, changes: list[Change], now: float) -> tuple[Entry | None, list[Change]]:
+        """Open or extend a partition if these failures show one. Return it, and those that it took."""
+        minority = self._minority
+        entry = None
+        if self.phase(now) is Phase.GROWING:
+            entry = self._entries.of(Kind.PARTITION)[-1]
+            entry = entry if len(entry.members) < MAX_MEMBERS else None
+        if minority:
+            lost = [c for c in changes if c.member in minority.far and not _port_answers(c)]
+        elif entry:
+            lost = [c for c in changes if not (machine_answers(c) or c.is_old_failure)]
+        else:
+            lost = self._newly_cut_off(changes, now)
+        if not lost:
+            return None, []
+        if minority:
+            lost += [change for change in self._earlier(now) if change.member in minority.far]
+            entry = self._on_smaller_side(entry, minority, lost)
+        entry = entry or self._entries.begin_with(Kind.PARTITION, lost)
+        self._entries.add(entry, lost)
+        self._entries.cover(entry)
+        entry.count = len(self._side_without(frozenset(entry.members)))
+        self._grown_at = max(change.at for change in lost)
+        return entry, lost
+
+    def _newly_cut_off(self, changes: list[Change], now: float) -> list[Change]:
+        """Return the far side of a new partition, which may include failures that have entries."""
+        census = self._pool.history.census()
+        failures = sorted(self._earlier(now) + changes, key=lambda change: change.at)
+        lost = cut_off(failures, len(census.last) - census.counts[State.LEFT])
+        names = {change.member for change in lost}
+        if len(names) < 2 or names <= self._entries.down(Kind.FAILED):
+            return []
+        return lost
+
+    def _on_smaller_side(
+        self, entry: Entry | None, minority: _Minority, lost: list[Change]
+    ) -> Entry:
+        # Without confirmations a suspicion takes much longer, so its start is closer to the truth.
+        at = min(c.at - c.lasted if c.before is State.SUSPECT else c.at for c in lost)
+        if entry is None:
+            # To the larger side, a single member has simply failed.
+            kind_there = Kind.PARTITION if len(minority.side) > 1 else Kind.FAILED
+            key = self._entries.identify(kind_there, minority.side[0], minority.incarnation)
+            entry = self._entries.begin(Kind.PARTITION, key, at)
+        entry.side = minority.side
+        for name in sorted(minority.far)[:MAX_MEMBERS]:
+            entry.members.setdefault(name, round(self._entries.wall_time(at), 3))
+        self._minority = None  # the entry has it now
+        return entry
+
+    def _earlier(self, now: float) -> list[Change]:
+        """Return the recent failures that have entries of their own."""
+        last = self._pool.cluster.last_changes()
+        changes = (last[name] for name in sorted(self._entries.down(Kind.FAILED)) if name in last)
+        return [self._with_evidence(change) for change in changes if now - change.at < WINDOW]
+
+    def _side_without(self, far: frozenset[str]) -> list[str]:
+        here = self._pool.history.census().changes_to(*RUNNING, State.LEAVING)
+        return sorted(change.member for change in here if change.member not in far)
+
+
+def _is_smaller(side: list[str], far: frozenset[str]) -> bool:
+    """Of equal sides, the one with the first name counts as larger. One against one is a failure."""
+    return len(far) > 1 and (len(side), min(far)) < (len(far), side[0])
+
+
+def _port_answers(change: Change) -> bool:
+    """Unlike `machine_answers`, ignore its packets. They also reach an agent that cannot send."""
+    return change.probe.tcp in MACHINE_ANSWERS if change.probe else change.early

@@ -1,0 +1,170 @@
+"""Posts each message that no other agent has delivered.
+
+Agents recognize a message by its incident's ID. But when a switch fails, each agent has an incident
+about itself, and can post nothing until it is over. So the end of a cut also counts as delivered
+under a shared key, and the smaller side keeps quiet if that covers it and no `open` needs its end.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from math import inf
+from typing import TYPE_CHECKING
+
+from agent.monitoring.incidents.incident import Ending, Kind
+from agent.monitoring.incidents.roll_call import TIMEOUT
+from agent.monitoring.notifications import bodies
+from agent.monitoring.notifications.election import MAX_BATCH, key_of
+from agent.monitoring.notifications.outbox import Outbox
+
+if TYPE_CHECKING:
+    from agent.model.receivers import Receiver
+    from agent.monitoring.incidents.incident import Incident
+    from agent.monitoring.notifications.election import SenderElection
+    from agent.monitoring.notifications.outbox import Sender, Waiting
+    from gossip.events import QueryReceived
+
+__all__ = ["WebhookOutbox"]
+
+START_SLACK = 30.0
+"""Seconds by which another agent may deliver an incident before it starts here."""
+END_SLACK = 120.0
+"""Seconds by which another agent may deliver the end of a cut before it ends here."""
+SAME_DELIVERY = 2.0
+"""Seconds by which two reports of one delivery may differ, since they take time to spread."""
+YIELD_WINDOWS = 4
+"""Elections for which the smaller side waits after a repair. The larger one knows the length best."""
+_OVER = "over"
+"""A state that is never sent. Its time is when the last end that this agent saw was delivered."""
+_CUT_ENDED = key_of("", "cut ended")
+
+
+class WebhookOutbox(Outbox):
+    """An outbox that sends only when it wins the `election`."""
+
+    def __init__(self, sender: Sender, receiver: Receiver, election: SenderElection) -> None:
+        super().__init__(sender, receiver)
+        self.election = election
+
+    def hear(self, query: QueryReceived) -> bytes | None:
+        """Handle another agent's query, and return the answer if it needs one."""
+        was_cut_off = any(m.incident.unreachable and not self._was_opened(m) for m in self.queue)
+        answer = self.election.hear(query, shares=_CUT_ENDED if was_cut_off else b"")
+        self._undelivered()
+        return answer
+
+    def _delay(self, incident: Incident) -> float:
+        return YIELD_WINDOWS * self.election.window() if _is_own_return(incident) else 0.0
+
+    async def _attempt(self) -> None:
+        since = time.monotonic()
+        while self._undelivered():
+            await self.election.pause(since)
+            if not (batch := self._undelivered()[:MAX_BATCH]):
+                return
+            verifying = asyncio.create_task(self._verify_late(batch))
+            try:
+                async with self.election.take(_keys(batch), since) as is_ours:
+                    if is_ours:
+                        await verifying
+                        await self._post_batch(batch)
+                        return
+            finally:
+                verifying.cancel()
+
+    async def _verify_late(self, batch: list[Waiting]) -> None:
+        """Ping during the last seconds of the election, so that the check costs no time."""
+        await asyncio.sleep(self.election.window() - TIMEOUT)
+        await self._verify(batch)
+
+    async def _post_batch(self, batch: list[Waiting]) -> None:
+        for message in batch:
+            if message not in self._undelivered():
+                continue
+            if message.is_held and not self._was_opened(message):
+                self._remove(message)  # it began and ended during announced maintenance
+            elif await self._post(self._body(message), [message]):
+                for key in (_key(message), *_shared_keys(message.incident)):
+                    self.election.note(key, time.monotonic())
+                self._note_end(message)
+
+    def _body(self, message: Waiting) -> object:
+        incident = message.incident
+        if _is_own_return(incident) and not self._was_opened(message):
+            incident = bodies.with_other_sides(incident, self.election.sharers)
+        if incident.ending is Ending.RETURNED:
+            incident = bodies.with_relapse(incident, self._tracker.failed_again(incident))
+        return bodies.message(incident, self._sender.config)
+
+    def _undelivered(self) -> list[Waiting]:
+        """Remove the messages that some agent has delivered. Return the others, if they are due."""
+        undelivered: set[str] = set()
+        for message in list(self.queue):
+            if message.incident.id in undelivered or not self._is_delivered(message):
+                undelivered.add(message.incident.id)
+                continue
+            self._remove(message)
+            self._note_end(message)
+            if not self.queue:
+                self.problem = ""
+        return self._due()
+
+    # An ID can recur, so a delivery counts only if it cannot be about an earlier incident.
+
+    def _is_delivered(self, message: Waiting) -> bool:
+        if message.is_open:
+            return self._was_opened(message)
+        earliest = max(
+            message.started_at - START_SLACK,
+            self._delivered_at(message, "open"),
+            self._delivered_at(message, _OVER) + SAME_DELIVERY,
+        )
+        return self._delivered_at(message, "resolved") > earliest or self._is_covered(message)
+
+    def _was_opened(self, message: Waiting) -> bool:
+        earliest = max(message.started_at - START_SLACK, self._delivered_at(message, _OVER))
+        if (resolved_at := self._delivered_at(message, "resolved")) < message.started_at:
+            earliest = max(earliest, resolved_at)
+        return self._delivered_at(message, "open") > earliest
+
+    def _is_covered(self, message: Waiting) -> bool:
+        """Tell whether the end of our cut was reported under another ID."""
+        incident = message.incident
+        if not _is_own_return(incident) or self._was_opened(message):
+            return False
+        times = (self.election.delivered.get(key, -inf) for key in _shared_keys(incident))
+        return max(times) > max(message.started_at, message.since - END_SLACK)
+
+    def _delivered_at(self, message: Waiting, state: str) -> float:
+        return self.election.delivered.get(key_of(message.incident.id, state), -inf)
+
+    def _note_end(self, message: Waiting) -> None:
+        if not message.is_open and (at := self._delivered_at(message, "resolved")) > -inf:
+            self.election.note(key_of(message.incident.id, _OVER), at)
+
+
+def _is_own_return(incident: Incident) -> bool:
+    return bool(incident.unreachable) and incident.ending is Ending.RETURNED
+
+
+def _key(message: Waiting) -> bytes:
+    return key_of(message.incident.id, bodies.state_of(message.incident))
+
+
+def _shared_keys(incident: Incident) -> list[bytes]:
+    """Return the keys under which agents with another ID for this outage recognize its end."""
+    if incident.ending is not Ending.RETURNED or incident.pool != "lan" or not incident.members:
+        return []
+    keys = [key_of(incident.members[0], "back")]
+    if incident.kind is Kind.PARTITION:
+        keys.append(_CUT_ENDED)
+    return keys
+
+
+def _keys(batch: list[Waiting]) -> list[bytes]:
+    """Return what to ask the pool about. Release 0.4.0 reads only the first `MAX_BATCH` keys."""
+    keys = [_key(message) for message in batch]
+    for message in batch:
+        keys += key_of(message.incident.id, "open"), *_shared_keys(message.incident)
+    return list(dict.fromkeys(keys))

@@ -34,6 +34,7 @@ from gossip.swim.slices import CHANGES, Slices
 from gossip.swim.suspicion import Suspicions
 from gossip.swim.timers import Timers
 from gossip.swim.validation import reject_accusation_reason, reject_reason
+from gossip.swim.verdicts import Verdicts
 from gossip.wire.messages import (
     Ack,
     Alive,
@@ -127,6 +128,7 @@ class Membership(Outbox):
         self.prober = Prober(self)
         self.responder = Responder(self)
         self.examiner = Examiner(self)
+        self.verdicts = Verdicts(self)
         self.suspicions = Suspicions(
             config, self.timers, warn=self._warn, declare_dead=self._declare_dead
         )
@@ -198,6 +200,7 @@ class Membership(Outbox):
         self.journal.stalled(late, now)
         self.awareness.apply(1)
         self.prober.abandon()
+        self.verdicts.stalled()
         # Listen for one probe interval before declaring any member dead.
         self.suspicions.postpone(now + self.config.probe_interval, now)
         if late > self.config.probe_interval:
@@ -368,8 +371,15 @@ class Membership(Outbox):
                 self.stats[f"messages_unexpected_{raw[0]}"] += 1
 
     def _receive_dead(self, dead: Dead, source: Address, now: float) -> None:
-        if dead.node != self.config.name or not self.comeback.handle_dead(dead, now):
+        if dead.node == self.config.name:
+            if not self.comeback.handle_dead(dead, now):
+                self.handle_dead(dead, source, now)
+            return
+        record = self.table.get(dead.node)
+        if record is None or record.gone or dead.sender == dead.node:
             self.handle_dead(dead, source, now)
+        elif self._accused(dead):
+            self.verdicts.receive(record, dead, source, now)
 
     def _heard_from(self, sender: str, subject: str, now: float) -> None:
         if subject == self.config.name:
@@ -413,6 +423,7 @@ class Membership(Outbox):
             self.dissemination.resize(nodes=len(self.table))
             self.state_exchange.learned(now)
         elif not stays:
+            self.verdicts.apply(alive.node, now)  # a member that moved sends the verdict ahead
             if not self.claims.grant(record, info, alive.incarnation, now):
                 return
             record.former = max(record.former, record.incarnation)
@@ -460,9 +471,11 @@ class Membership(Outbox):
         if record is self.own and not self.leaving:
             self._refute(dead.incarnation, now)
             self.journal.defended(dead.sender, now)
+            self.verdicts.distrust(now)
             return
         self.suspicions.end(dead.node)
         self.examiner.drop(dead.node)
+        self.verdicts.drop(dead.node)
         self.meter.count("msg_dead")
         if record.status is Status.SUSPECT:
             self.meter.count("suspicion_left" if status is Status.LEFT else "suspicion_failed")
@@ -516,6 +529,7 @@ class Membership(Outbox):
     ) -> None:
         self.suspicions.end(info.name)
         self.examiner.drop(info.name)
+        self.verdicts.handle_alive(info.name, incarnation, now)
         if record.status is Status.DEAD and record.incarnation:  # new records have 0
             self.state_exchange.returned(record, now)
         was_gone, old_meta = record.gone, record.info.meta

@@ -15,7 +15,7 @@ from gossip.swim.membership import Membership, own_versions
 from gossip.swim.slices import Job
 from gossip.wire.address import format_address
 from gossip.wire.keyring import Keyring
-from gossip.wire.messages import Alive, Message, PushPull, UserMessage, decode_message
+from gossip.wire.messages import Alive, Dead, Message, PushPull, UserMessage, decode_message
 from gossip.wire.packet import PacketCodec
 from gossip.wire.serf import SerfMessage, StateSync, decode_serf
 from gossip.wire.stream import StreamCodec, StreamReader
@@ -165,6 +165,11 @@ class SwimRig:
         for packet in self.packet_codec.encode([message.encode() for message in messages]):
             self.m.receive_packet(packet, source, self.now)
 
+    def believe(self, dead: Dead) -> None:
+        """Deliver a dead message, and end its check at once as if the member had been silent."""
+        self.hear(dead)
+        self.m.verdicts.apply(dead.node, self.now)
+
     def learn(self, *names: str, incarnation: int = 1, **fields: Any) -> None:
         """Add members and discard the resulting output."""
         for name in names:
@@ -282,6 +287,11 @@ class NodeRig:
         """Deliver Serf messages, one per packet."""
         for message in messages:
             self.hear(UserMessage(message.encode()), source=source)
+
+    def believe(self, dead: Dead) -> None:
+        """Deliver a dead message, and end its check at once as if the member had been silent."""
+        self.hear(dead)
+        self.m.verdicts.apply(dead.node, self.now)
 
     def learn(self, *names: str, incarnation: int = 1, **fields: Any) -> None:
         """Add members and discard the resulting output."""

@@ -142,7 +142,7 @@ def test_r14_vote_for_a_departed_owner_is_ignored(status: MemberStatus) -> None:
 
 def test_r14_only_living_members_vote_and_once_each() -> None:
     vote = Vote("ann", "bob")
-    vote.rig.hear(Dead(1, "bob", "ann"))
+    vote.rig.believe(Dead(1, "bob", "ann"))
 
     vote.say("ann", OURS)
     for voter in ("ann", "bob", "me", "stranger", "stranger-2"):

@@ -228,7 +228,7 @@ def test_r14_conflict_answer_names_the_known_owner() -> None:
 
 def test_r14_conflict_answer_includes_the_status() -> None:
     rig = rig_with("ann", "bob")
-    rig.hear(Dead(1, "ann", "bob"))
+    rig.believe(Dead(1, "ann", "bob"))
 
     rig.hear_serf(conflict("ann"))
 
@@ -455,7 +455,7 @@ def test_a_query_that_asks_for_a_flood_of_relays_gets_five() -> None:
 def test_only_alive_members_with_relay_support_are_used() -> None:
     rig = rig_with("ann", "bob", "cat")
     rig.learn("old", vsn=bytes((1, 4, 2, 2, 4, 4)))
-    rig.hear(Dead(1, "bob", "ann"))
+    rig.believe(Dead(1, "bob", "ann"))
     rig.quiet()
 
     rig.hear_serf(query(relay_factor=4))

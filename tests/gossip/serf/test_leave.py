@@ -75,7 +75,7 @@ def test_with_a_genuine_agent_in_the_pool_the_farewell_waits_for_all_copies_of_t
 def test_a_genuine_agent_that_is_gone_is_not_waited_for() -> None:
     rig = rig_with("ann", "bob")
     rig.learn("serf", meta=GENUINE)
-    rig.hear(Dead(1, "serf", "ann"))
+    rig.believe(Dead(1, "serf", "ann"))
     rig.quiet()
 
     rig.node.leave(rig.now)

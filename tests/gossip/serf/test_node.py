@@ -48,7 +48,7 @@ def rig_at(status: MemberStatus, **settings: Any) -> NodeRig:
     if status is LEAVING:
         rig.hear_serf(LeaveIntent(5, "ann"))
     elif status is FAILED:
-        rig.hear(Dead(1, "ann", "bob"))
+        rig.believe(Dead(1, "ann", "bob"))
     elif status is LEFT:
         rig.hear(Dead(1, "ann", "ann"))
     rig.quiet()
@@ -378,7 +378,7 @@ def test_force_leave_of_an_impossible_name_returns_false(name: str) -> None:
 
 def test_force_leave_without_peers_completes_immediately() -> None:
     rig = rig_with("ann")
-    rig.hear(Dead(1, "ann", "bob"))
+    rig.believe(Dead(1, "ann", "bob"))
     told: list[float] = []
 
     rig.node.force_leave("ann", rig.now, on_sent=told.append)
@@ -596,7 +596,7 @@ def test_zero_clocks_from_a_peer_are_ignored() -> None:
 
 def test_merged_status_times_apply_as_intents() -> None:
     rig = rig_with("ann", "bob")
-    rig.hear(Dead(1, "ann", "bob"))
+    rig.believe(Dead(1, "ann", "bob"))
     rig.quiet()
 
     rig.merge(
@@ -620,7 +620,7 @@ def test_a_stale_report_of_a_leave_does_not_turn_a_crash_into_a_leave(known: boo
     rig.merge(state(ltime=20, status_ltimes={"ann": 7}, left_members=["ann"]))
     rig.hear(alive("ann", incarnation=2))
     assert rig.status("ann") is ALIVE
-    rig.hear(Dead(2, "ann", "bob"))
+    rig.believe(Dead(2, "ann", "bob"))
 
     assert rig.status("ann") is FAILED
 
@@ -631,7 +631,10 @@ def test_a_reported_leave_of_a_suspect_holds_unless_it_refutes(refutes: bool) ->
     rig.hear(Suspect(1, "ann", "bob"))
 
     rig.merge(state(ltime=20, status_ltimes={"ann": 7}, left_members=["ann"]))
-    rig.hear(alive("ann", incarnation=2) if refutes else Dead(1, "ann", "bob"))
+    if refutes:
+        rig.hear(alive("ann", incarnation=2))
+    else:
+        rig.believe(Dead(1, "ann", "bob"))
     rig.advance(0.3)
 
     assert rig.status("ann") is (ALIVE if refutes else LEFT)

@@ -180,6 +180,7 @@ def test_trouble_of_another_member_prevents_the_verdict(trouble):
     scene.play(1.7)
 
     scene.hear(trouble)
+    scene.m.verdicts.apply("m0", scene.now)
 
     assert scene.play(1.7) is Status.SUSPECT
 

@@ -228,7 +228,7 @@ def test_dead_message_from_its_own_subject_means_left(
 ) -> None:
     rig = with_member("ann", held, 5)
 
-    rig.hear(Dead(incarnation, "ann", sender))
+    rig.believe(Dead(incarnation, "ann", sender))
 
     assert rig.status("ann") is (status if believed else held)
     assert rig.record("ann").incarnation == (incarnation if believed else 5)
@@ -238,7 +238,7 @@ def test_dead_message_from_its_own_subject_means_left(
 
 def test_death_ends_the_suspicion() -> None:
     rig = with_member("ann", Status.SUSPECT, 5)
-    rig.hear(Dead(5, "ann", "bob"))
+    rig.believe(Dead(5, "ann", "bob"))
     rig.quiet()
 
     rig.advance(20)
@@ -304,6 +304,7 @@ def test_r13_messages_about_a_previous_owner_of_the_name_are_rejected(
     rig.hear(alive("ann", 1, addr=ip_of("elsewhere")))
 
     rig.hear(news)
+    rig.m.verdicts.apply("ann", rig.now)
 
     assert (rig.status("ann") is not Status.ALIVE) is believed
     assert rig.stats["accusations_of_a_former_life"] == (not believed)
@@ -381,7 +382,7 @@ def test_r02_accuser_gets_a_direct_refutation_even_if_considered_dead(
     rig = SwimRig()
     rig.learn("ann")
     if status == "dead":
-        rig.hear(Dead(1, "ann", "bob"))
+        rig.believe(Dead(1, "ann", "bob"))
     rig.quiet()
 
     rig.hear(Suspect(1, "me", "ann"), source=address_of("ann"))
@@ -684,7 +685,7 @@ def test_reaping_shrinks_the_retransmit_limit() -> None:
     rig.learn(*names)
     grown = rig.m.dissemination.membership.limit
     for name in names:
-        rig.hear(Dead(1, name, "bob"))
+        rig.believe(Dead(1, name, "bob"))
 
     rig.advance(8)
 
@@ -714,7 +715,7 @@ def with_member(
     if status is Status.SUSPECT:
         rig.hear(Suspect(incarnation, name, "bob"))
     elif status is Status.DEAD:
-        rig.hear(Dead(incarnation, name, "bob"))
+        rig.believe(Dead(incarnation, name, "bob"))
     elif status is Status.LEFT:
         rig.hear(Dead(incarnation, name, name))
     rig.quiet()

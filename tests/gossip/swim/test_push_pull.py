@@ -42,7 +42,7 @@ def rig_at(status: Status | None, incarnation: int = 5, **settings: Any) -> Swim
     if status is Status.SUSPECT:
         rig.hear(Suspect(incarnation, "ann", "bob"))
     elif status is not None and status is not Status.ALIVE:
-        rig.hear(Dead(incarnation, "ann", "ann" if status is Status.LEFT else "bob"))
+        rig.believe(Dead(incarnation, "ann", "ann" if status is Status.LEFT else "bob"))
     rig.quiet()
     return rig
 
@@ -52,7 +52,8 @@ def rig_at(status: Status | None, incarnation: int = 5, **settings: Any) -> Swim
 
 def test_own_state_includes_departed_members() -> None:
     rig = rig_at(Status.LEFT)
-    rig.hear(alive("cat", 2, meta=b"tags"), Dead(2, "cat", "bob"))
+    rig.hear(alive("cat", 2, meta=b"tags"))
+    rig.believe(Dead(2, "cat", "bob"))
     rig.delegate.state = b"clocks"
 
     state = rig.m.state_exchange.own_state(join=True)
@@ -454,7 +455,7 @@ def test_new_member_triggers_no_exchange_in_a_small_pool() -> None:
 def test_l4_returning_member_triggers_an_exchange() -> None:
     rig = SwimRig(push_pull_interval=0.0)
     rig.learn("ann", "bob")
-    rig.hear(Dead(1, "ann", "bob"))
+    rig.believe(Dead(1, "ann", "bob"))
 
     rig.hear(alive("ann", 2))
     rig.advance(0.6)
@@ -466,10 +467,10 @@ def test_l4_returning_member_triggers_an_exchange() -> None:
 def test_no_exchange_with_a_member_that_failed_again() -> None:
     rig = SwimRig(push_pull_interval=0.0)
     rig.learn("ann", "bob")
-    rig.hear(Dead(1, "ann", "bob"))
+    rig.believe(Dead(1, "ann", "bob"))
     rig.hear(alive("ann", 2))
 
-    rig.hear(Dead(2, "ann", "bob"))
+    rig.believe(Dead(2, "ann", "bob"))
     rig.advance(0.6)
 
     assert [d for d in rig.m.take_dials() if isinstance(d, PushPullExchange)] == []
@@ -481,7 +482,7 @@ def test_about_eight_nodes_exchange_state_with_a_returning_member() -> None:
         rig = SwimRig(seed=seed, push_pull_interval=0.0)
         rig.learn(*(f"n{number}" for number in range(31)))
         rig.advance(2.0)
-        rig.hear(Dead(1, "n5", "n6"))
+        rig.believe(Dead(1, "n5", "n6"))
         rig.m.take_dials()
 
         rig.hear(alive("n5", 2))

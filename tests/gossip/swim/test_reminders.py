@@ -29,7 +29,7 @@ def reminders(rig: SwimRig) -> list[Dead]:
 
 
 def test_reminder_carries_the_incarnation_at_death(rig: SwimRig) -> None:
-    rig.hear(Dead(1, "ann", "m1"))
+    rig.believe(Dead(1, "ann", "m1"))
     rig.quiet()
     rig.advance(20)
 
@@ -42,7 +42,7 @@ def test_pool_sends_about_two_reminders_per_probe_interval() -> None:
         rig = SwimRig(seed=seed, start=False, probe_interval=1.0)
         rig.learn("ann", *MEMBERS)
         rig.quiet()
-        rig.hear(Dead(1, "ann", "m1"))
+        rig.believe(Dead(1, "ann", "m1"))
         rig.quiet()
         rig.advance(20)
         counts.append(len(reminders(rig)))
@@ -52,7 +52,7 @@ def test_pool_sends_about_two_reminders_per_probe_interval() -> None:
 
 
 def test_reminders_end_after_gossip_to_the_dead_time(rig: SwimRig) -> None:
-    rig.hear(Dead(1, "ann", "m1"))
+    rig.believe(Dead(1, "ann", "m1"))
     rig.advance(31)
     rig.sent()
     rig.advance(60)
@@ -61,7 +61,7 @@ def test_reminders_end_after_gossip_to_the_dead_time(rig: SwimRig) -> None:
 
 
 def test_revived_member_gets_no_reminders(rig: SwimRig) -> None:
-    rig.hear(Dead(1, "ann", "m1"))
+    rig.believe(Dead(1, "ann", "m1"))
     rig.learn("ann", incarnation=2)
     rig.quiet()
     rig.advance(20)
@@ -79,7 +79,7 @@ def test_left_member_gets_no_reminders(rig: SwimRig) -> None:
 
 def test_a_node_that_lost_all_others_sends_a_few_at_a_time(rig: SwimRig) -> None:
     for name in ("ann", *MEMBERS):
-        rig.hear(Dead(1, name, "x"))
+        rig.believe(Dead(1, name, "x"))
     rig.quiet()
     rig.advance(10)
 
@@ -89,7 +89,7 @@ def test_a_node_that_lost_all_others_sends_a_few_at_a_time(rig: SwimRig) -> None
 
 
 def test_leaving_node_sends_no_reminders(rig: SwimRig) -> None:
-    rig.hear(Dead(1, "ann", "m1"))
+    rig.believe(Dead(1, "ann", "m1"))
     rig.m.leave(rig.now)
     rig.quiet()
     rig.advance(20)

@@ -86,7 +86,7 @@ def test_dead_and_reaped_members_are_not_listed(rig: SwimRig) -> None:
     tcp_only = rig.m.prober.tcp_only
     for name in ("ann", "bob", "stranger"):
         tcp_only.add(name, rig.now)
-    rig.hear(Dead(1, "ann", "bob"))
+    rig.believe(Dead(1, "ann", "bob"))
 
     assert tcp_only.names() == ["bob"]
     tcp_only.forget_unknown()

@@ -1,0 +1,142 @@
+"""Checks another member's verdict that our own view does not support. memberlist believes them all.
+
+    dead message --we have suspected the member for a while, and trust the sender--> applied
+         |
+         '--> checking --no answer to `PINGS` pings--> applied
+                  '--an ack or a refutation--> dropped
+
+Each side of a partition declares the other dead. After the repair, those verdicts reach members
+that never lost the accused. A verdict is not passed on during its check, so a stale one stops at
+the first member that hears it. A real failure is seldom checked, because its suspicion has reached
+the pool seconds before the verdict.
+
+Durations in this module are multiples of the probe timeout.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from functools import partial
+from math import inf
+from typing import TYPE_CHECKING
+
+from gossip.swim.evidence import Way
+from gossip.wire.messages import Dead, Suspect
+
+if TYPE_CHECKING:
+    from gossip.swim.members import Record
+    from gossip.swim.membership import Membership
+    from gossip.wire.address import Address
+
+__all__ = ["Verdicts"]
+
+PINGS = 5
+PING_INTERVAL = 0.3
+SUPPORT_AGE = 1.5
+"""A younger suspicion supports no verdict: both may be stale, with the refutation on its way."""
+DISTRUST = 20.0
+"""Time for which all verdicts are checked after a wrong one. Stale verdicts come in bursts."""
+
+
+@dataclass(slots=True)
+class _Check:
+    """A verdict that is held back, and the sequence number of the pings that test it."""
+
+    record: Record
+    dead: Dead
+    source: Address
+    seq_no: int
+    pings_left: int = PINGS
+
+
+class Verdicts:
+    """The verdicts that one `Membership` is checking, at most one per known member."""
+
+    def __init__(self, membership: Membership) -> None:
+        self._membership = membership
+        self._timeout = membership.config.probe_timeout
+        self._checks: dict[str, _Check] = {}
+        self._names: dict[int, str] = {}  # by sequence number
+        self._distrust_until = -inf
+
+    def receive(self, record: Record, dead: Dead, source: Address, now: float) -> None:
+        """Apply or check a valid verdict on another member that is alive or suspect."""
+        membership = self._membership
+        if self._is_supported(record, dead, now):
+            membership.handle_dead(dead, source, now)
+        elif check := self._checks.get(dead.node):
+            if dead.incarnation > check.dead.incarnation:
+                check.dead = dead
+                check.source = source
+        else:
+            membership.stats["verdicts_checked"] += 1
+            check = _Check(record, dead, source, membership.prober.next_seq_no())
+            self._checks[dead.node] = check
+            self._names[check.seq_no] = dead.node
+            self._ping(check, now)
+
+    def handle_ack(self, seq_no: int, now: float) -> bool:
+        """Process an ack and return whether a check asked for it."""
+        name = self._names.get(seq_no)
+        if name is not None:
+            self._disprove(name, now)
+        return name is not None
+
+    def handle_alive(self, name: str, incarnation: int, now: float) -> None:
+        """Drop the verdict that an accepted alive message refutes."""
+        check = self._checks.get(name)
+        if check is not None and incarnation > check.dead.incarnation:
+            self._disprove(name, now)
+
+    def distrust(self, now: float) -> None:
+        """Note that a verdict was wrong."""
+        self._distrust_until = now + DISTRUST * self._timeout
+
+    def apply(self, name: str, now: float) -> None:
+        """End the check of a member, if there is one, and believe the verdict."""
+        if check := self._checks.get(name):
+            self.drop(name)
+            self._membership.handle_dead(check.dead, check.source, now)
+
+    def drop(self, name: str) -> None:
+        """End the check of a member, if there is one."""
+        if check := self._checks.pop(name, None):
+            del self._names[check.seq_no]
+
+    def stalled(self) -> None:
+        """Start every check again, because its answers may be unread or lost."""
+        for check in self._checks.values():
+            check.pings_left = PINGS
+
+    def _is_supported(self, record: Record, dead: Dead, now: float) -> bool:
+        membership = self._membership
+        if dead.node not in membership.suspicions or dead.incarnation != record.incarnation:
+            return False
+        suspected_at = membership.suspicions[dead.node].started_at
+        if now < suspected_at + SUPPORT_AGE * self._timeout or now < self._distrust_until:
+            return False
+        # A sender that we cannot reach may be the one that was cut off.
+        sender = membership.table.get(dead.sender)
+        return sender is not None and membership.is_reachable(sender)
+
+    def _disprove(self, name: str, now: float) -> None:
+        self._membership.stats["verdicts_disproved"] += 1
+        self.drop(name)
+        self.distrust(now)
+
+    def _ping(self, check: _Check, now: float) -> None:
+        membership = self._membership
+        name = check.dead.node
+        if self._checks.get(name) is not check:
+            return
+        if not check.pings_left:
+            membership.journal.learning(Way.GOSSIP, check.source)
+            self.apply(name, now)
+            membership.journal.learning(Way.TIMEOUT)  # for the other timers that are due
+            return
+        check.pings_left -= 1
+        # The accusation makes the member refute, for those that have believed the verdict.
+        accusation = Suspect(check.dead.incarnation, name, membership.config.name)
+        ping = membership.prober.ping(check.seq_no, name)
+        membership.send_to(check.record, [ping, accusation.encode()])
+        membership.timers.call_at(now + PING_INTERVAL * self._timeout, partial(self._ping, check))

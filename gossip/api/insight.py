@@ -60,10 +60,21 @@ class PoolInsight(PoolView):
         entry = self.node.failures.table.get(name) if self.node.failures else None
         if entry is None or entry.departed is None or self.member(name):
             return None
-        seconds = self._clock() - entry.at
-        if seconds > self.config.tombstone_timeout:
+        seconds = self.left_for(name)
+        if seconds is None:
             return None
         return Departure(describe_member(entry.departed, MemberStatus.LEFT), seconds)
+
+    def left_for(self, name: str) -> float | None:
+        """Return the seconds since one of our members left by itself, whether it is listed or not.
+
+        None if it did not, has been back, or was forced to leave or reaped since.
+        """
+        entry = self.node.failures.table.get(name) if self.node.failures else None
+        if entry is None or entry.departed is None:
+            return None
+        seconds = self._clock() - entry.at
+        return seconds if seconds <= self.config.tombstone_timeout else None
 
     def departures(self) -> list[Departure]:
         """Return each `departure`."""

@@ -11,7 +11,8 @@ An *old failure* is one that this process did not witness. It enters Serf's memb
 membership layer, so it accuses nobody, and any alive message overrides it.
 
 A *departure* is the end of one of our members that left by itself. It keeps the member's tags, so that
-a node that did not see the leave can still address an event to it.
+a node that did not see the leave can still address an event to it. A force-leave replaces it with a
+newer end without tags, which reaches absent members like any other entry.
 
 A node that has left may start again in another pool. It therefore does not reconnect to the failed
 members of its snapshot, and shares them only once it has seen that its pool is the same.
@@ -19,15 +20,16 @@ members of its snapshot, and shares them only once it has seen that its pool is 
 
 from __future__ import annotations
 
-from functools import partial
+from functools import cached_property, partial
 from itertools import islice
 from typing import TYPE_CHECKING
 
 from gossip.errors import WireError
 from gossip.events import MemberFailed, MemberJoined, MemberLeft, MemberReaped, MemberStatus
 from gossip.serf.failure_table import Entry, FailureTable, Version
+from gossip.serf.intents import ReportedLeave
 from gossip.serf.tags import is_capable
-from gossip.swim.evidence import Way
+from gossip.swim.evidence import State, Way
 from gossip.swim.exchange import RequestExchange
 from gossip.swim.members import Status
 from gossip.swim.slices import CHANGES, READS, Job
@@ -54,6 +56,8 @@ KEPT_TIMEOUTS = 2
 """Entries are stored for this many reconnect timeouts."""
 SAME_TIME = 60.0
 """Seconds by which two members may date one failure differently."""
+INTENT_LAG = 30.0
+"""Seconds by which a member's own leave intent may arrive after the news that it has left."""
 
 
 class Failures:
@@ -86,18 +90,51 @@ class Failures:
         """Whether an earlier start left a pool, and this one has met none yet."""
         return bool(self._snapshot and self._snapshot.failures.former)
 
-    def forget_departure(self, name: str, now: float) -> None:
-        """Note that a member is back, or gone for good."""
+    # What this node sees
+
+    @cached_property
+    def _announced(self) -> set[str]:
+        """Listed members whose leave intent came before they left. Older flight records lack it."""
+        return set()
+
+    def note_leave(self, intent: LeaveIntent, now: float, *, is_forced: bool = False) -> None:
+        """Note a leave intent that is about to be applied. A forced one ends a departure.
+
+        The message does not say who sent it. In doubt it counts as the member's own: if it was
+        forced, the next push/pull brings the end from the node that forced it.
+        """
+        node = self._node
+        name = intent.node
+        member = node.members.get(name)
+        held = self.table.get(name)
+        if isinstance(intent, ReportedLeave):
+            return
+        if member and member.status is not MemberStatus.LEFT:
+            if intent.ltime > member.status_ltime:
+                self._announced.add(name)
+        elif held and held.departed and intent.ltime > held.version.ltime:
+            is_late = node.driver_time(now) - held.at > INTENT_LAG
+            if is_forced or intent.prune or is_late or name in self._announced:
+                self._end(name, intent.ltime, now)
+                self._record_removal(name, now)
+
+    def _record_removal(self, name: str, now: float) -> None:
+        """Write the end of a departure to the journal, although the member list stays the same."""
+        state = State.LEFT if self._node.members.get(name) else State.FORGOTTEN
+        self._node.journal.record(name, state, now)
+        self._node.members.version += 1
+
+    def _forget_leave(self, name: str, now: float) -> None:
+        """Note that a member is back, or reaped. Each node sees that for itself."""
+        self._announced.discard(name)
         if (entry := self.table.get(name)) and entry.departed:
             self._store(name, entry._replace(departed=None), now)
-
-    # What this node sees
 
     def observe(self, emit: Callable[[Emitted, float], None], event: Emitted, now: float) -> None:
         """Note a change of the member list, and pass its event on."""
         emit(event, now)
         if isinstance(event, MemberJoined | MemberReaped):
-            self.forget_departure(event.member.name, now)
+            self._forget_leave(event.member.name, now)
         if not isinstance(event, MemberJoined | MemberFailed | MemberLeft):
             return
         node, name = self._node, event.member.name
@@ -106,6 +143,9 @@ class Failures:
         if member is None or name == node.config.name or isinstance(event, MemberJoined):
             if held and held.info:
                 self._remove(name)
+        elif isinstance(event, MemberLeft) and held and held.info and name not in self._announced:
+            # The time of a reported leave is too high. It would outrank the witnesses' departure.
+            self._end(name, held.version.ltime, now)
         elif isinstance(event, MemberLeft):
             ltime = max(member.status_ltime, held.version.ltime if held else 0)
             is_departure = not (held and held.info) and is_capable(member.info.meta)
@@ -267,11 +307,20 @@ class Failures:
             return False
         if entry.info is not None:
             return self._learn_failure(entry, entry.info, now, admitted=admitted)
+        return self._learn_end(name, entry, now)
+
+    def _learn_end(self, name: str, entry: Entry, now: float) -> bool:
+        node = self._node
+        held = self.table.get(name)
         if self._unlist(name, now):
             node.stats["failures_ended_elsewhere"] += 1
         if (member := node.members.get(name)) and member.status is MemberStatus.ALIVE:
             entry = entry._replace(departed=None)
         self._store(name, entry, now)
+        if held and held.departed and not entry.departed:
+            self._record_removal(name, now)
+        if entry.departed:
+            node.members.version += 1  # wakes the readers of departures
         return True
 
     def _learn_failure(self, entry: Entry, info: NodeInfo, now: float, *, admitted: bool) -> bool:

@@ -147,14 +147,14 @@ class Intents:
     def apply(self, intent: Intent, now: float) -> bool:
         """Apply an intent whose time has been witnessed. Return whether it was new."""
         node = self._node
+        if node.failures and isinstance(intent, LeaveIntent):
+            node.failures.note_leave(intent, now)
         member = node.members.get(intent.node)
         if member is None:
             if not self.early.offer(intent, now):
                 return False
             if isinstance(intent, JoinIntent):
                 self._repair.announced(intent.node, now)
-            elif intent.prune and node.failures:
-                node.failures.forget_departure(intent.node, now)
             return True
         if intent.ltime <= member.status_ltime:
             return False
@@ -188,6 +188,8 @@ class Intents:
             return False
         intent = LeaveIntent(node.member_clock.increment(), name, prune=prune)
         node.membership.journal.learning(Way.INTENT)
+        if node.failures:
+            node.failures.note_leave(intent, now, is_forced=True)
         self.apply(intent, now)
         if node.membership.table.alive > 1:
             if prune and node.membership.table.alive <= node.config.gossip_nodes:

@@ -9,7 +9,7 @@ from gossip.serf import failure_table
 from gossip.serf.snapshot import Snapshot
 from gossip.wire.failures import Failure, FailureAnswer, FailureRequest
 from gossip.wire.limits import LIST_MAX
-from gossip.wire.serf import decode_serf
+from gossip.wire.serf import LeaveIntent, decode_serf
 from simulations.world import disk as disk_module
 from simulations.world import world as world_module
 from simulations.world.disk import Disk
@@ -20,13 +20,18 @@ SYNC = 70.0
 """Two push/pulls."""
 
 
-def pool(names="abc", **settings):
-    """Return a world in which ``c`` has failed."""
+def healthy_pool(names="abc", **settings):
     world = World(**settings)
     hosts = [world.add(name, disk=Disk(), tags={"own": name}) for name in names]
     for host in hosts[1:]:
         world.join(host, hosts[0])
     world.run(5)
+    return world
+
+
+def pool(names="abc", **settings):
+    """Return a world in which ``c`` has failed."""
+    world = healthy_pool(names, **settings)
     world.kill(world.hosts["c"])
     world.run_until(lambda: all(status(h) is FAILED for h in world.running()), 60)
     world.run(1)
@@ -248,3 +253,59 @@ def test_a_request_for_another_name_gets_no_answer():
     answer = decode_serf(failures.answer(FailureRequest("a", 3600, {}), world.now))
     assert isinstance(answer, FailureAnswer)
     assert [failure.name for failure in answer.failures] == ["c"]
+
+
+# Departures
+
+
+def left_at(host, name="c"):
+    entry = host.node.failures.table.get(name)
+    return entry.at if entry and entry.departed else None
+
+
+def test_the_time_of_a_leave_outlives_restarts_and_reaches_a_newcomer():
+    world = healthy_pool("ac")
+    stop(world, "c", graceful=True)
+    expected = pytest.approx(left_at(world.hosts["a"]), abs=2)
+    world.run(100)
+    stop(world, "a")
+    world.run(100)
+
+    a = start(world, "a")
+
+    assert left_at(a) == expected
+    assert left_at(joined(world, "d", a)) == expected
+
+
+@pytest.mark.parametrize("prune", [False, True])
+@pytest.mark.parametrize("forcer", ["b", "newcomer"])
+def test_a_force_leave_ends_a_departure_also_at_a_member_that_was_down(forcer, prune):
+    world = healthy_pool()
+    stop(world, "c", graceful=True)
+    hosts = [world.hosts["b"], joined(world, "newcomer", world.hosts["b"])]
+    stop(world, "a")
+    world.run(SYNC)
+    versions = [(host.node.members.version, host.node.journal.number) for host in hosts]
+    assert all(map(left_at, hosts))
+
+    world.force_leave(world.hosts[forcer], "c", prune=prune)
+    world.run(2)
+
+    for host, (members, journal) in zip(hosts, versions, strict=True):
+        assert left_at(host) is None
+        assert host.node.members.version > members
+        assert host.node.journal.number > journal
+    start(world, "a")
+    world.run(5)
+    assert not any(left_at(start(world, name)) for name in ("a", "b", "newcomer"))
+
+
+def test_a_leave_intent_that_the_farewell_overtook_does_not_end_the_departure():
+    world = healthy_pool("ac")
+    a = world.hosts["a"]
+    world.hosts["c"].node.membership.leave(world.now)
+    world.run_until(lambda: left_at(a), 5)
+
+    a.node.intents.apply(LeaveIntent(a.node.member_clock.increment(), "c"), world.now)
+
+    assert left_at(a)

@@ -26,6 +26,7 @@ from agent.forward.forwarder import Forwarder
 from agent.local.anti_entropy.catalogs import ForwardedCatalog
 from agent.local.anti_entropy.own_entry import node_entry
 from agent.local.anti_entropy.schedule import Syncer
+from agent.local.maintenance import NODE_CHECK
 from agent.local.report import add_local_state
 from agent.local.state import LocalState
 from agent.logs.lines import Value
@@ -35,6 +36,7 @@ from agent.pools.coordinates import datacenter_coordinates
 from agent.pools.dev_timings import warn_when_joined
 from agent.pools.force_leave import find_member
 from agent.pools.merge import address_problem, lan_problem
+from agent.pools.own_absence import OwnAbsence
 from agent.pools.pool import Pool
 from agent.pools.seeds import SeedSettings
 from agent.pools.servers import Servers, raft_may_lead, server_of
@@ -120,6 +122,7 @@ class Agent:
         acl: resolves tokens to permissions.
         tls: certificates for connections between agents, if configured.
         sync: keeps the catalog in step with `local`.
+        absence: announces that this agent is expected back, or holds notifications about it.
         had_server: a server has been in the LAN pool, so a missing leader is an outage.
         finished: resolves to the exit code when the agent has left or cannot continue.
     """
@@ -221,6 +224,12 @@ class Agent:
         self._asking: Counter[bool] = Counter()  # by whether the client uses Serf's RPC
         self._leaving: asyncio.Task[None] | None = None
         self._tasks = Tasks(log)
+        self.absence = OwnAbsence(
+            [one.cluster for one in self.pools],
+            config.local_dir and config.local_dir / "hold",
+            self._tasks,
+            in_maintenance=lambda: self.local.checks.get(NODE_CHECK) is not None,
+        )
 
     def _new_leading(self) -> Leader | SharedServer | None:
         config = self.config
@@ -261,6 +270,7 @@ class Agent:
             self._tasks.spawn(self._resend_after_changes(pool.cluster))
         if self.wan and not self.config.ports.serf_wan:  # the port is known only after binding
             await self.announce(self.config)
+        await self.absence.resume()
         self._syncing = self._tasks.spawn(self.sync.run())
         self._tasks.spawn(self._sync_after_refuting())
         self._tasks.spawn(self._follow_events(events))
@@ -384,6 +394,7 @@ class Agent:
             tags = config.member_tags(
                 self.node_id, wan_port=wan_port, server_port=self._server_port
             )
+            tags |= self.absence.tags
             await pool.cluster.set_tags(tags | (self.leading.tags if self.leading else {}))
 
     @property

@@ -29,17 +29,44 @@ def run(context: Context) -> int:
         raise CommandError("Only one of -enable or -disable may be provided")
     if not enable and flags.text("reason"):
         raise CommandError("Reason may only be provided with -enable")
+    hold = flags.text("for")
+    if hold and (service or not enable):
+        raise CommandError("-for may only be provided with -enable, and without -service")
     if not enable and not flags.on("disable"):
         if service:
             raise CommandError("Service requires either -enable or -disable")
         return _show(context)
+    if hold:
+        return _hold(context, hold)
+    return _switch(context, service, enable=enable)
+
+
+def _hold(context: Context, duration: str) -> int:
+    """Enable maintenance of the node, and hold back the notifications about it."""
+    query = {"enable": "true", "reason": context.flags.text("reason"), "for": duration}
+    with heading("Error enabling node maintenance"):
+        response = context.client().put("/v1/agent/maintenance", query)
+        answer = response.json() if response.body else None
+    if not isinstance(answer, dict) or "HeldFor" not in answer:
+        raise CommandError(
+            "Node maintenance is now enabled, but notifications are not held back: "
+            "this agent does not support -for"
+        )
+    context.print_result(
+        f"Node maintenance is now enabled, and notifications are held back for {duration}",
+        {"Service": "", "Maintenance": True, "HeldFor": answer["HeldFor"]},
+    )
+    return 0
+
+
+def _switch(context: Context, service: str, *, enable: bool) -> int:
     what = "service" if service else "node"
     path = (
         f"/v1/agent/service/maintenance/{segment(service)}" if service else "/v1/agent/maintenance"
     )
     query: dict[str, object] = {"enable": "true" if enable else "false"}
     if enable:
-        query["reason"] = flags.text("reason")
+        query["reason"] = context.flags.text("reason")
     with heading(f"Error {'enabling' if enable else 'disabling'} {what} maintenance"):
         client = context.client()
         try:
@@ -98,12 +125,19 @@ COMMAND = Command(
     flags=(
         Flag("enable", "Begin maintenance."),
         Flag("disable", "End maintenance."),
+        Flag(
+            "for",
+            "Also hold back notifications about this node for so long, even if it stops. At most "
+            "23h. Maintenance itself lasts until -disable.",
+            value="duration",
+        ),
         Flag("reason", "Reason to show in the check.", value="text"),
         Flag("service", "ID of a service (default: the whole node).", value="id"),
         *HTTP_FLAGS,
     ),
     examples=(
         ('gossip maint -enable -reason="new disk"', "Take this node out of service."),
+        ("gossip maint -enable -for=2h", "Also alert nobody about it for two hours."),
         ("gossip maint -disable", "Return it to service."),
         ("gossip maint -enable -service=web1", "Take one service instance out."),
         ("gossip maint", "Show the current maintenance and its reasons."),

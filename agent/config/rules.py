@@ -49,6 +49,8 @@ SCRIPTS_OFF = (
     "Scripts are disabled on this agent; to enable, configure"
     " 'enable_script_checks' or 'enable_local_script_checks' to true"
 )
+MAX_EXPECT_BACK = 6 * 3600.0
+"""Below `MIN_RECONNECT_TIMEOUT`, so that a member is late before the pool forgets it."""
 MISSING_DATA_DIR = ("data_dir", "is required unless -dev is given")
 _UNSPECIFIED = frozenset({"0.0.0.0", "::"})  # noqa: S104 - compared with, not bound to
 RESERVED_TAGS = frozenset(
@@ -61,6 +63,8 @@ RESERVED_TAGS = frozenset(
         "ft_fs",
         "ft_si",
         "gapi",
+        "gback",
+        "ghold",
         "glead",
         "grpc_port",
         "grpc_tls_port",
@@ -144,6 +148,12 @@ def _own_problems(config: UncheckedConfig) -> Iterator[tuple[str, str]]:
         is_serfs = key == "reconnect_timeout" and config.data_dir_optional  # Serf has no minimum
         if timeout < MIN_RECONNECT_TIMEOUT and not (is_serfs and timeout > 0):
             yield key, f"{format_duration(timeout)} is below the minimum of 8h0m0s"
+
+
+def _absence_problems(config: UncheckedConfig) -> Iterator[tuple[str, str]]:
+    if not 0 <= config.expect_back <= MAX_EXPECT_BACK:
+        given, most = map(format_duration, (config.expect_back, MAX_EXPECT_BACK))
+        yield "expect_back", f"{given} is not between 0 and {most}"
 
 
 def _log_problems(config: UncheckedConfig) -> Iterator[tuple[str, str]]:
@@ -520,6 +530,7 @@ _RULES = (
     acl_problems,
     store_problems,
     _own_problems,
+    _absence_problems,
     _log_problems,
 )
 

@@ -574,6 +574,14 @@ class AgentSettings:
     skip_leave_on_interrupt: bool = setting(
         False, "Stop without leaving on SIGINT.", default_text="true on servers", reloadable=True
     )
+    expect_back: float = setting(
+        0.0,
+        "After a stop by a signal, the pool expects this agent back within this time, and reports it"
+        " as missing if it is late. At most 6h. 0 turns this off.",
+        flag="expect-back",
+        value="duration",
+        reloadable=True,
+    )
     log_level: str = setting(
         "INFO",
         "TRACE, DEBUG, INFO, WARN or ERR.",

@@ -247,6 +247,7 @@ class _Process:
             elif self._leaves_on(number):
                 return await self._leave()
             else:
+                await self._promise_return()
                 return 0
 
     async def _signal_or_end(self) -> signal.Signals | None:
@@ -264,10 +265,20 @@ class _Process:
             return not self._agent.config.skip_leave_on_interrupt
         return self._agent.config.leave_on_terminate
 
+    async def _promise_return(self) -> None:
+        """Announce `expect_back`, unless ``gossip leave`` has already said that this is for good."""
+        agent = self._agent
+        if agent.config.expect_back and not agent.leaving:
+            await agent.absence.promise_return(agent.config.expect_back)
+
+    async def _promise_and_leave(self) -> None:
+        await self._promise_return()
+        await self._agent.leave()
+
     async def _leave(self) -> int:
         """Leave gracefully. Return exit code 1 on a second signal or a timeout."""
         self._manager.stopping()
-        leaving = asyncio.ensure_future(self._agent.leave())
+        leaving = asyncio.ensure_future(self._promise_and_leave())
         try:
             async with asyncio.timeout(LEAVE_TIMEOUT):
                 while not self._agent.finished.done():

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 from agent.logs.lines import Value
 from agent.pools import witnesses
+from agent.pools.absences import Absences
 from agent.pools.agreement import Agreement
 from agent.pools.change_log import log_changes
 from agent.pools.coordinates import node_coordinates
@@ -86,6 +87,7 @@ class Pool:
         # Indexes must grow across restarts, or a client with an old index would keep waiting.
         self._index_base = int(time.time() * 1000)
         self.history = History(self.cluster, self._index_base, wan=name == "wan")
+        self.absences = Absences(self.cluster)
         self.cluster.takes_calls = False  # its share of open files has no room for their channels
         self.cluster.on_query(witnesses.QUERY, partial(witnesses.testify, self.cluster))
         self._joining: asyncio.Task[None] | None = None

@@ -14,7 +14,7 @@ from gossip.serf.views import Views
 from gossip.swim.suspicion import suspicion_bounds
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Iterator, Mapping
 
     from gossip.swim.claims import Claim
     from gossip.swim.evidence import Change, Path, State
@@ -28,6 +28,13 @@ class Departure(NamedTuple):
 
     member: Member
     seconds: float
+
+
+class LastSeen(NamedTuple):
+    """The monotonic time at which a member failed or left, and its encoded tags then."""
+
+    at: float
+    meta: bytes
 
 
 class PoolInsight(PoolView):
@@ -80,6 +87,30 @@ class PoolInsight(PoolView):
         """Return each `departure`."""
         table = self.node.failures.table if self.node.failures else ()
         return [found for name, _ in table if (found := self.departure(name))]
+
+    def last_seen(self, name: str) -> LastSeen | None:
+        """Return the last state of a member that is listed as failed, or that `left_for` knows."""
+        entry = self.node.failures.table.get(name) if self.node.failures else None
+        if entry and entry.info and self.node.members.get(name):
+            return LastSeen(entry.at, entry.info.meta)
+        if entry and entry.departed and self.left_for(name) is not None:
+            return LastSeen(entry.at, entry.departed.meta)
+        return None
+
+    def last_seen_with(self, text: bytes) -> Iterator[tuple[str, LastSeen]]:
+        """Yield each `last_seen` whose encoded tags contain `text`. Live members cost nothing."""
+        for name, entry in self.node.failures.table if self.node.failures else ():
+            info = entry.info or entry.departed
+            if info and text in info.meta and (seen := self.last_seen(name)):
+                yield name, seen
+
+    def was_removed(self, name: str) -> bool:
+        """Whether the failure or departure of an absent member was recently ended by a force-leave."""
+        entry = self.node.failures.table.get(name) if self.node.failures else None
+        if entry is None or entry.info or entry.departed:
+            return False
+        # A reaped departure leaves the same entry, but that one is about a tombstone timeout old.
+        return self._clock() - entry.at < 0.9 * self.config.tombstone_timeout
 
     def age_of(self, series: bytes, seq: int) -> float:
         """Return the seconds since an event was fired or arrived, whichever seems longer ago.

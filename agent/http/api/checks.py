@@ -7,6 +7,7 @@ from operator import attrgetter
 from typing import TYPE_CHECKING
 
 from agent.decode import Body
+from agent.durations import format_duration, parse_duration
 from agent.http.access import own_node, writes
 from agent.http.answers import json_text
 from agent.http.api.entries import check_shown
@@ -24,6 +25,7 @@ from agent.http.query import parse_truth, token_of
 from agent.local.maintenance import maintain_node
 from agent.model.definitions import check_definition, status_of
 from agent.model.entries import Status
+from agent.pools.own_absence import MAX_HOLD
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable
@@ -100,16 +102,37 @@ async def update(call: Call) -> Reply:
 
 
 async def maintenance(call: Call) -> Reply:
-    """Turn maintenance mode of the node on or off."""
+    """Turn maintenance mode of the node on or off. ``?for=2h`` also holds back notifications."""
     enable = parse_enable(call)
+    seconds = _parse_hold(call, enable=enable)
     await maintain_node(
         call.agent.local,
         enable=enable,
         reason=reason_of(call),
         token=token_of(call.parameters, call.headers),
     )
+    if seconds or not enable:
+        await call.agent.absence.hold(seconds)
     await call.agent.sync.wait_synced()
-    return Reply()
+    # Consul and older agents ignore the parameter. The body shows that this one did not.
+    return Reply({"HeldFor": format_duration(seconds)}) if seconds else Reply()
+
+
+def _parse_hold(call: Call, *, enable: bool) -> float:
+    """Return the seconds of ``?for=``, or 0 without it."""
+    text = call.parameters.get("for")
+    if text is None:
+        return 0.0
+    if not enable:
+        raise HttpError(400, "The parameter for needs enable=true")
+    try:
+        seconds = parse_duration(text)
+    except ValueError as error:
+        raise HttpError(400, f"Invalid value for 'for': {error}") from None
+    if not 1 <= seconds <= MAX_HOLD:
+        most = format_duration(MAX_HOLD)
+        raise HttpError(400, f"Invalid value for 'for': {text} is not between 1s and {most}")
+    return seconds
 
 
 def parse_enable(call: Call) -> bool:

@@ -85,6 +85,8 @@ async def maintenance(call: Call) -> Reply:
     """Turn maintenance mode of a service on or off."""
     if not call.rest:
         raise HttpError(400, "Missing service ID")
+    if "for" in call.parameters:
+        raise HttpError(400, "The parameter for applies only to maintenance of the whole node")
     enable = parse_enable(call)
     try:
         await maintain_service(

@@ -1,0 +1,115 @@
+"""Reads the planned absences of a pool's members from their tags.
+
+    tag `gback`   600.9f3a61c2      set when a signal stops the agent: seconds until it is due, key
+    tag `ghold`   7140.1766173624   set by ``maint -for``: seconds left, end by the member's clock
+
+The failure table keeps the last tags of a member that left or failed, and when that happened. It is
+stored, and shared with ages instead of dates. An absence therefore needs no server and no common clock,
+and survives restarts of the observers. `agent.pools.own_absence` sets the tags.
+"""
+
+from __future__ import annotations
+
+import re
+import time
+from math import inf
+from typing import TYPE_CHECKING, NamedTuple
+
+from gossip.events import MemberStatus
+from gossip.serf.tags import tags_of
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from gossip.api.insight import PoolInsight
+
+__all__ = ["BACK_TAG", "HOLD_INTERVAL", "HOLD_TAG", "Absences", "Expected"]
+
+BACK_TAG = "gback"
+HOLD_TAG = "ghold"
+HOLD_INTERVAL = 60.0
+"""Seconds between a member's updates of the time that is left in `HOLD_TAG`."""
+DETECTION = 30.0
+"""Seconds that the pool may take to notice a failure."""
+MAX_SKEW = 1800.0
+"""Seconds by which a hold may outlast its date, because one of the two clocks may be wrong."""
+RESCAN_INTERVAL = 60.0
+"""Seconds for which a result is reused in a quiet pool. Unlisted members age out without a change."""
+
+_BACK = re.compile(r"(\d{1,6})\.(\w{1,16})", re.ASCII)
+_HOLD = re.compile(r"(\d{1,7})\.(\d{1,11})", re.ASCII)
+
+
+class Expected(NamedTuple):
+    """A member that is expected back. Times are monotonic.
+
+    `key` is the same at all agents and after their restarts, and differs between two absences.
+    """
+
+    name: str
+    left_at: float
+    due_at: float
+    key: str
+
+
+class Absences:
+    """The planned absences in one pool. `Cluster.members_changed` wakes when a member's changes."""
+
+    def __init__(self, cluster: PoolInsight) -> None:
+        self._cluster = cluster
+        self._expected: dict[str, Expected] = {}
+        self._version = -1
+        self._scanned_at = -inf
+
+    def expected(self) -> Mapping[str, Expected]:
+        """Return the members that a signal stopped, late ones too. They need not be listed."""
+        now = time.monotonic()
+        version = self._cluster.members_version
+        if version != self._version or now - self._scanned_at > RESCAN_INTERVAL:
+            self._expected = self._scan()
+            self._version = version
+            self._scanned_at = now
+        return self._expected
+
+    def _scan(self) -> dict[str, Expected]:
+        found = {}
+        for name, (left_at, meta) in self._cluster.last_seen_with(BACK_TAG.encode()):
+            known = self._expected.get(name)
+            if known and known.left_at == left_at:  # decoding the tags is the expensive part
+                found[name] = known
+            elif tag := _BACK.fullmatch(tags_of(meta).get(BACK_TAG, "")):
+                found[name] = Expected(name, left_at, left_at + int(tag[1]), tag[2])
+        return found
+
+    def held_until(self, name: str) -> float:
+        """Return the monotonic end of a member's ``maint -for``, or -inf if it has none."""
+        now = time.monotonic()
+        member = self._cluster.member(name)
+        if member and member.status in {MemberStatus.ALIVE, MemberStatus.LEAVING}:
+            return _end_of_hold(member.tags, now, now)
+        if seen := self._cluster.last_seen(name):
+            return _end_of_hold(tags_of(seen.meta), seen.at, now)
+        if member:  # forced to leave, or this agent after its own leave
+            return _end_of_hold(member.tags, now - self._cluster.gone_for(name), now)
+        return -inf
+
+    def is_removed(self, name: str) -> bool:
+        """Whether a member that is neither expected nor back was forced to leave, or just aged out."""
+        return self._cluster.was_removed(name)
+
+
+def _end_of_hold(tags: Mapping[str, str], seen_at: float, now: float) -> float:
+    """Return the end of the hold in the tags that a member had at `seen_at`.
+
+    The countdown needs no clock, but is up to one update old. The date is exact if both clocks are
+    right, so it is used whenever the countdown confirms it.
+    """
+    tag = _HOLD.fullmatch(tags.get(HOLD_TAG, ""))
+    if tag is None:
+        return -inf
+    by_countdown = seen_at + int(tag[1])
+    by_date = now + int(tag[2]) - time.time()
+    if 0 <= by_countdown - by_date <= HOLD_INTERVAL + DETECTION:
+        return by_date
+    # A failure is dated too late if the whole pool was down meanwhile.
+    return min(by_countdown, by_date + MAX_SKEW)

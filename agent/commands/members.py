@@ -15,6 +15,7 @@ from agent.commands.support.base import (
     printable,
 )
 from agent.commands.support.client import ApiError
+from agent.commands.support.moments import absence_notes
 from agent.commands.support.requests import follow, heading, own_name
 from agent.flags import Flag, UsageError
 from agent.version import is_ours, release_of
@@ -34,6 +35,8 @@ __all__ = ["COMMAND"]
 PATH = "/v1/agent/members"
 NO_MATCH = 2
 MARK = "(this agent)"
+BACK_TAG = "gback"
+"""As in `agent.pools.absences`, whose import would slow the start of the command."""
 _STATUS = {0: "none", 1: "alive", 2: "leaving", 3: "left", 4: "failed"}
 _CHANGE = {0: "none", 1: "join", 2: "leaving", 3: "leave", 4: "failed"}
 
@@ -65,7 +68,9 @@ def run(context: Context) -> int:
     else:
         detailed = context.flags.on("detailed")
         rows = list(_detailed(members) if detailed else _table(members))
-        context.print(columns(_marked(rows, _name_to_mark(client, wan=context.flags.on("wan")))))
+        marks = _absence_marks(client, query, members)
+        marks[_name_to_mark(client, wan=context.flags.on("wan"))] = MARK
+        context.print(columns(_marked(rows, marks)))
     return 0
 
 
@@ -100,11 +105,26 @@ def _name_to_mark(client: Client, *, wan: bool) -> str:
         return ""
 
 
-def _marked(rows: list[list[str]], name: str) -> list[list[str]]:
-    """Append `MARK` to the row of the named member."""
-    if all(row[0] != name for row in rows[1:]):
+def _absence_marks(
+    client: Client, query: dict[str, object], members: list[JsonObject]
+) -> dict[str, str]:
+    """Return when each expected member is due. Like `_name_to_mark`, this is only for terminals."""
+    if not sys.stdout.isatty() or all(BACK_TAG not in _tags(member) for member in members):
+        return {}
+    try:
+        overview = client.get("/v1/agent/overview", query).json()
+    except ApiError:
+        return {}
+    notes = absence_notes(overview) if isinstance(overview, dict) else {}
+    return {name: f"({note})" for name, note in notes.items()}
+
+
+def _marked(rows: list[list[str]], marks: dict[str, str]) -> list[list[str]]:
+    """Append each mark to the row of its member."""
+    header, *members = rows
+    if all(row[0] not in marks for row in members):
         return rows
-    return [[*row, MARK if number and row[0] == name else ""] for number, row in enumerate(rows)]
+    return [[*header, ""], *([*row, marks.get(row[0], "")] for row in members)]
 
 
 def _watch(
@@ -199,7 +219,8 @@ COMMAND = Command(
     "members",
     "[options]",
     "Lists the members that the agent knows, servers first. On a terminal, the agent's own row "
-    "is marked, and Consul's releases are labelled. Exits with 2 when none matches.\n\n"
+    "is marked, as are members that are expected back, and Consul's releases are labelled. "
+    "Exits with 2 when none matches.\n\n"
     "-watch lists the current members and then every change until interrupted: join, leaving, "
     "leave, failed, update (address or tags) and reap (forgotten).",
     flags=(

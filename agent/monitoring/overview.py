@@ -7,6 +7,7 @@ from functools import cached_property
 from math import ceil, isfinite
 from typing import TYPE_CHECKING, Any, TypeAlias
 
+from agent.monitoring.absentees import Absentees
 from agent.monitoring.conclusions import cut_off, machine_answers, partition_story
 from agent.monitoring.critical import render_check
 from agent.monitoring.outages import MAX_NAMED, Finding, Outages
@@ -61,6 +62,7 @@ class Overview:
         comparison = pool.agreement.current
         self._agreement = comparison.render(shows) if comparison else None
         self._outages = Outages(agent, pool, report, holdups)
+        self._absentees = Absentees(pool.absences, shows)
         self._datacenters = report.federation.datacenters
         flapping = pool.history.flapping()
         self._flaps = {name: flapping[name] for name in sorted(filter(shows, flapping))}
@@ -90,6 +92,7 @@ class Overview:
             "ChecksOmitted": checks.failing + checks.maintenance - len(checks.listed),
             "Datacenters": [one.render() for one in self._datacenters],
             "Flapping": [{"Name": name, "Count": one.count} for name, one in self._flaps.items()],
+            "Expected": self._absentees.render(),
             "Counts": {state.value: self._counts[state] for state in _COUNTED},
             "Parts": self._parts if first.state == "partition" else [],
             "Agreement": self._agreement,
@@ -104,6 +107,7 @@ class Overview:
             cut,
             *self._outages.severe(),
             None if cut else self._failed(),
+            self._absentees.missing(),
             *self._outages.lesser(),
             self._flapping(),
             self._flapping_abroad(),
@@ -111,6 +115,7 @@ class Overview:
             self._accuser(),
             self._path(),
             self._differ(),
+            self._absentees.expected(),
             *self._outages.deliberate(),
         )
         return [one for one in findings if one]
@@ -129,10 +134,16 @@ class Overview:
     @cached_property
     def _parts(self) -> list[list[str]]:
         """Our side and the lost side, if many members vanished together; otherwise empty."""
-        if not (lost := cut_off(self._changes_to(State.FAILED), self._size)):
+        if not (lost := cut_off(self._failures, self._size)):
             return []
         here = self._changes_to(State.ALIVE, State.SUSPECT, State.LEAVING)
         return [sorted(change.member for change in side) for side in (here, lost)] if here else []
+
+    @cached_property
+    def _failures(self) -> list[Change]:
+        """The last changes of the failed members, without those that announced their stop."""
+        expected = self._pool.absences.expected()
+        return [one for one in self._changes_to(State.FAILED) if one.member not in expected]
 
     # Findings
 
@@ -140,6 +151,8 @@ class Overview:
         seeds, failed = self._pool.seeds, self._changes_to(State.FAILED)
         if not seeds.isolated or (len(failed) == 1 and machine_answers(failed[0])):
             return None
+        if not self._failures and self._pool.absences.expected():
+            return None  # the others said that they would stop
         loss = f"has lost {counted(len(failed), 'member')}" if failed else "cannot reach its pool"
         trying = f" Trying {counted(len(seeds.addresses), 'seed')}." if seeds.addresses else ""
         return Finding(
@@ -160,7 +173,7 @@ class Overview:
         )
 
     def _failed(self) -> Finding | None:
-        changes = self._changes_to(State.FAILED)
+        changes = self._failures
         if not changes:
             return None
         agreement = self._agreement["Text"] if self._agreement else ""

@@ -21,7 +21,7 @@ from gossip.serf.tags import tags_of
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from gossip.api.insight import PoolInsight
+    from gossip.aio import Cluster
 
 __all__ = ["BACK_TAG", "HOLD_INTERVAL", "HOLD_TAG", "Absences", "Expected"]
 
@@ -55,7 +55,7 @@ class Expected(NamedTuple):
 class Absences:
     """The planned absences in one pool. `Cluster.members_changed` wakes when a member's changes."""
 
-    def __init__(self, cluster: PoolInsight) -> None:
+    def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
         self._expected: dict[str, Expected] = {}
         self._version = -1

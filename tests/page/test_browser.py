@@ -516,3 +516,16 @@ async def test_axe_finds_no_violation(page, theme, width):
         await page.click(f"{row('web-1')} button")
         await shows(page, "#findings", "accusers were asked")
         assert await page.evaluate(violations) == []
+
+
+async def test_a_member_that_is_expected_back_shows_when(page):
+    async with running("one") as one:
+        async with running("web") as web:
+            await web.agent.join(one.gossip)
+            await web.agent.absence.promise_return(600)
+            await web.agent.leave()
+        await page.goto(url_of(one))
+        await shows(page, "h1", "web is expected back by")
+        await shows(page, row("web"), "expected back by")
+        await activate(page, f"{row('web')} button")
+        await shows(page, "#member-facts", "expected back by")

@@ -5,8 +5,9 @@ from __future__ import annotations
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
+    from typing import Any
 
-__all__ = ["length_of", "local_moment", "spoken_moment"]
+__all__ = ["absence_notes", "length_of", "local_moment", "spoken_moment"]
 
 
 def local_moment(stamp: object) -> str:
@@ -32,6 +33,15 @@ def spoken_moment(stamp: object) -> str:
     if day == f"{datetime.now().astimezone() - timedelta(days=1):%Y-%m-%d}":
         day = "yesterday"
     return f"{day} {time[:5]}".strip()
+
+
+def absence_notes(overview: Mapping[str, Any]) -> dict[str, str]:
+    """Return a few words on each member that an overview expects back. Older agents list none."""
+    notes = {}
+    for one in overview.get("Expected", ()):
+        words = "missing, was due" if one["Late"] else "expected back by"
+        notes[one["Name"]] = f"{words} {spoken_moment(one['Due'])}"
+    return notes
 
 
 def length_of(entry: Mapping[str, object]) -> str:

@@ -8,7 +8,7 @@ from itertools import islice
 from math import ceil
 from typing import NamedTuple
 
-from agent.commands.support.moments import local_moment
+from agent.commands.support.moments import absence_notes, local_moment
 from agent.commands.support.reading import host_port
 from agent.commands.top.cells import fit, width_of, wrap
 from agent.commands.top.model import Json, Model, tags_of
@@ -23,9 +23,9 @@ _MARKS = {"alive": "●", "suspect": "?", "failed": "✕", "leaving": "→", "ev
 _STYLES = {"failed": RED, "suspect": YELLOW, "leaving": YELLOW, "left": DIM, "forgotten": DIM}
 _HEADLINES = {
     **dict.fromkeys(("well", "alone"), ("●", GREEN)),
-    **dict.fromkeys(("isolated", "partition", "failed"), ("✕", RED)),
+    **dict.fromkeys(("isolated", "partition", "failed", "missing"), ("✕", RED)),
     **dict.fromkeys(("leaderless", "disk", "datacenter", "critical"), ("✕", RED)),
-    "maintenance": ("-", YELLOW),
+    **dict.fromkeys(("maintenance", "expected"), ("-", YELLOW)),
 }
 
 
@@ -101,7 +101,7 @@ def _lines(text: str, width: int, limit: int) -> list[str]:
 
 
 def _beyond(model: Model, limit: int) -> list[Line]:
-    """Return up to `limit` critical checks, and the other datacenters."""
+    """Return up to `limit` critical checks and expected members each, and the other datacenters."""
     view, lines = model.overview, []
     checks = view.get("Checks", [])
     for check in checks[:limit]:
@@ -112,6 +112,10 @@ def _beyond(model: Model, limit: int) -> list[Line]:
             lines.append(Line(f"✕ critical  {what}: {check['Output']}".removesuffix(": "), RED))
     if more := len(checks[limit:]) + view.get("ChecksOmitted", 0):
         lines.append(Line(f"  and {more} more"))
+    notes = absence_notes(view)
+    lines += [Line(f"- {name}  {note}", YELLOW) for name, note in islice(notes.items(), limit)]
+    if len(notes) > limit:
+        lines.append(Line(f"  and {len(notes) - limit} more"))
     if datacenters := sorted(view.get("Datacenters", []), key=lambda dc: dc["State"] == "alive"):
         states = ", ".join(f"{one['Name']} {one['State']}" for one in datacenters)
         lines.append(Line(f"Other datacenters: {states}"))
@@ -178,6 +182,8 @@ def _latest(model: Model, count: int) -> list[Line]:
 def _why(model: Model, width: int) -> list[Line]:
     row = model.rows.get(model.opened)
     title = f"{model.opened} is {row['State'].upper() if row else 'FORGOTTEN'}"
+    if note := absence_notes(model.overview).get(model.opened):
+        title += f" ({note})"
     if flaps := model.flaps().get(model.opened):
         title += f", and flapping: it failed and returned {flaps} times"
     lines = [Line(part, BOLD) for part in wrap(title, width)]

@@ -57,6 +57,10 @@ export function clock(time) {
   return day === new Date().toDateString() ? hour : `${day.slice(4, 10)}, ${hour}`;
 }
 
+/** The tone and the words for a member that is expected back. */
+export const absenceNote = ({ Due, Late }) =>
+  Late ? ["failed", `missing, was due ${clock(Due)}`] : ["leaving", `expected back by ${clock(Due)}`];
+
 /** Decode an event's payload. Binary payloads are shown by their size. */
 export function payload(event) {
   const bytes = Uint8Array.from(atob(event.Payload ?? ""), (char) => char.charCodeAt(0));

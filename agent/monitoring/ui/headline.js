@@ -16,6 +16,8 @@ const LOOKS = { // state -> [tone, mark]; all others are warnings
   disk: ["failed", "✕"],
   datacenter: ["failed", "✕"],
   critical: ["failed", "✕"],
+  missing: ["failed", "✕"],
+  expected: ["leaving", "–"],
   maintenance: ["leaving", "–"],
   connecting: ["left", "·"],
   locked: ["event", "!"],

@@ -77,7 +77,9 @@ function retryLater({ status, message }) {
 function isNews(kind, data) {
   const differs = (old, row, keys) =>
     keys.some((key) => JSON.stringify(old?.[key]) !== JSON.stringify(row[key]));
-  if (kind === "overview") return differs(state.overview, data, ["State", "Parts", "Flapping"]);
+  if (kind === "overview") {
+    return differs(state.overview, data, ["State", "Parts", "Flapping", "Expected"]);
+  }
   if (kind !== "change") return kind === "members";
   if (data.Change) return true;
   return differs(state.members.get(data.Member.Name), data.Member, ["State", "Addr", "Tags"]);

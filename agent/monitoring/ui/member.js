@@ -2,8 +2,8 @@
 
 import { get } from "./api.js";
 import { $, bdi, facts, fill, html, nextStep, status, tag } from "./dom.js";
-import { address, clock, milliseconds } from "./format.js";
-import { flapCounts, hasData, roundTrip, state, version, view } from "./state.js";
+import { absenceNote, address, clock, milliseconds } from "./format.js";
+import { absences, flapCounts, hasData, roundTrip, state, version, view } from "./state.js";
 
 const PATHS = {
   direct: "Answered directly",
@@ -51,9 +51,11 @@ export function renderMember() {
   }
   const row = state.members.get(view.member);
   const flaps = flapCounts().get(view.member);
+  const absence = absences().get(view.member);
   fill($("member-name"), bdi(view.member));
   fill($("member-facts"), facts(row ? {
     Status: status(row.State),
+    Absence: absence && status(...absenceNote(absence)),
     Flapping: flaps && status("suspect", `failed and returned ${flaps} times`),
     Address: address(row),
     "Round trip": roundTrip(row) && milliseconds(roundTrip(row)),

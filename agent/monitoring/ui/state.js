@@ -6,7 +6,7 @@ export const STATES = ["failed", "suspect", "leaving", "alive", "left"]; // the 
 const INTERNAL_TAGS = new Set([
   "acls", "bootstrap", "build", "expect", "ft_fs", "ft_si", "gapi", "glead", "grpc_port",
   "grpc_tls_port", "id", "port", "raft_vsn", "rc_tm", "use_tls", "vsn", "vsn_max", "vsn_min",
-  "wan_join_port",
+  "wan_join_port", "gback", "ghold",
 ]);
 
 export const state = {
@@ -26,6 +26,7 @@ export const hasData = () => Boolean(state.overview && state.members);
 export const isTroubled = (row) => row.State === "failed" || row.State === "suspect";
 export const flapCounts = () =>
   new Map(state.overview.Flapping?.map(({ Name, Count }) => [Name, Count]));
+export const absences = () => new Map(state.overview.Expected?.map((one) => [one.Name, one]));
 export const ownTags = (row) =>
   Object.entries(row.Tags).filter(([key, value]) => value && !INTERNAL_TAGS.has(key));
 

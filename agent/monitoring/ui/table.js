@@ -1,9 +1,9 @@
 // The member table, with its filter and order.
 
 import { $, bdi, fill, html, list, memberButton, muted, status, tag } from "./dom.js";
-import { address, age, compare, milliseconds, number, plural, short } from "./format.js";
+import { absenceNote, address, age, compare, milliseconds, number, plural, short } from "./format.js";
 import {
-  STATES, flapCounts, isTroubled, ownTags, roundTrip, setView, state, version, view,
+  STATES, absences, flapCounts, isTroubled, ownTags, roundTrip, setView, state, version, view,
 } from "./state.js";
 
 const ROW_LIMIT = 2000; // troubled members are shown beyond it
@@ -41,7 +41,8 @@ function sorted(rows) {
   return rows.sort((a, b) => direction * difference(a, b) || compare(a.Name, b.Name));
 }
 
-function buildRow([row, since, rtt, flaps]) {
+function buildRow([row, since, rtt, flaps, absence]) {
+  const [tone, note] = absence ? absenceNote(absence) : [];
   const isDetour = row.Path === "relayed" || row.Path === "tcp";
   const cells = [
     status(row.State),
@@ -49,6 +50,7 @@ function buildRow([row, since, rtt, flaps]) {
       memberButton(row.Name),
       row.Name === state.overview.Node && muted(" this agent"),
       flaps && html("span", { class: "suspect toned flaps" }, `flapping ${flaps}×`),
+      note && html("span", { class: `${tone} toned flaps` }, note),
     ],
     address(row),
     since,
@@ -90,10 +92,13 @@ export function renderTable() {
   const terms = view.find.toLowerCase().match(/\S+/g) ?? [];
   const found = sorted(all.filter((row) => terms.every((term) => matches(row, term))));
   const flaps = flapCounts();
+  const away = absences();
   const since = (row) => (row.Change ? age(row.Change.Since) : "–");
   const shown = found
     .filter((row, index) => index < ROW_LIMIT || isTroubled(row) || flaps.has(row.Name))
-    .map((row) => [row, since(row), milliseconds(roundTrip(row)), flaps.get(row.Name)]);
+    .map((row) => [
+      row, since(row), milliseconds(roundTrip(row)), flaps.get(row.Name), away.get(row.Name),
+    ]);
   list($("rows"), shown, buildRow);
   fill(
     $("table-note"),

@@ -268,3 +268,14 @@ def test_watch_fails_when_the_agent_is_not_there_at_first(fake: FakeAgent, gossi
         "Error retrieving members: cannot connect to http://127.0.0.1:1: connection refused; is an agent "
         "running? `gossip agent -dev` starts one to try; -http-addr names one elsewhere\n"
     )
+
+
+def test_an_expected_member_is_marked_on_a_terminal(
+    fake: FakeAgent, gossip: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    fake.members = [member("a") | {"Status": 3, "Tags": {"gback": "600.1"}}]
+    expected = {"Name": "a", "Due": "2026-01-15T12:00:00Z", "Late": False}
+    fake.answer("/v1/agent/overview", Answer.of({"Expected": [expected]}))
+    assert "expected" not in gossip("members").out
+    monkeypatch.setattr("sys.stdout.isatty", lambda: True)
+    assert "(expected back by 2026-01-1" in gossip("members").out

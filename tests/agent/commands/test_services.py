@@ -271,3 +271,12 @@ def test_the_agents_error_for_an_unknown_service_is_shown(fake: FakeAgent, gossi
         "Error enabling service maintenance: "
         'Unexpected response code: 404 (No service registered with ID "nope")\n'
     )
+
+
+def test_an_agent_that_ignores_the_hold_is_reported(fake: FakeAgent, gossip: Any) -> None:
+    fake.answer("/v1/agent/maintenance", Answer.of({"HeldFor": "2h0m0s"}), Answer())
+    assert "held back for 2h" in gossip("maint", "-enable", "-for=2h").out
+    assert fake.requests[0].query["for"] == "2h"
+    code, _, error = gossip("maint", "-enable", "-for=2h")
+    assert code == 1
+    assert "does not support -for" in error

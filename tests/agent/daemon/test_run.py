@@ -508,3 +508,23 @@ def test_a_damaged_catalog_fails_startup_with_advice(tmp_path: Path) -> None:
         code, _, err = agent.end()
     assert code == 1
     assert "catalog.db is damaged: file is not a database. Move the file" in err
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("stop", ["signal", "signal without leave", "leave"])
+def test_only_a_signal_announces_the_reloaded_expect_back(tmp_path: Path, stop: str) -> None:
+    file = tmp_path / "agent.json"
+    file.write_text("{}")
+    with started("-bind=127.0.0.1", f"-data-dir={tmp_path / 'one'}", "-node=one") as one:
+        one.until("Log data")
+        flags = f"-join=127.0.0.1:{one.lan_port}", f"-config-file={file}"
+        with started(*client(tmp_path, *flags)) as web:
+            web.until("Log data")
+            settings = {"expect_back": "10m", "leave_on_terminate": stop == "signal"}
+            file.write_text(json.dumps(settings))
+            web.get("/v1/agent/reload", "PUT")
+            if stop == "leave":
+                web.get("/v1/agent/leave", "PUT")
+            assert web.end(None if stop == "leave" else signal.SIGTERM)[0] == 0
+        tags = {row["Name"]: row["Tags"] for row in json.loads(one.get("/v1/agent/members")[1])}
+    assert tags["web-1"].get("gback", "").startswith("600.") == (stop != "leave")

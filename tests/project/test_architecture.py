@@ -31,7 +31,7 @@ FLOORS = {
         "world local fuzz replay",
         "virtual reports peers campaign",
         "scenarios cluster model",
-        "fixture consistency restarts",
+        "fixture consistency restarts incidents",
         "bench commands pytest_plugin __main__ toplevel",
     ],
     "agent": [

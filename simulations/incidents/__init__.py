@@ -1,0 +1,5 @@
+"""Makes faults among real agents in virtual time, and compares their notifications with the truth.
+
+`plan` draws the faults of a seed, `faults` applies them to a `fleet`, and `rules` judges the `record`.
+The rules must not know the agent: they see only what was done and what the receiver got.
+"""

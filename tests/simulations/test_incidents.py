@@ -1,0 +1,125 @@
+"""Notifications tell the truth under random faults, and each rule finds a bug that is planted for it."""
+
+import asyncio
+import os
+import subprocess
+import sys
+from dataclasses import replace
+
+import pytest
+
+from agent.monitoring.notifications import outbox
+from agent.monitoring.notifications.notifier import Notifier
+from simulations.incidents import faults
+from simulations.incidents.__main__ import main
+from simulations.incidents.fleet import Fleet
+from simulations.incidents.plan import Ending, Fault, Kind, Plan, Twist, draw
+from simulations.incidents.rules import judge
+
+pytestmark = pytest.mark.slow
+
+KILL = Fault(Kind.KILL, ("m3",), 46)
+NAMES = "m0", "m1", "m2", "m3", "m4"
+SWITCH = Fault(Kind.SWITCH, NAMES, 46, is_muted=True)
+REMOVAL = replace(KILL, ending=Ending.REMOVED)
+CLOCKS = replace(KILL, twist=Twist.CLOCKS)
+MAINTENANCE = Fault(Kind.MAINTENANCE, ("m3",), 30)
+
+
+def violations(fault):
+    return judge(faults.run(Plan(1, NAMES, (fault,))))
+
+
+def sending(change, delay=0):
+    """Return a bug that posts the bodies `change(body)` instead of each body."""
+
+    def plant(monkeypatch):
+        real = outbox.post
+
+        async def post(dialer, receiver, body):
+            await asyncio.sleep(delay)
+            for one in change(body):
+                await real(dialer, receiver, one)
+
+        monkeypatch.setattr(outbox, "post", post)
+
+    return plant
+
+
+def resolving(**changes):
+    return sending(lambda body: [body | changes if body["end"] else body])
+
+
+def replacing(owner, name, function):
+    return lambda monkeypatch: monkeypatch.setattr(owner, name, function)
+
+
+async def nothing(*_):
+    pass
+
+
+DEAF = replacing(Notifier, "_hear", nothing)
+BUGS = {
+    "nothing is queued": ("told", KILL, replacing(Notifier, "_add", lambda *_: None)),
+    "the sender is named": ("blame", KILL, sending(lambda b: [b | {"members": [b["sender"]]}])),
+    "maintenance is lost": (
+        "early",
+        MAINTENANCE,
+        replacing(Fleet, "announce_maintenance", nothing),
+    ),
+    "every agent posts": ("once", KILL, DEAF),
+    "a worded message waits": ("stale", KILL, sending(lambda b: [b], delay=45)),
+    "every agent posts its queue": ("merged", SWITCH, DEAF),
+    "two kinds share an ID": ("id", KILL, sending(lambda b: [b, b | {"kind": "flapping"}])),
+    "the end has another ID": ("ended", KILL, resolving(id="other")),
+    "the end is repeated": ("ended", KILL, sending(lambda b: [b, b] if b["end"] else [b])),
+    "every end is a return": ("ending", REMOVAL, resolving(ending="returned")),
+    "the start is from another clock": ("duration", KILL, resolving(start="2001-01-01T00:00:00Z")),
+    "the text has another time": ("duration", KILL, resolving(text="m3 is back after 5 m 40 s.")),
+    "a listener raises": ("error", KILL, replacing(Notifier, "_add", lambda *_: 1 / 0)),
+}
+
+
+@pytest.mark.parametrize("seed", [1, 2, 3])
+def test_notifications_tell_the_truth_under_random_faults(seed):
+    assert judge(faults.run(draw(seed, list(Kind), 3))) == []
+
+
+@pytest.mark.parametrize("fault", [KILL, SWITCH, REMOVAL, CLOCKS, MAINTENANCE])
+def test_no_rule_is_broken_without_a_planted_bug(fault):
+    assert violations(fault) == []
+
+
+@pytest.mark.parametrize(("rule", "fault", "plant"), BUGS.values(), ids=BUGS)
+def test_a_planted_bug_breaks_its_rule(monkeypatch, rule, fault, plant):
+    plant(monkeypatch)
+
+    assert rule in {one.rule for one in violations(fault)}
+
+
+def test_a_seed_gives_the_same_story_in_every_process():
+    command = [sys.executable, "-m", "simulations.incidents", "-views", "-seed=2", "-faults=1"]
+
+    first, second = (
+        subprocess.run(
+            [*command, "-kind=split", "-size=5"],
+            env=os.environ | {"PYTHONHASHSEED": hash_seed},
+            capture_output=True,
+            text=True,
+            check=False,
+        ).stdout
+        for hash_seed in "12"
+    )
+
+    assert "FAULT split" in first
+    assert "suspect > failed" in first
+    assert first == second
+
+
+def test_the_summary_names_the_rule_the_fault_and_the_seed(monkeypatch, capsys):
+    DEAF(monkeypatch)
+
+    status = main(["-seeds=1", "-faults=1", "-kind=kill", "-size=5"])
+
+    assert status == 1
+    assert "WRONG once kill 1 seeds 1" in " ".join(capsys.readouterr().out.split())

@@ -218,7 +218,7 @@ class Grouping:
     def _list_routine(self, change: Change, *, was_down: bool, is_planned: bool) -> None:
         at = self.entries.wall_time(change.at)
         was_away = is_planned or change.before in {State.NONE, State.LEFT}
-        if change.after is State.LEFT and change.before is not State.NONE:
+        if change.after is State.LEFT and change.before not in {State.NONE, State.LEFT}:
             self._routine.left(change.member, at)
         elif change.after in RUNNING and was_away and not was_down:
             # After a restart, the pool that this agent finds again is no news.

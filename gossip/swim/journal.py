@@ -114,6 +114,11 @@ class Journal:
 
     # Evidence
 
+    @property
+    def origin(self) -> tuple[Way, Address | None]:
+        """The arguments of the last `learning`, for news that is applied later."""
+        return self._way, self._source
+
     def learning(self, way: Way, source: Address | None = None) -> None:
         """Set the origin of the changes that follow."""
         self._way, self._source = way, source

@@ -22,6 +22,7 @@ from gossip.swim.evidence import Way
 from gossip.swim.examination import Examiner
 from gossip.swim.inbound import Inbound
 from gossip.swim.journal import JOURNAL_SIZE, Journal
+from gossip.swim.last_call import LastCalls
 from gossip.swim.members import MemberTable, NodeInfo, Record, Status, supersedes
 from gossip.swim.meter import Meter
 from gossip.swim.outbox import Outbox
@@ -129,6 +130,7 @@ class Membership(Outbox):
         self.responder = Responder(self)
         self.examiner = Examiner(self)
         self.verdicts = Verdicts(self)
+        self.last_calls = LastCalls(self)
         self.suspicions = Suspicions(
             config, self.timers, warn=self._warn, declare_dead=self._declare_dead
         )
@@ -400,6 +402,8 @@ class Membership(Outbox):
         if record is not None and stays and record is not self.own:
             current = record.status, record.incarnation
             if not supersedes(Status.ALIVE, alive.incarnation, *current):
+                if record.status is Status.LEFT:
+                    self._return_farewell(record)
                 return  # nearly every alive ends here
         if self.leaving and alive.node == self.config.name:
             return
@@ -459,6 +463,14 @@ class Membership(Outbox):
         self.journal.suspected(suspect.node, suspect.sender, now)
         self._broadcast(suspect.node, suspect.encode(), source, now)
 
+    def handle_reported_leave(self, farewell: Dead, now: float) -> None:
+        """Process a leave in a peer's state, which may be about an earlier start of the member."""
+        record = self.table.get(farewell.node)
+        if record is None or not self.is_reachable(record):
+            self.handle_dead(farewell, None, now)
+        elif self._accused(farewell):
+            self.verdicts.receive(record, farewell, None, now)
+
     def handle_dead(self, dead: Dead, source: Address | None, now: float) -> None:
         """Apply a dead message. One sent by its own subject means that the member left."""
         self.observe(dead)
@@ -490,6 +502,8 @@ class Membership(Outbox):
             if status is Status.DEAD:
                 self._reminders.add(record, now)
                 self.examiner.note_death(now)
+            elif source != record.info.address:
+                self._return_farewell(record)
         self.delegate.notify_leave(record, now)
 
     # State transitions
@@ -566,6 +580,16 @@ class Membership(Outbox):
             if accuser is not None:
                 self.send_to(accuser, [addressed_to(suspect.sender), self._alive(own)])
 
+    def _return_farewell(self, record: Record) -> None:
+        """Send a member its own farewell, which it refutes if it has started again.
+
+        A member that rejoins through a peer that has forgotten its leave keeps its old incarnation,
+        which the farewell outranks. Members that left get no gossip, so it would not find out.
+        """
+        name = record.info.name
+        farewell = Dead(record.incarnation, name, name)
+        self.send_to(record, [addressed_to(name), farewell.encode()])
+
     def _refute(self, incarnation: int, now: float) -> None:
         self.own.incarnation = max(self.own.incarnation, incarnation) + 1
         self.awareness.apply(1)
@@ -594,11 +618,12 @@ class Membership(Outbox):
         self.dissemination.membership.push(message, now, subject=dead.node, transmits=transmits)
         self.dissemination.wake(now)
 
-    def _warn(self, name: str, now: float) -> None:  # noqa: ARG002 - the signature of both callbacks
+    def _warn(self, name: str, now: float) -> None:
         record = self.table.get(name)
         assert record is not None  # noqa: S101 - suspects are not reaped
         suspect = Suspect(record.incarnation, name, self.config.name)
         self.send_to(record, [suspect.encode()])
+        self.last_calls.schedule(record, now)
 
     def _declare_dead(self, name: str, now: float) -> None:
         record = self.table.get(name)

@@ -136,7 +136,8 @@ class Merge:
                         alive, None, now, admitted=self._join, spread=self._spread
                     )
                 case Status.LEFT:
-                    membership.handle_dead(Dead(node.incarnation, node.name, node.name), None, now)
+                    farewell = Dead(node.incarnation, node.name, node.name)
+                    membership.handle_reported_leave(farewell, now)
                 case Status.DEAD | Status.SUSPECT:
                     suspect = Suspect(node.incarnation, node.name, membership.config.name)
                     membership.handle_suspect(suspect, None, now)

@@ -281,6 +281,7 @@ class Prober:
             membership.responder.handle_ack(ack.seq_no, now)
             or membership.examiner.handle_ack(ack.seq_no)
             or membership.verdicts.handle_ack(ack.seq_no, now)
+            or membership.last_calls.handle_ack(ack.seq_no, now)
         ):
             membership.stats["acks_unexpected"] += 1
 

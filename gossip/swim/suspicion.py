@@ -47,6 +47,7 @@ class Suspicion:
         "_shortest",
         "_wanted",
         "deadline",
+        "extended",
         "started_at",
         "warned",
     )
@@ -61,6 +62,7 @@ class Suspicion:
         self._not_before = now
         self._confirmed = {accuser}
         self.warned = False
+        self.extended = False
         self.deadline = now + (longest if wanted > 0 else shortest)
 
     @property
@@ -157,6 +159,17 @@ class Suspicions:
             suspicion.postpone(until)
             self._timers.cancel(timer)
             self._schedule(name, suspicion, now)
+
+    def extend(self, name: str, until: float, now: float) -> bool:
+        """Move a suspect's deadline to `until`, once per suspicion. Return whether it moved."""
+        if name not in self._held or self[name].extended:
+            return False
+        suspicion, timer = self._held[name]
+        suspicion.extended = True
+        suspicion.postpone(until)
+        self._timers.cancel(timer)
+        self._schedule(name, suspicion, now)
+        return True
 
     def _on_warning(self, name: str, suspicion: Suspicion, now: float) -> None:
         suspicion.warn(now + self._config.probe_timeout)

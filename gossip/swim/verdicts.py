@@ -10,6 +10,9 @@ that never lost the accused. A verdict is not passed on during its check, so a s
 the first member that hears it. A real failure is seldom checked, because its suspicion has reached
 the pool seconds before the verdict.
 
+A leave that a push/pull reports of a live member is checked too, because the member may have started
+again. Only a refutation drops it: a member that is leaving still acks.
+
 Durations in this module are multiples of the probe timeout.
 """
 
@@ -44,7 +47,8 @@ class _Check:
 
     record: Record
     dead: Dead
-    source: Address
+    source: Address | None
+    origin: tuple[Way, Address | None]
     seq_no: int
     pings_left: int = PINGS
 
@@ -59,18 +63,20 @@ class Verdicts:
         self._names: dict[int, str] = {}  # by sequence number
         self._distrust_until = -inf
 
-    def receive(self, record: Record, dead: Dead, source: Address, now: float) -> None:
+    def receive(self, record: Record, dead: Dead, source: Address | None, now: float) -> None:
         """Apply or check a valid verdict on another member that is alive or suspect."""
         membership = self._membership
         if self._is_supported(record, dead, now):
             membership.handle_dead(dead, source, now)
         elif check := self._checks.get(dead.node):
-            if dead.incarnation > check.dead.incarnation:
+            if _rank(dead) > _rank(check.dead):
                 check.dead = dead
                 check.source = source
+                check.origin = membership.journal.origin
         else:
             membership.stats["verdicts_checked"] += 1
-            check = _Check(record, dead, source, membership.prober.next_seq_no())
+            seq_no = membership.prober.next_seq_no()
+            check = _Check(record, dead, source, membership.journal.origin, seq_no)
             self._checks[dead.node] = check
             self._names[check.seq_no] = dead.node
             self._ping(check, now)
@@ -78,7 +84,7 @@ class Verdicts:
     def handle_ack(self, seq_no: int, now: float) -> bool:
         """Process an ack and return whether a check asked for it."""
         name = self._names.get(seq_no)
-        if name is not None:
+        if name is not None and not _is_leave(self._checks[name].dead):
             self._disprove(name, now)
         return name is not None
 
@@ -130,7 +136,7 @@ class Verdicts:
         if self._checks.get(name) is not check:
             return
         if not check.pings_left:
-            membership.journal.learning(Way.GOSSIP, check.source)
+            membership.journal.learning(*check.origin)
             self.apply(name, now)
             membership.journal.learning(Way.TIMEOUT)  # for the other timers that are due
             return
@@ -140,3 +146,12 @@ class Verdicts:
         ping = membership.prober.ping(check.seq_no, name)
         membership.send_to(check.record, [ping, accusation.encode()])
         membership.timers.call_at(now + PING_INTERVAL * self._timeout, partial(self._ping, check))
+
+
+def _is_leave(dead: Dead) -> bool:
+    return dead.sender == dead.node
+
+
+def _rank(dead: Dead) -> tuple[int, bool]:
+    """Order messages about one member. At the same incarnation, a leave explains a failure."""
+    return dead.incarnation, _is_leave(dead)

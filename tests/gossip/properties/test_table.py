@@ -145,6 +145,7 @@ def test_l3_two_views_agree_after_they_exchanged_states(
     for rig, story in ((left, first), (right, second)):
         for step in story:
             do(rig, step)
+        rig.advance(1.0)  # the checks of the last verdicts end
 
     for _ in range(2):  # a suspicion that one takes over may still be news to the other
         for rig, other in ((left, right), (right, left)):
@@ -157,6 +158,8 @@ def test_l3_two_views_agree_after_they_exchanged_states(
                 nodes,
                 rig.now,
             )
+            for name in NAMES:  # nobody answers the check of a reported leave
+                rig.m.verdicts.apply(name, rig.now)
 
     here, there = table_of(left), table_of(right)
     for name in NAMES:

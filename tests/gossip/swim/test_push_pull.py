@@ -108,6 +108,8 @@ def test_a_left_record_is_a_farewell() -> None:
     rig = rig_at(Status.ALIVE)
 
     merge(rig, row("ann", Status.LEFT, 5))
+    assert rig.status("ann") is Status.ALIVE  # it may have started again
+    rig.advance_until(lambda: rig.record("ann").gone, limit=0.8)
 
     assert rig.status("ann") is Status.LEFT
     assert rig.news() == [Dead(5, "ann", "ann")]

@@ -64,6 +64,7 @@ _REPLACED: dict[str, Callable[[Any], object]] = {
     "SerfMember.view": lambda _: None,
     "Snapshot._pending": lambda _: [],
     "StoredFailures._entries": lambda _: {},
+    "StoredFailures._peers": lambda _: {},
     "UserEvents._counted": lambda _: {},  # checksums would reveal short payloads
     "_Encoding._records": lambda _: [],
     "Merge._newcomers": lambda members: [None] * len(members),  # steps hold the verdict

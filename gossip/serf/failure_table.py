@@ -5,6 +5,8 @@ Of two entries for a name, the one with the higher `Version` wins, so all member
 
 from __future__ import annotations
 
+from bisect import bisect_left, insort
+from functools import cached_property
 from itertools import chain
 from typing import TYPE_CHECKING, NamedTuple
 from zlib import crc32
@@ -19,7 +21,7 @@ if TYPE_CHECKING:
 __all__ = ["MAX_ENDS", "MAX_FAILURES", "Entry", "FailureTable", "Version"]
 
 MAX_ENDS = 4096
-"""Most ends kept."""
+"""Most ends kept. Those with the lowest status time go first, so all members keep the same."""
 MAX_FAILURES = FAILURES_MAX - MAX_ENDS
 """Most failures kept."""
 
@@ -93,6 +95,11 @@ class FailureTable:
         self._failures: dict[str, Entry] = {}
         self._ends: dict[str, Entry] = {}
 
+    @cached_property
+    def _end_order(self) -> list[tuple[int, str]]:
+        """The status time and name of each end, sorted. Older flight records lack this field."""
+        return sorted((entry.version.ltime, name) for name, entry in self._ends.items())
+
     def __len__(self) -> int:
         return len(self._failures) + len(self._ends)
 
@@ -106,15 +113,31 @@ class FailureTable:
     def in_the_way(self, name: str, entry: Entry) -> str | None:
         """Return the name that must be removed to make room for an entry, if any."""
         part, most = (self._failures, MAX_FAILURES) if entry.info else (self._ends, MAX_ENDS)
-        return next(iter(part)) if len(part) >= most and name not in part else None
+        if len(part) < most or name in part:
+            return None
+        return next(iter(part)) if entry.info else self._end_order[0][1]
+
+    def accepts(self, name: str, entry: Entry) -> bool:
+        """Whether another member's entry fits, or deserves the place of one that we hold."""
+        if self.get(name) or self.in_the_way(name, entry) is None:
+            return True
+        return entry.info is None and (entry.version.ltime, name) > self._end_order[0]
+
+    def may_lack_ends_after(self, ltime: int) -> bool:
+        """Whether ends with a higher status time may have been removed for lack of room."""
+        return len(self._ends) >= MAX_ENDS and self._end_order[0][0] > ltime
 
     def put(self, name: str, entry: Entry) -> None:
         """Add or replace an entry."""
         self.remove(name)
+        if entry.info is None:
+            insort(self._end_order, (entry.version.ltime, name))
         (self._failures if entry.info else self._ends)[name] = entry
         self.digest += entry.checksum
 
     def remove(self, name: str) -> None:
         """Remove the entry of a name, if there is one."""
+        if end := self._ends.get(name):
+            del self._end_order[bisect_left(self._end_order, (end.version.ltime, name))]
         if entry := self._failures.pop(name, None) or self._ends.pop(name, None):
             self.digest -= entry.checksum

@@ -22,10 +22,19 @@ from __future__ import annotations
 
 from functools import cached_property, partial
 from itertools import islice
+from math import inf
 from typing import TYPE_CHECKING
 
 from gossip.errors import WireError
-from gossip.events import MemberFailed, MemberJoined, MemberLeft, MemberReaped, MemberStatus
+from gossip.events import (
+    MemberFailed,
+    MemberJoined,
+    MemberLeft,
+    MemberReaped,
+    MemberStatus,
+    MemberUpdated,
+)
+from gossip.serf.awaited import PRESUMED, Awaited
 from gossip.serf.failure_table import Entry, FailureTable, Version
 from gossip.serf.intents import ReportedLeave
 from gossip.serf.tags import is_capable
@@ -56,12 +65,18 @@ KEPT_TIMEOUTS = 2
 """Entries are stored for this many reconnect timeouts."""
 SAME_TIME = 60.0
 """Seconds by which two members may date one failure differently."""
+ROUNDING = 2.0
+"""Seconds by which an entry may seem too old. Ages are stored and sent in whole seconds."""
 INTENT_LAG = 30.0
 """Seconds by which a member's own leave intent may arrive after the news that it has left."""
 
 
 class Failures:
     """The failures that a `Node` knows of. Call `restore` once the node has started."""
+
+    # Set by `restore`. Older flight records lack these fields.
+    _awaited: Awaited | None = None
+    _started_at = -inf
 
     def __init__(self, node: Node, snapshot: Snapshot | None) -> None:
         self.table = FailureTable()
@@ -112,6 +127,9 @@ class Failures:
         if member and member.status is not MemberStatus.LEFT:
             if intent.ltime > member.status_ltime:
                 self._announced.add(name)
+        elif self._is_awaited(name):
+            self._stop_awaiting(name)
+            self._end(name, max(intent.ltime, held.version.ltime + 1 if held else 0), now)
         elif held and held.departed and intent.ltime > held.version.ltime:
             is_late = node.driver_time(now) - held.at > INTENT_LAG
             if is_forced or intent.prune or is_late or name in self._announced:
@@ -133,6 +151,10 @@ class Failures:
     def observe(self, emit: Callable[[Emitted, float], None], event: Emitted, now: float) -> None:
         """Note a change of the member list, and pass its event on."""
         emit(event, now)
+        if isinstance(event, MemberJoined | MemberUpdated):
+            self._note_alive(event.member.name, now)
+        elif isinstance(event, MemberFailed | MemberLeft):
+            self._stop_awaiting(event.member.name)
         if isinstance(event, MemberJoined | MemberReaped):
             self._forget_leave(event.member.name, now)
         if not isinstance(event, MemberJoined | MemberFailed | MemberLeft):
@@ -158,6 +180,18 @@ class Failures:
             version = Version(ltime, ended=False, incarnation=incarnation, retry=True)
             self._store(name, Entry.of(version, node.driver_time(now), member.info), now)
 
+    def _note_alive(self, name: str, now: float) -> None:
+        member = self._node.members.get(name)
+        if self._awaited and member and name != self._node.config.name:
+            self._awaited.note_alive(member.info, now)
+
+    def _is_awaited(self, name: str) -> bool:
+        return self._awaited is not None and name in self._awaited
+
+    def _stop_awaiting(self, name: str) -> None:
+        if self._awaited:
+            self._awaited.forget(name)
+
     def expire(self, job: Job) -> None:
         """Add the step that removes the entries that nobody can bring back any more."""
         job.walk([name for name, _ in self.table], self._expire, READS)
@@ -172,12 +206,34 @@ class Failures:
     # The snapshot
 
     def restore(self, now: float) -> None:
-        """List the failures of the previous start."""
+        """List the failures of the previous start, and wait for its live peers."""
         node, snapshot = self._node, self._snapshot
-        if snapshot is not None and (failures := snapshot.failures.read(node.driver_time(now))):
+        self._started_at = node.driver_time(now)
+        if snapshot is None:
+            return
+        if snapshot.clock:
+            node.membership.timers.call_at(now, self._outrank_last_leave)
+        self._awaited = Awaited(node, snapshot, self.table, self._learn_stored)
+        self._awaited.begin(self._max_age(), now)
+        if failures := snapshot.failures.read(node.driver_time(now)):
             job = Job(Way.SNAPSHOT)
             job.walk(failures, self._restore, CHANGES)
             node.membership.slices.add(job, now)
+
+    def _outrank_last_leave(self, _now: float) -> None:
+        """Give this node a new status time, which the next push/pull carries.
+
+        A seed sends no join intent. At status time 0, its last leave would end its next failure.
+        """
+        node = self._node
+        own = node.members.get(node.config.name)
+        if own and not own.status_ltime:
+            own.status_ltime = node.member_clock.time
+            node.member_clock.witness(own.status_ltime)
+
+    def _learn_stored(self, failure: Failure, now: float) -> bool:
+        """Merge an entry of the snapshot, whose member an earlier start has admitted."""
+        return self._learn(failure, now, admitted=True)
 
     def _restore(self, failures: Sequence[Failure], now: float) -> None:
         node = self._node
@@ -186,7 +242,7 @@ class Failures:
                 continue
             # A wrong wall clock can make a failure look due. Other members must not learn that.
             is_due = failure.addr and failure.age > node.members.reconnect_timeout
-            if is_due or not self._learn(failure, now, admitted=True):
+            if is_due or not self._learn_stored(failure, now):
                 self._remove(failure.name)
             elif failure.name in self._old:
                 self._from_disk.add(failure.name)
@@ -198,8 +254,12 @@ class Failures:
         if snapshot is None or not snapshot.failures.former:
             return
         others = state.status_ltimes.keys() - {node.config.name}
+        # Members that left before this node did are only in the table.
+        is_known = any(map(self.table.get, others)) or not others.isdisjoint(
+            snapshot.failures.former
+        )
         # A member on its own may be a newcomer that joins us.
-        if len(others) > 1 and others.isdisjoint(snapshot.failures.former):
+        if len(others) > 1 and not is_known:
             node.stats["failures_of_another_pool"] += len(self._from_disk)
             job = Job(Way.EXCHANGE)
             job.walk([name for name, _ in self.table], self._drop, CHANGES)
@@ -276,7 +336,11 @@ class Failures:
 
     def _merge(self, failures: Sequence[Failure], now: float) -> None:
         for failure in failures:
-            self._learn(failure, now)
+            is_awaited = self._is_awaited(failure.name)
+            if is_awaited and failure.addr and failure.incarnation == PRESUMED:
+                continue  # the sender may be cut off, so we look for the member ourselves
+            if self._learn(failure, now) and is_awaited:
+                self._stop_awaiting(failure.name)
 
     def _merged(self, peer: str, is_whole: bool, before: tuple[int, int], now: float) -> None:  # noqa: FBT001 - a step
         self._fetching = False
@@ -302,7 +366,7 @@ class Failures:
             return False
         if failure.age > self._max_age() or not node.witness(node.member_clock, failure.ltime):
             return False
-        if held is None and self.table.in_the_way(name, entry):
+        if not self.table.accepts(name, entry):
             node.stats["failures_dropped"] += 1
             return False
         if entry.info is not None:
@@ -312,6 +376,12 @@ class Failures:
     def _learn_end(self, name: str, entry: Entry, now: float) -> bool:
         node = self._node
         held = self.table.get(name)
+        is_witness = name not in self._old and node.members.get(name) is not None
+        if held and held.info and is_witness and entry.at < self._started_at - ROUNDING:
+            # We have seen the member alive since that leave. It returned without a join intent.
+            version = held.version._replace(ltime=entry.version.ltime + 1)
+            self._store(name, Entry.of(version, held.at, held.info), now)
+            return True
         if self._unlist(name, now):
             node.stats["failures_ended_elsewhere"] += 1
         if (member := node.members.get(name)) and member.status is MemberStatus.ALIVE:

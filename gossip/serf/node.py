@@ -416,7 +416,10 @@ class Node:
 
         They would treat the change as a name conflict.
         """
-        if len(self.members) - self.members.counts[MemberStatus.LEFT] > 1:
+        # Old failures have never met this process.
+        failed = self.members.names(MemberStatus.FAILED)
+        unmet = sum(map(self.failures.is_old, failed)) if self.failures else 0
+        if len(self.members) - self.members.counts[MemberStatus.LEFT] - unmet > 1:
             return False
         self.membership.update_address(addr, self.enter(now))
         return True

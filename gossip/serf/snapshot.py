@@ -10,7 +10,7 @@ Our extensions are comments, which Serf skips:
 
 * ``#failed: NAME HOST:PORT``: a failed member. Serf forgets these, so after a full outage it tries
   only the last survivors.
-* ``#failure``, ``#no-failure`` and ``#former``: see `gossip.serf.stored_failures`.
+* ``#failure``, ``#peer`` and related lines: see `gossip.serf.stored_failures`.
 * ``#reserved: N``: event times up to N may have been used without being recorded.
 * ``#closed``: as the last line, marks a clean shutdown. Reopening appends ``#opened``.
 * ``#image: ...``: the first line; see `gossip.driver.history`.
@@ -137,6 +137,7 @@ class Snapshot:
         for line in lines:
             self.closed = line == _CLOSED
             if line == b"leave":
+                self.failures.clear_peers()
                 if not keep:
                     self.failures.note_leave([*self.failed, *self.alive])
                     self.alive.clear()

@@ -3,6 +3,9 @@
     #failure: TIME ENTRY   a `Failure` with its age at the Unix time TIME, as msgpack in base64
     #no-failure: NAME      removes the entry of a name, which is in base64
     #former: NAME          a member of the pool that this node has left; without a name, none
+    #peer: ENTRY           a live peer with its tags, for `gossip.serf.awaited`
+    #no-peer: NAME         removes a peer
+    #running: TIME         this node still ran at the Unix time TIME
 
 The wall clock measures only the time between two runs. If it went back, that time counts as 0.
 """
@@ -10,6 +13,7 @@ The wall clock measures only the time between two runs. If it went back, that ti
 from __future__ import annotations
 
 from base64 import b64decode, b64encode
+from functools import cached_property
 from typing import TYPE_CHECKING
 
 from gossip.errors import WireError
@@ -37,11 +41,18 @@ class StoredFailures:
         former: members of the pool that this node left in an earlier start, until it meets a pool.
     """
 
+    _running_at = 0
+
     def __init__(self, append: Callable[[bytes], None]) -> None:
         self.former: list[str] = []
         self._append = append
         self._entries: dict[str, tuple[int, bytes]] = {}
         self._epoch: float | None = None
+
+    @cached_property
+    def _peers(self) -> dict[str, bytes]:
+        """The encoded live peers. Older flight records lack this field."""
+        return {}
 
     # Reading
 
@@ -58,6 +69,12 @@ class StoredFailures:
                     self._entries.pop(_decode_name(value), None)
                 case b"#former":
                     self.former = [*self.former, _decode_name(value)][:MAX_FORMER] if value else []
+                case b"#peer" if len(self._peers) < FAILURES_MAX:
+                    self._peers[_decode(value).name] = value
+                case b"#no-peer":
+                    self._peers.pop(_decode_name(value), None)
+                case b"#running":
+                    self._running_at = int(value[:19])
                 case _:
                     return False
         except (ValueError, WireError):
@@ -78,7 +95,39 @@ class StoredFailures:
             failures.append(failure)
         return failures
 
+    def read_peers(self, at: float) -> list[Failure]:
+        """Return the peers. Their age is the time since this node is known to have run."""
+        peers = [_decode(text) for text in self._peers.values()]
+        for peer in peers:
+            peer.age = max(self._wall(at) - self._running_at, 0)
+        return peers
+
+    def clear_peers(self) -> None:
+        """Forget the peers at a ``leave`` line. They may have left next, without a witness."""
+        self._peers.clear()
+
     # Writing
+
+    def put_peer(self, peer: Failure, at: float) -> None:
+        """Store a peer that is alive at the driver's time `at`."""
+        text = b64encode(pack(peer.row()))
+        if self._peers.get(peer.name) == text:
+            return
+        self._peers[peer.name] = text
+        self._append(b"#peer: " + text)
+        if len(self._peers) == 1:
+            self.stamp(at)
+
+    def remove_peer(self, name: str) -> None:
+        """Remove a peer, if it is stored."""
+        if self._peers.pop(name, None):
+            self._append(b"#no-peer: " + _encode_name(name))
+
+    def stamp(self, at: float) -> None:
+        """Note that the stored peers are current at the driver's time `at`."""
+        if self._peers:
+            self._running_at = self._wall(at)
+            self._append(b"#running: %d" % self._running_at)
 
     def put(self, failure: Failure, at: float) -> None:
         """Store an entry whose age is that at the driver's time `at`."""
@@ -103,12 +152,16 @@ class StoredFailures:
             return False
         step, self._epoch = round(epoch - self._epoch), epoch
         self._entries = {name: (at + step, text) for name, (at, text) in self._entries.items()}
-        return bool(self._entries)
+        self._running_at += step
+        return bool(self._entries or self._peers)
 
     def lines(self) -> list[bytes]:
         """Return the lines of a whole file."""
         former = [b"#former: " + _encode_name(name) for name in self.former if self._entries]
-        return former + [b"#failure: %d %s" % entry for entry in self._entries.values()]
+        peers = [b"#peer: " + text for text in self._peers.values()]
+        if peers:
+            peers.append(b"#running: %d" % self._running_at)
+        return former + peers + [b"#failure: %d %s" % entry for entry in self._entries.values()]
 
     def _wall(self, at: float) -> int:
         return round(at + (self._epoch or 0.0))

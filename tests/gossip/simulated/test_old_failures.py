@@ -6,6 +6,7 @@ import pytest
 
 from gossip.events import MemberFailed, MemberStatus, OldFailure
 from gossip.serf import failure_table
+from gossip.serf.awaited import RETURN_TIMEOUT
 from gossip.serf.snapshot import Snapshot
 from gossip.wire.failures import Failure, FailureAnswer, FailureRequest
 from gossip.wire.limits import LIST_MAX
@@ -309,3 +310,129 @@ def test_a_leave_intent_that_the_farewell_overtook_does_not_end_the_departure():
     a.node.intents.apply(LeaveIntent(a.node.member_clock.increment(), "c"), world.now)
 
     assert left_at(a)
+
+
+def test_members_keep_the_same_ends_beyond_the_bound(monkeypatch):
+    monkeypatch.setattr(failure_table, "MAX_ENDS", 2)
+    world = healthy_pool("abcdefg")
+    for name in "cdaefg":
+        stop(world, name, graceful=name != "a")
+
+    a = start(world, "a")
+    world.run(SYNC)
+
+    for host in (a, world.hosts["b"]):
+        assert {name for name, _ in host.node.failures.table} == {"f", "g"}
+
+
+# Restarts of the whole pool
+
+
+@pytest.mark.parametrize("has_memory", [False, True])
+def test_an_old_leave_does_not_end_a_new_failure_of_a_seed(has_memory):
+    world = healthy_pool("cab")
+    for name in "acb":
+        stop(world, name, graceful=name != "b")
+    world.run(5)
+    c = world.restart(world.hosts["c"], with_memory=has_memory)
+    a = start(world, "a")
+    world.join(a, c)
+    world.run(2)
+    world.kill(c)
+    world.run(30)
+    if has_memory:  # the status time alone orders the two, so no witness is needed
+        a = start(world, "a")
+
+    b = start(world, "b")
+    world.join(b, a)
+    world.run(SYNC)
+
+    assert (status(a), status(b)) == (FAILED, FAILED)
+
+
+def test_the_last_member_to_stop_recognizes_its_pool():
+    world = healthy_pool("abcd")
+    for name in "abcd":
+        stop(world, name, graceful=name != "c")
+        world.run(20)
+
+    a = start(world, "a")
+    for name in "bd":
+        world.join(start(world, name), a)
+        world.run(SYNC)
+
+    assert [status(host) for host in world.running()] == [FAILED] * 3
+
+
+@pytest.mark.parametrize("has_left_before", [False, True])
+def test_a_member_that_stays_off_after_a_power_cut_is_failed_alike_everywhere(has_left_before):
+    world = healthy_pool(reconnect_timeout=150.0)
+    world.run(320)  # uptime must not count as downtime
+    if has_left_before:
+        stop(world, "c", graceful=True)
+        world.join(start(world, "c"), world.hosts["a"])
+    world.set_tags(world.hosts["c"], {"role": "db"})
+    world.run(5)
+    for name in "abc":
+        stop(world, name)
+    start(world, "a")
+    world.run(10)  # a start that ends before the timeout
+    hosts = [start(world, name) for name in "ab"]
+    world.run(RETURN_TIMEOUT - 1)
+    assert not any(map(status, hosts))
+
+    world.run(2)
+    hosts.append(joined(world, "d", hosts[0]))
+
+    for host in hosts:
+        (event,) = host.told(OldFailure)
+        assert (event.member.name, event.member.tags) == ("c", {"role": "db"})
+        assert event.change.is_old_failure
+    assert len({host.node.failures.table.get("c").version for host in hosts}) == 1
+    assert status(start(world, "a")) is FAILED
+
+
+def test_a_member_that_restarts_cut_off_makes_nobody_failed_at_others():
+    world = healthy_pool("abcd")
+    stop(world, "a")
+    stop(world, "d", graceful=True)
+    world.force_leave(world.hosts["b"], "d", prune=True)
+    world.network.partition("cable", ["a", "bc"])
+    a = start(world, "a")
+    world.run(SYNC)
+    assert status(a) is FAILED
+
+    world.network.mend()
+    world.run(SYNC)
+
+    for host in world.running():
+        assert host.statuses() == dict.fromkeys("abc", ALIVE)
+        assert host is a or not host.told(OldFailure)
+        assert {event.member.name for event in host.told(MemberFailed)} <= {"a"}
+
+
+@pytest.mark.parametrize(("plain", "downtime"), [(False, 5), (False, 300), (True, 5)])
+def test_a_member_that_was_pruned_meanwhile_is_not_awaited(plain, downtime):
+    world = healthy_pool("ac", reconnect_timeout=100.0)
+    b = joined(world, "b", world.hosts["a"], plain=plain)
+    stop(world, "a")
+    stop(world, "c", graceful=True)
+    world.force_leave(b, "c", prune=True)
+    world.run(downtime)
+    start(world, "a")
+    world.run(5)
+
+    a = start(world, "a")
+    world.run(SYNC)
+
+    assert not a.told(OldFailure)
+
+
+def test_a_member_whose_network_comes_late_can_still_choose_its_address():
+    world = healthy_pool("ac")
+    stop(world, "c")
+    a = start(world, "a")
+    world.run(SYNC)
+
+    assert status(a) is FAILED
+    assert a.node.move(bytes([10, 9, 9, 9]), world.now)

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from gossip.events import MemberJoined, UserEvent
+from gossip.events import MemberJoined, MemberStatus, UserEvent
 from gossip.serf.rejoin import MAX_PAUSE
 from gossip.serf.snapshot import Snapshot
 from tests.support.pools import Host, Pool
@@ -103,7 +103,9 @@ def test_r15_first_node_to_restart_is_found_by_later_ones() -> None:
     for index, host in enumerate(hosts[:3]):  # three at new addresses: none can find another
         disks.start(host.name, ip=new_address(index))
     pool.run(300)
-    assert all(len(host.node.members) == 1 for host in pool.running())
+    for host in pool.running():
+        counts = host.node.members.counts
+        assert (counts[MemberStatus.ALIVE], counts[MemberStatus.FAILED]) == (1, 3)
 
     disks.start(hosts[3].name)
     took = pool.run_until(lambda: whole(pool), 60, every=0.1)

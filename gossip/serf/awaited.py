@@ -1,0 +1,129 @@
+"""Lists the members that do not return after the whole pool has stopped, as in a power cut.
+
+No member witnesses such a failure. The snapshot therefore stores each live peer with its tags.
+
+    alive when this node stopped --start--> awaited --any news of it--> (not awaited)
+                                               `--none for `RETURN_TIMEOUT`--> presumed failed
+
+A presumed failure is an old failure (see `gossip.serf.failures`), so it accuses nobody. It has the
+lowest possible version: all members arrive at the same one, and a witness's entry outranks it.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from gossip.events import MemberStatus
+from gossip.serf.leave import Lifecycle
+from gossip.serf.tags import is_capable
+from gossip.swim.evidence import Way
+from gossip.swim.slices import CHANGES, Job
+from gossip.wire.failures import Failure
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from gossip.serf.failure_table import FailureTable
+    from gossip.serf.node import Node
+    from gossip.serf.snapshot import Snapshot
+    from gossip.swim.members import NodeInfo
+
+__all__ = ["PRESUMED", "RETURN_TIMEOUT", "Awaited"]
+
+RETURN_TIMEOUT = 45
+"""Seconds after this node's start by which its former peers must be back."""
+PRESUMED = 0
+"""The incarnation of a presumed failure. A running member has a higher one."""
+STAMP_INTERVAL = 3600.0
+"""Most seconds between two notes in the snapshot that this node still runs."""
+
+
+class Awaited:
+    """The peers of the previous start of which this one has no news. `learn` lists a failure."""
+
+    def __init__(
+        self,
+        node: Node,
+        snapshot: Snapshot,
+        table: FailureTable,
+        learn: Callable[[Failure, float], bool],
+    ) -> None:
+        self._node = node
+        self._snapshot = snapshot
+        self._table = table
+        self._learn = learn
+        self._peers: dict[str, Failure] = {}
+        self._stopped_ltime = snapshot.clock
+
+    def __contains__(self, name: str) -> bool:
+        return name in self._peers
+
+    def begin(self, max_age: float, now: float) -> None:
+        """Start to wait, unless this node was down for `max_age`, after which leaves are forgotten."""
+        node = self._node
+        stored = self._snapshot.failures
+        for peer in stored.read_peers(node.driver_time(now)):
+            if peer.age <= max_age and peer.name in self._snapshot.alive:
+                self._peers[peer.name] = peer
+            else:
+                stored.remove_peer(peer.name)
+        node.membership.timers.call_at(now + RETURN_TIMEOUT, self._give_up)
+
+    def note_alive(self, info: NodeInfo, now: float) -> None:
+        """Store a live peer for the next start."""
+        self._peers.pop(info.name, None)
+        if not self._snapshot.left:
+            peer = Failure(
+                info.name, 0, 0, addr=info.addr, port=info.port, meta=info.meta, vsn=info.vsn
+            )
+            self._snapshot.failures.put_peer(peer, self._node.driver_time(now))
+
+    def forget(self, name: str) -> None:
+        """Wait for a peer neither now nor after the next start."""
+        self._peers.pop(name, None)
+        self._snapshot.failures.remove_peer(name)
+
+    def _give_up(self, now: float) -> None:
+        self._stamp(now)
+        if not self._peers or self._node.lifecycle is not Lifecycle.ALIVE:
+            return
+        job = Job(Way.SNAPSHOT)
+        step = self._drop if self._may_have_missed_leaves() else self._presume_failed
+        job.walk(list(self._peers), step, CHANGES)
+        self._node.membership.slices.add(job, now)
+
+    def _may_have_missed_leaves(self) -> bool:
+        """Whether the pool cannot say who left while this node was down."""
+        node = self._node
+        alive = node.members.with_status(MemberStatus.ALIVE)
+        others = [member.info for member in alive if member.info.name != node.config.name]
+        if others and not any(is_capable(info.meta) for info in others):
+            return True  # Serf and Consul keep no trace of a pruned or reaped member
+        return self._table.may_lack_ends_after(self._stopped_ltime)
+
+    def _drop(self, names: Sequence[str], _now: float) -> None:
+        for name in names:
+            if name in self._peers:
+                self.forget(name)
+
+    def _presume_failed(self, names: Sequence[str], now: float) -> None:
+        for name in names:
+            peer = self._peers.get(name)
+            if peer is None:  # news came since an earlier slice
+                continue
+            self.forget(name)
+            # An end that we hold is from before the peer's last return. A later one would be news.
+            held = self._table.get(name)
+            ltime = held.version.ltime + 1 if held else 0
+            failure = replace(
+                peer, ltime=ltime, age=RETURN_TIMEOUT, incarnation=PRESUMED, retry=True
+            )
+            self._learn(failure, now)
+
+    def _stamp(self, now: float) -> None:
+        """Note that this node runs, so that the next start knows how long it was down."""
+        node = self._node
+        self._snapshot.failures.stamp(node.driver_time(now))
+        interval = min(max(node.members.reconnect_timeout, RETURN_TIMEOUT), STAMP_INTERVAL)
+        node.membership.timers.call_at(now + interval, self._stamp)

@@ -199,6 +199,9 @@ WALL_CLOCK = {
 }  # fmt: skip
 """The functions that read the wall clock, by module or class."""
 SHOWS_THE_TIME = {
+    "agent.monitoring.absentees": {"time"},  # shows when a member is due
+    "agent.pools.absences": {"time"},  # checks the date of a hold against its countdown
+    "agent.pools.own_absence": {"time"},  # a hold outlasts a reboot
     "agent.dns.records": {"time"},  # the serial number of the SOA record
     "agent.pools.history": {"time"},  # dates the journal
     # Dates events and flight records, and measures the downtime of the event log, within limits.

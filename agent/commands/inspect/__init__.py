@@ -35,6 +35,12 @@ PAUSE = 2.0
 """Seconds before the second look, in which gossip reaches every member of a LAN."""
 _NOT_WELL = 2
 _PROGRESS_WIDTH = 60
+_INTERNAL_TAGS = frozenset({
+    "acls", "bootstrap", "build", "expect", "ft_fs", "ft_si", "gapi", "glead", "grpc_port",
+    "grpc_tls_port", "id", "port", "raft_vsn", "rc_tm", "use_tls", "vsn", "vsn_max", "vsn_min",
+    "wan_join_port",
+})  # fmt: skip
+"""Tags that agents set for each other. The web UI hides the same ones."""
 
 
 def run(context: Context) -> int:
@@ -132,12 +138,18 @@ def _member(member: Record, survey: Survey) -> dict[str, Any]:
     }
 
 
+def _tags_text(tags: dict[str, str]) -> str:
+    if "vsn" in tags:  # an agent; in a Serf pool, a tag such as `port` is the user's
+        tags = {key: value for key, value in tags.items() if value and key not in _INTERNAL_TAGS}
+    return ",".join(f"{key}={value}" for key, value in sorted(tags.items()))
+
+
 def _print(context: Context, report: dict[str, Any]) -> None:
     pools, answers = report["Pools"], {True: "yes", False: "no", None: "-"}
     for number, pool in enumerate(pools, 1):
         rows = [["Node", "Address", "Status", "UDP", "TCP", "Tags"]]
         for one in pool["Members"]:
-            tags = ",".join(f"{key}={value}" for key, value in sorted(one["Tags"].items()))
+            tags = _tags_text(one["Tags"])
             pings = answers[one["UDP"]], answers[one["TCP"]]
             meta = f"0x{one['Meta']}" if one["Meta"] else tags
             rows.append([one["Name"], one["Address"] or "-", one["Status"], *pings, meta])

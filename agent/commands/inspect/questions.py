@@ -31,6 +31,7 @@ ANSWER_MAX = STREAM_DECOMPRESSED_MAX
 """Bytes read from one connection. A plain push/pull has no length of its own."""
 UDP_TRIES = 3
 """Pings within one timeout. They are few, because memberlist spends broadcasts on each ack."""
+_HTTP = b"HTTP/"
 _QUOTED_MAX = 200  # characters of a peer's error
 
 
@@ -119,7 +120,8 @@ class Questions:
         reader, first, size = StreamReader(self._streams, dialer=True), b"", 0
         try:
             while data := await stream.read(STREAM_SLICE):
-                first, size = first or data[:1], size + len(data)
+                first += data[: len(_HTTP) - len(first)]
+                size += len(data)
                 if size > ANSWER_MAX:
                     raise NoAnswerError(f"its answer exceeds the limit of {ANSWER_MAX} bytes")
                 reader.feed(data)
@@ -130,14 +132,16 @@ class Questions:
             if size:
                 reader.feed_eof()
         except WireError as error:
-            raise NoAnswerError(self._explain(error, first[0])) from None
+            raise NoAnswerError(self._explain(error, first)) from None
         return None
 
-    def _explain(self, error: WireError, first_byte: int) -> str:
+    def _explain(self, error: WireError, first: bytes) -> str:
         """Name the likely cause. A node reports a bad question in its own encryption, or in none."""
+        if first == _HTTP:
+            return "this is an HTTP port; give the gossip port, which `gossip members` shows"
         if error.layer != "encrypt":
             return f"its answer is not valid gossip ({str(error)[:_QUOTED_MAX]})"
-        if first_byte != MessageType.ENCRYPT:
+        if first[0] != MessageType.ENCRYPT:
             return "its answer is not encrypted; the likely cause is that it has no key"
         if not self._streams.keyring:
             return "its answer is encrypted; the likely cause is a missing key (-key-file)"

@@ -74,7 +74,9 @@ def _head(model: Model, width: int, limit: int) -> list[Line]:
     title = f"{view['Datacenter']} · as {view['Node']} sees it · {view['Pool'].upper()}"
     counts = ", ".join(f"{count} {state}" for state, count in view["Counts"].items() if count)
     mark, colour = _HEADLINES.get(view["State"], ("?", YELLOW))
-    headline = view["Headline"] + (f" (and {view['More']} more)" if view["More"] else "")
+    headline = view["Headline"]
+    if more := view["More"]:
+        headline += f" ({more} more {'problem' if more == 1 else 'problems'})"
     first, *others = view.get("Problems") or [view]  # older agents list none
     texts = [first["Reason"], view["Next"] and f"Next: {view['Next']}"]
     texts += [f"Also: {other['Summary']}" for other in others]

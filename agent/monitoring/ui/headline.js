@@ -56,7 +56,7 @@ export function renderHeadline() {
   const { State, Headline, Reason, Next, Problems = [] } = verdict(state);
   const [first, ...others] = Problems;
   const [tone, mark] = LOOKS[State] ?? ["suspect", "!"];
-  const more = others.length ? ` (and ${others.length} more)` : "";
+  const more = others.length ? ` (${plural(others.length, "more problem")})` : "";
   document.title = visible(`${mark} ${Headline}${more} · ${overview?.Datacenter ?? "gossip-agent"}`);
   $("verdict").className = tone;
   fill($("mark"), mark);

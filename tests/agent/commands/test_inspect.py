@@ -8,7 +8,7 @@ from contextlib import AsyncExitStack
 
 import pytest
 
-from agent.commands.inspect import inspect
+from agent.commands.inspect import _tags_text, inspect
 from agent.commands.inspect.questions import Questions
 from gossip import Cluster, Config
 from gossip.wire.messages import Ack, ErrorReply, PushPull, PushPullNode
@@ -287,14 +287,15 @@ async def test_an_endless_answer_ends_at_the_size_limit(peer):
 @pytest.mark.parametrize(
     ("answer", "reason"),
     [
-        (b"HTTP/1.1 400 Bad Request\r\n\r\n", "is not valid gossip"),
+        (b"HTTP/1.1 400 Bad Request\r\n\r\n", "this is an HTTP port"),
+        (b"Hello\r\n", "is not valid gossip"),
         (PushPull(False, [record("a")], b"").encode()[:-3], "ends inside a message"),
         (PushPull(False, [], b"").encode(), "lists no members"),
         (Ack(1).encode(), "lists no members"),
         (ErrorReply("no\n" * 1000).encode(), r"it refused: 'no\nno"),
         (PushPull(False, list(map(record, "abc")), b"").encode(), "limit of 2 different records"),
     ],
-    ids=["http", "cut short", "empty", "ack", "error", "too many"],
+    ids=["http", "text", "cut short", "empty", "ack", "error", "too many"],
 )
 async def test_an_unusable_answer_is_explained(peer, monkeypatch, answer, reason):
     monkeypatch.setattr("agent.commands.inspect.survey.RECORDS_MAX", 2)
@@ -367,3 +368,8 @@ def test_a_wrong_command_line_exits_with_1(gossip, argv, error):
 
     assert (code, out) == (1, "")
     assert error in err
+
+
+def test_the_table_hides_internal_tags_of_agents_only():
+    assert _tags_text({"vsn": "2", "id": "7", "segment": "", "app": "web"}) == "app=web"
+    assert _tags_text({"port": "80", "id": "7"}) == "id=7,port=80"

@@ -50,6 +50,7 @@ async def test_every_screen_fits_every_size():
         for message in await asyncio.to_thread(list, source.snapshot(compare=False)):
             model.receive(*message)
     first = "\n".join(line.text for line in screen(model, 100, 40))
+    assert "(2 more problems)" in first
     for text in ("Also: 1 check is critical", "critical  disk on one: \\x1b", "alive flapping 3x"):
         assert text in first
     for key in ("enter", "G", "escape", "c", "escape", "G", "/", "?", "backspace"):

@@ -195,3 +195,33 @@ async def test_only_news_in_a_visible_tab_prompt_requests(page):
         pool.entries.clear()
         await page.evaluate(SET_HIDDEN, False)
         await shows(page, "#timeline-summary", "No incident")
+
+
+@pytest.mark.parametrize("width", [390, 1280])
+async def test_a_young_history_fills_the_chart_and_does_not_move_the_page(page, width):
+    async with staged(5) as pool:
+        pool.record("not seen", [], DAY, DAY - 600, "the history had not begun")
+        pool.record("failed", ["web-1"], 450, 150, "web-1 ended")
+        pool.record("partition", ["web-3", "web-4"], 250, 40, "web-3 and web-4 were cut off")
+        pool.record("missing", ["web-2"], 150, None, "web-2 is late")
+        pool.mark("deploy", 480)
+        history = pool.history("24h") | {"Since": pool.entries[0]["Start"]}
+        released = asyncio.Event()
+
+        async def answer(route):
+            await released.wait()
+            await route.fulfill(json=history)
+
+        await page.route("**/agent/history*", answer)
+        await page.set_viewport_size({"width": width, "height": 800})
+        await page.goto(pool.url)
+        await shows(page, "#rows", "web-4")
+        await shows(page, "#timeline-summary", "Loading")
+        before = await page.locator("#members").bounding_box()
+        released.set()
+        await shows(page, "#timeline-summary", "3 incidents since")
+        assert await page.locator("#members").bounding_box() == before
+        assert await place(page, ".failed") == pytest.approx([0.25, 0.5], abs=0.02)
+        assert await place(page, ".missing") == pytest.approx([0.75, 1], abs=0.02)
+        await page.click('#ranges [value="day"]')
+        await shows(page, "#timeline-summary", "3 incidents seen in the last day")

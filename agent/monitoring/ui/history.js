@@ -4,7 +4,8 @@ import { get } from "./api.js";
 import { PATIENCE, changed, state, view } from "./state.js";
 
 export const RANGES = { hour: 1, day: 24, week: 168 }; // hours
-export const chosenRange = () => (Object.hasOwn(RANGES, view.range) ? view.range : "day");
+export const hasChosenRange = () => Object.hasOwn(RANGES, view.range);
+export const chosenRange = () => (hasChosenRange() ? view.range : "day");
 
 /** Seconds between the requests after news. An incident opens and ends some time after its cause. */
 const PAUSES = [1, 2, 3, 5, 10, 20, 30, 60];
@@ -66,7 +67,9 @@ function parse({ Now, Since, Entries, Events, EventsSince }) {
     end: entry.End && Date.parse(entry.End),
   }));
   const events = Events.map((event) => ({ ...event, time: Date.parse(event.Time) }));
-  const known = entries[0]?.Start === Since && !entries[0].Incident ? entries[0].End : Since;
+  // The time before the history begins, if the range reaches back that far.
+  const prelude = entries.find(({ Start, End, Kind }) => Start === Since && End && Kind === "not seen");
+  const known = prelude?.End ?? Since;
   const eventsSince = Date.parse(EventsSince) > Date.parse(known) && EventsSince; // if some are lost
-  return { entries, events, eventsSince, skew: Date.parse(Now) - Date.now() };
+  return { entries, prelude, events, eventsSince, skew: Date.parse(Now) - Date.now() };
 }

@@ -8,13 +8,13 @@ const LANE_LIMIT = 10;
 const LANE = 26; // pixels, as in style.css
 const THINNEST = 5; // pixels; seconds must show in a week
 const LETTER = 7.2; // pixels
-const TICK_MINUTES = [5, 10, 15, 30, 60, 120, 180, 360, 720, 1440, 2880];
+const TICK_MINUTES = [1, 2, 5, 10, 15, 30, 60, 120, 180, 360, 720, 1440, 2880];
 const TICK_ROOM = 48; // pixels
 
 export const isUnseen = (entry) => entry.Kind === "not seen";
 export function toneOf({ Kind, Incident }) {
   if (!Incident) return "left";
-  return { flapping: "suspect", partition: "leaving" }[Kind] ?? "failed";
+  return { flapping: "suspect", missing: "missing", partition: "leaving" }[Kind] ?? "failed";
 }
 
 /** Lanes as {names, entries}, the most urgent first. If they are many, equal ones are merged. */

@@ -2,7 +2,7 @@
 
 import { $, bdi, fill, html, list, muted, nextStep, status } from "./dom.js";
 import { clock, duration, number, plural, short, some } from "./format.js";
-import { RANGES, chosenRange } from "./history.js";
+import { RANGES, chosenRange, hasChosenRange } from "./history.js";
 import { drawLanes, isUnseen, toneOf } from "./lanes.js";
 import { state } from "./state.js";
 
@@ -40,7 +40,7 @@ export function routineNames(events) {
   return new Set([...Map.groupBy(events, ({ Name }) => Name)].filter(isRoutine).map(([name]) => name));
 }
 
-function summary(entries, from, to, range) {
+function summary(entries, from, to, period) {
   const incidents = entries.filter((entry) => entry.Incident);
   const open = incidents.filter(({ end }) => !end).length;
   const unseen = entries
@@ -48,7 +48,7 @@ function summary(entries, from, to, range) {
     .reduce((sum, { start, end }) => sum + (end ?? to) - Math.max(start, from), 0);
   const count = incidents.length ? plural(incidents.length, "incident") : "No incident";
   return [
-    `${count} ${unseen ? "seen " : ""}in the last ${range}`,
+    `${count} ${unseen ? "seen " : ""}${period}`,
     open > 0 && [" · ", status("failed", `${number(open)} ongoing`)],
     unseen > 0 && ` · ${duration(unseen / 1000)} not seen`,
   ].flat();
@@ -94,7 +94,11 @@ function obstacle({ status, message }) {
 
 export function renderTimeline() {
   const { history, outage } = state;
-  for (const button of $("ranges").children) button.ariaPressed = button.value === chosenRange();
+  // Unless the reader chose a range, a history of less than a day gets the whole width.
+  const skipped = hasChosenRange() ? undefined : history?.prelude;
+  for (const button of $("ranges").children) {
+    button.ariaPressed = !skipped && button.value === chosenRange();
+  }
   $("chart").hidden = $("incidents").hidden = !history?.entries;
   if (!history?.entries) {
     drawn = [];
@@ -104,15 +108,16 @@ export function renderTimeline() {
   }
   const now = outage?.since ?? history.until ?? Date.now(); // it stops with the stream
   const width = $("timeline").clientWidth;
-  const inputs = [history, outage?.since, Math.floor(now / STEP), width, selected];
+  const inputs = [history, skipped, outage?.since, Math.floor(now / STEP), width, selected];
   if (inputs.every((input, index) => input === drawn[index])) return;
   drawn = inputs;
 
   const to = now + history.skew;
-  const from = to - RANGES[history.range] * 3_600_000;
+  const earliest = to - RANGES[history.range] * 3_600_000;
+  const from = skipped ? Math.min(Math.max(skipped.end, earliest), to - 1) : earliest;
   const isOngoing = (entry) => entry.Incident && !entry.end;
   const entries = history.entries
-    .filter(({ end }) => !end || end > from)
+    .filter((entry) => entry !== skipped && (!entry.end || entry.end > earliest))
     .sort((a, b) => isOngoing(b) - isOngoing(a) || b.start - a.start);
   const { true: incidents = [], false: others = [] } = Object.groupBy(entries, (e) => e.Incident);
   const shown = new Set([...incidents.slice(0, SHOWN), ...others.slice(0, SHOWN)]);
@@ -126,7 +131,8 @@ export function renderTimeline() {
   const before = new Set(rows.map(preceding).filter(Boolean));
   const events = [...new Set([...before, ...ranked])].filter(({ time }) => time >= from);
 
-  fill($("timeline-summary"), summary(entries, from, to, history.range));
+  const period = skipped ? `since ${clock(from)}` : `in the last ${history.range}`;
+  fill($("timeline-summary"), summary(entries, from, to, period));
   drawLanes({ entries, events, before, from, to, selected });
   const items = rows.map((row) => [row, clock(row.start), preceding(row), row.key === selected]);
   list($("incidents"), items, buildEntry);
@@ -134,6 +140,7 @@ export function renderTimeline() {
   const omitted = entries.length - rows.length;
   fill(
     $("timeline-note"),
+    skipped && `Not seen before ${clock(skipped.end)}: ${skipped.Text}. `,
     history.eventsSince && `User events before ${clock(history.eventsSince)} are no longer kept. `,
     omitted > 0 && [`And ${number(omitted)} older: `, command],
   );

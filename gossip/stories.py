@@ -1,6 +1,6 @@
 """Turns a change into sentences. Page, command, log and replay all take their text from here.
 
-The text depends on the change alone. Names are network text: escape the result for its destination.
+The text depends on the arguments alone. Names are network text: escape the result for its destination.
 """
 
 from __future__ import annotations
@@ -27,6 +27,7 @@ __all__ = [
     "duration",
     "flapping",
     "listing",
+    "packet_loss",
     "redact",
     "repeated",
     "tell",
@@ -103,8 +104,15 @@ class _Cause(Enum):
     )
 
 
-def tell(change: Change, *, wan: bool = False) -> Story:
-    """Explain a change. With `wan`, suggested commands address the WAN pool."""
+_NOT_FROM_SUCCESSOR = frozenset({_Cause.ENDED, _Cause.ENDED_EARLY, _Cause.GONE})
+"""Causes that stay true when another member has the address. The others may describe that one."""
+
+
+def tell(change: Change, *, wan: bool = False, successor: str = "") -> Story:
+    """Explain a change. With `wan`, suggested commands address the WAN pool.
+
+    `successor` names the live member that has the address of a failed one now.
+    """
     name = change.member
     if change.after is State.SUSPECT:
         return Story(_suspected(change))
@@ -121,6 +129,8 @@ def tell(change: Change, *, wan: bool = False) -> Story:
         )
     elif change.after is State.FAILED:
         cause, step, _ = _cause(change).value
+        if successor and _cause(change) not in _NOT_FROM_SUCCESSOR:
+            cause = "it stopped answering"
         text = f"{name} failed: {cause}. {_verdict(change)}"
     elif (change.before, change.after) == (State.FAILED, State.ALIVE):
         cause, _, step = _cause(change).value
@@ -129,12 +139,17 @@ def tell(change: Change, *, wan: bool = False) -> Story:
             text += f" Meanwhile it accused {listing(change.accused)}."
     else:
         return Story(f"{name} {_routine(change)}.")
+    if successor and change.after is State.FAILED:
+        text += f" Its address now belongs to {successor}, which is alive."
+        step = "If {name} was replaced, remove it: gossip force-leave {argument}"
     options = ("-wan " if wan else "") + ("-- " if name.startswith("-") else "")
     return Story(text, step.format(name=name, argument=options + quote(name)))
 
 
-def brief_cause(change: Change) -> str:
-    """Say in a few words why a member failed."""
+def brief_cause(change: Change, *, successor: str = "") -> str:
+    """Say in a few words why a member failed. `successor` is as for `tell`."""
+    if successor:
+        return f"its address now belongs to {successor}"
     cause = _cause(change)
     if cause in {_Cause.ENDED, _Cause.ENDED_EARLY}:
         return "its process ended"
@@ -156,6 +171,16 @@ def flapping(name: str, count: int, seconds: float, steady: float) -> Story:
         f"{name} is flapping: it failed and returned {count} times within {duration(seconds)}. "
         f"It counts as flapping until it has been steady for {duration(steady)}.",
         f"On {name}, look for a crash loop, pauses, a lack of memory or CPU, or a bad link.",
+    )
+
+
+def packet_loss(missed: int, probes: int) -> Story:
+    """Explain that pings to changing members go unanswered."""
+    return Story(
+        f"{missed} of this agent's last {probes} UDP pings had no answer in time. "
+        "Members miss one ping and answer a later one, which a closed port would not explain.",
+        "Look for a congested or faulty network, or overloaded machines. "
+        "If `gossip top` shows no loss on other members, begin with this agent's machine.",
     )
 
 

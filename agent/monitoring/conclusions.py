@@ -10,7 +10,7 @@ from gossip.stories import Story
 from gossip.swim.evidence import Tcp
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Collection, Iterable
 
     from gossip.swim.evidence import Change
 
@@ -21,6 +21,7 @@ __all__ = [
     "PARTITION_WINDOW",
     "cut_off",
     "datacenter_texts",
+    "is_smaller_side",
     "leaderless_texts",
     "machine_answers",
     "partition_story",
@@ -73,6 +74,13 @@ def cut_off(failures: Iterable[Change], size: int) -> list[Change]:
     unreachable = sum(change.probe is not None for change in lost)
     enough = max(2 if unreachable else 3, PARTITION_SHARE * size)
     return [] if len(lost) < enough or unreachable < len(burst) - len(lost) else lost
+
+
+def is_smaller_side(here: Collection[str], far: Collection[str]) -> bool:
+    """Of equal sides, the one with the first name counts as larger. One against one is a failure."""
+    if len(here) == len(far):
+        return len(far) > 1 and min(far) < min(here)
+    return len(here) < len(far)
 
 
 def partition_story(side: list[str], own: str, far: str) -> Story:

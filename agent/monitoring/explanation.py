@@ -8,8 +8,10 @@ from typing import TYPE_CHECKING, Any
 
 from agent.monitoring.incidents.listing import render, timestamp
 from agent.monitoring.outages import check_story
+from agent.monitoring.reach import Reach
 from agent.pools import witnesses
 from agent.pools.beginnings import is_refutation
+from agent.pools.census import Census
 from gossip.stories import (
     NOTABLE_STALL,
     TCP,
@@ -17,6 +19,7 @@ from gossip.stories import (
     blame,
     duration,
     listing,
+    packet_loss,
     redact,
     repeated,
     tell,
@@ -29,7 +32,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
     from agent.monitoring.incidents.incident import Incident
-    from agent.monitoring.outages import Outages
+    from agent.monitoring.outages import Finding, Outages
     from agent.pools.pool import Pool
     from agent.pools.witnesses import Testimony
     from gossip.swim.evidence import Change
@@ -59,7 +62,8 @@ async def explain(
 ) -> dict[str, Any]:
     """Return the explanation of a member's `changes`, newest first, as JSON data."""
     history, last = pool.history, changes[0]
-    shown = [history.render(change, visible) for change in reversed(changes[:MAX_CHANGES])]
+    shown = [history.render(change, visible) for change in reversed(changes[1:MAX_CHANGES])]
+    shown.append(history.render_last(last, visible))
     since = history.beginning(last)
     notes = [*_repeated(pool, changes, visible), *_present(pool, last, visible)]
     step = shown[-1]["Next"]
@@ -71,13 +75,22 @@ async def explain(
     if episode := history.flapping().get(last.member):
         notes.insert(0, story := episode.story(last.member))
         step = step if last.after is State.FAILED else story.next
+    reach = Reach(pool, Census(pool.cluster.last_changes(), visible))
+    if history.successor_of(last.member):
+        step = shown[-1]["Next"]  # later probes reached the successor, so their advice is wrong
+    elif (cut := reach.finding) and reach.is_beyond_cut(last.member):
+        story = _beyond_cut(last.member, cut, shows_own=_shows(visible, pool.cluster.config.name))
+        notes.append(story)
+        step = story.next
+        shown[-1]["Next"] = step
     if claimed := _claim(pool, last):
         notes.append(claimed)
         step = claimed.next
         shown[-1]["Next"] = step  # the stored advice does not know of the claim
     own = [check for check in outages.checks.listed if check.node == last.member]
     notes += [Story(check_story(check)) for check in own[:MAX_CHECKS]]
-    problems = [finding.summary for finding in (*outages.severe(), *outages.lesser())]
+    findings = (*reach.credible(outages.severe()), *outages.lesser())
+    problems = [finding.summary for finding in findings]
     return {
         "Member": last.member,
         "Observer": name if _shows(visible, name := pool.cluster.config.name) else "",
@@ -120,6 +133,14 @@ def explain_unlisted(
 
 def _shows(visible: Callable[[str], bool] | None, name: str) -> bool:
     return visible is None or visible(name)
+
+
+def _beyond_cut(name: str, cut: Finding, *, shows_own: bool) -> Story:
+    """Describe the partition that hides a member. The finding's texts name this agent."""
+    text = f"{name} may still run on the far side of a partition."
+    if not shows_own:
+        return Story(text, f"Check the network between this agent and {name}.")
+    return Story(f"{text} {cut.summary} {cut.reason}", cut.next)
 
 
 def _claim(pool: Pool, last: Change) -> Story | None:
@@ -176,11 +197,14 @@ def _present(pool: Pool, last: Change, visible: Callable[[str], bool] | None) ->
         if accused:
             yield Story(f"It could still send: it accused {listing(fuller.accused)}.", step)
     elif last.after is State.ALIVE:
-        if mistakes := pool.history.troubled_accusers().get(name):
+        loss = pool.history.loss()
+        if loss:
+            yield packet_loss(*loss)
+        elif mistakes := pool.history.troubled_accusers().get(name):
             blamed = blame(name, mistakes)
             yield Story(blamed.text) if tell(last).next else blamed
         path, member = cluster.paths().get(name), cluster.member(name)
-        if path in _PATHS and member:
+        if path in _PATHS and member and (not loss or pool.history.has_lasting_detour(name)):
             yield Story(
                 f"It is well, but answered this agent's last probe only {_PATHS[path]}.",
                 f"If this lasts, allow UDP both ways between this agent and port {member.port} "
@@ -213,7 +237,9 @@ async def _inquire(
     tcp = next((answer.tcp for answer in answers.values() if answer and answer.tcp), None)
     if tcp and not incident.probe and State.FAILED in {incident.before, incident.after}:
         fuller = replace(incident, probe=Probe(0.0, tcp))
-        story = tell(redact(fuller, visible) if visible else fuller, wan=pool.history.wan)
+        fuller = redact(fuller, visible) if visible else fuller
+        successor = pool.history.successor_of(name, visible)
+        story = tell(fuller, wan=pool.history.wan, successor=successor)
         step = story.next if incident is changes[0] and "explain -ask" not in story.next else ""
         notes.append(Story(f"With that evidence: {story.text}", step))
     if name in answers:

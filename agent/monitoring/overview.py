@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 import time
-from functools import cached_property
 from math import ceil, isfinite
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from agent.monitoring.absentees import Absentees
-from agent.monitoring.conclusions import cut_off, machine_answers, partition_story
 from agent.monitoring.critical import render_check
 from agent.monitoring.outages import MAX_NAMED, Finding, Outages
+from agent.monitoring.reach import Reach
 from agent.pools.phrases import counted, members_that, roughly, some_names
 from gossip.serf.coordinates import distance
-from gossip.stories import blame
+from gossip.stories import blame, packet_loss
 from gossip.swim.evidence import Path, State
 from gossip.wire.address import join_host_port
 
@@ -59,6 +58,8 @@ class Overview:
         self._census = census = pool.history.census(shows, report.rights)
         self._last, self._counts, self._changes_to = census.last, census.counts, census.changes_to
         self._size = len(self._last) - self._counts[State.LEFT]
+        self._reach = Reach(pool, census)
+        self._loss = pool.history.loss()
         comparison = pool.agreement.current
         self._agreement = comparison.render(shows) if comparison else None
         self._outages = Outages(agent, pool, report, holdups)
@@ -94,7 +95,7 @@ class Overview:
             "Flapping": [{"Name": name, "Count": one.count} for name, one in self._flaps.items()],
             "Expected": self._absentees.render(),
             "Counts": {state.value: self._counts[state] for state in _COUNTED},
-            "Parts": self._parts if first.state == "partition" else [],
+            "Parts": self._reach.parts if first.state == "partition" else [],
             "Agreement": self._agreement,
             "Health": self._health(),
             "Started": f"{self._agent.started:%Y-%m-%dT%H:%M:%SZ}",
@@ -102,17 +103,18 @@ class Overview:
 
     def _problems(self) -> list[Finding]:
         """Return all findings, the most serious first."""
-        cut = self._isolated() or self._partition()
+        cut = self._reach.finding
         findings = (
             cut,
-            *self._outages.severe(),
+            *self._reach.credible(self._outages.severe()),
             None if cut else self._failed(),
             self._absentees.missing(),
             *self._outages.lesser(),
             self._flapping(),
             self._flapping_abroad(),
-            self._suspect(),
-            self._accuser(),
+            None if cut else self._losing(),
+            None if cut else self._suspect(),
+            None if self._loss else self._accuser(),  # loss makes every member accuse others
             self._path(),
             self._differ(),
             self._absentees.expected(),
@@ -131,49 +133,10 @@ class Overview:
             "Encrypted": bool(self._cluster.gossip_keys()),
         }
 
-    @cached_property
-    def _parts(self) -> list[list[str]]:
-        """Our side and the lost side, if many members vanished together; otherwise empty."""
-        if not (lost := cut_off(self._failures, self._size)):
-            return []
-        here = self._changes_to(State.ALIVE, State.SUSPECT, State.LEAVING)
-        return [sorted(change.member for change in side) for side in (here, lost)] if here else []
-
-    @cached_property
-    def _failures(self) -> list[Change]:
-        """The last changes of the failed members, without those that announced their stop."""
-        expected = self._pool.absences.expected()
-        return [one for one in self._changes_to(State.FAILED) if one.member not in expected]
-
     # Findings
 
-    def _isolated(self) -> Finding | None:
-        seeds, failed = self._pool.seeds, self._changes_to(State.FAILED)
-        if not seeds.isolated or (len(failed) == 1 and machine_answers(failed[0])):
-            return None
-        if not self._failures and self._pool.absences.expected():
-            return None  # the others said that they would stop
-        loss = f"has lost {counted(len(failed), 'member')}" if failed else "cannot reach its pool"
-        trying = f" Trying {counted(len(seeds.addresses), 'seed')}." if seeds.addresses else ""
-        return Finding(
-            "isolated",
-            f"{self._own} is alone: it {loss}",
-            f"Either its network is gone, or it is the only one left.{trying}",
-            f"Check the network of {self._own}, then whether the other agents run.",
-        )
-
-    def _partition(self) -> Finding | None:
-        if not self._parts:
-            return None
-        here, lost = self._parts
-        return Finding(
-            "partition",
-            f"The pool is in 2 parts: {len(here)} and {len(lost)} members",
-            *partition_story(min(lost, here, key=len), self._own, lost[0]),
-        )
-
     def _failed(self) -> Finding | None:
-        changes = self._failures
+        changes = self._reach.failures
         if not changes:
             return None
         agreement = self._agreement["Text"] if self._agreement else ""
@@ -188,7 +151,7 @@ class Overview:
         return self._story(changes, "is in doubt" if len(changes) == 1 else "are in doubt", left)
 
     def _story(self, changes: list[Change], predicate: str, addition: str) -> Finding:
-        newest = self._pool.history.render(changes[-1], self._shows)
+        newest = self._pool.history.render_last(changes[-1], self._shows)
         headline = f"{len(changes)} of {counted(self._size, 'member')} {predicate}"
         reason = f"{newest['Text']} {addition}".rstrip()
         names = some_names([change.member for change in reversed(changes)], MAX_NAMED)
@@ -217,6 +180,11 @@ class Overview:
             "On a server, `gossip top -wan` names it.",
         )
 
+    def _losing(self) -> Finding | None:
+        if not self._loss:
+            return None
+        return Finding("loss", "Packets are being lost", *packet_loss(*self._loss))
+
     def _accuser(self) -> Finding | None:
         for name, count in self._pool.history.troubled_accusers().items():
             if name in self._last and self._last[name].after is State.ALIVE:
@@ -231,11 +199,14 @@ class Overview:
             if path not in paths.values():
                 continue
             names = sorted(name for name in paths if paths[name] is path and name in self._last)
+            if self._loss:
+                names = list(filter(self._pool.history.has_lasting_detour, names))
             if names and (member := self._cluster.member(names[0])):
                 return Finding(
                     "path",
                     f"{members_that(len(names), 'answers', 'answer')} only {how}",
-                    f"The last UDP ping from {self._own} to {some_names(names)} had no answer.",
+                    f"The last UDP ping from {self._own} to {some_names(names)} had no answer. "
+                    "If that lasts, the path is blocked. Otherwise, packets were lost.",
                     f"Let UDP {member.port} through between them, in both directions.",
                 )
         return None

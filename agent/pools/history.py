@@ -11,8 +11,10 @@ from typing import TYPE_CHECKING, Any
 
 from agent.pools.beginnings import Beginnings
 from agent.pools.census import Census
+from agent.pools.detours import SAMPLE_INTERVAL, Detours, Loss
 from agent.pools.flaps import Episode, Flaps
-from gossip.stories import redact, tell
+from gossip.events import MemberStatus
+from gossip.stories import HIDDEN, redact, tell
 from gossip.swim.evidence import State
 
 if TYPE_CHECKING:
@@ -43,6 +45,9 @@ class History:
         self._flaps, self._counted = Flaps(), 0
         self._censuses: dict[Hashable, Census] = {}
         self._censuses_at = 0
+        self._detours = Detours(cluster.config.probe_interval, cluster.config.probe_timeout)
+        self._live_at: dict[tuple[str, int], str] = {}
+        self._live_version: int | None = None
         self._offsets = deque([(0, time.time() - time.monotonic())], MAX_CLOCK_STEPS)
 
     @property
@@ -95,6 +100,36 @@ class History:
             self._flaps.add(change)
         self._counted = self._cluster.changes_version
 
+    def successor_of(self, name: str, visible: Callable[[str], bool] | None = None) -> str:
+        """Return the live member that has the address of a failed one, or "" if there is none."""
+        cluster = self._cluster
+        member = cluster.member(name)
+        if member is None or cluster.state_of(name) is not State.FAILED:
+            return ""
+        if self._live_version != cluster.members_version:
+            self._live_version = cluster.members_version
+            live = (one for one in cluster.members() if one.status is MemberStatus.ALIVE)
+            self._live_at = {(one.addr, one.port): one.name for one in live}
+        successor = self._live_at.get((member.addr, member.port), "")
+        if cluster.state_of(successor) is not State.ALIVE:
+            return ""
+        return successor if visible is None or visible(successor) else HIDDEN
+
+    def loss(self) -> Loss | None:
+        """Return the extent of general packet loss, if there is any."""
+        probes = self._cluster.telemetry().samples["probe"]
+        return self._detours.loss(probes.recent, time.monotonic())
+
+    def has_lasting_detour(self, name: str) -> bool:
+        """Tell whether a member has missed more direct pings in a row than loss would explain."""
+        return self._detours.is_lasting(name, time.monotonic())
+
+    async def follow_paths(self) -> None:
+        """Sample the paths until cancelled. The journal keeps only the last one of each member."""
+        while True:
+            await asyncio.sleep(SAMPLE_INTERVAL)
+            self._detours.sample(self._cluster.paths(), time.monotonic())
+
     async def wait(self, index: int, seconds: float | None) -> int:
         """Return the index once it differs from `index`, after `seconds`, or at shutdown."""
         with suppress(TimeoutError):
@@ -117,13 +152,17 @@ class History:
         moment = datetime.fromtimestamp(change.at + next(earlier, offsets[0][1]), UTC)
         return moment.isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
+    def render_last(self, change: Change, visible: Callable[[str], bool] | None) -> dict[str, Any]:
+        """Render a member's last change with its successor. Unlike `render`, not for threads."""
+        return self.render(change, visible, self.successor_of(change.member, visible))
+
     def render(
-        self, change: Change, visible: Callable[[str], bool] | None = None
+        self, change: Change, visible: Callable[[str], bool] | None = None, successor: str = ""
     ) -> dict[str, Any]:
         """Return a change as JSON data. Evidence names only the members that are `visible`."""
         if visible is not None:
             change = redact(change, visible)
-        story, probe = tell(change, wan=self.wan), change.probe
+        story, probe = tell(change, wan=self.wan, successor=successor), change.probe
         moment, beginning = self.time_of(change), self._beginnings.of(change)
         return {
             "Index": self._base + change.number,

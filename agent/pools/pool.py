@@ -105,6 +105,7 @@ class Pool:
         """
         await self.cluster.start()
         self._tasks.spawn(log_changes(self.cluster, self.history, self.log))
+        self._tasks.spawn(self.history.follow_paths())
 
     async def join_configured(self) -> None:
         """Join `start_join` now, and retry `retry_join` in the background until one answers.

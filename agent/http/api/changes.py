@@ -77,7 +77,7 @@ async def member(call: Call) -> Reply:
     if not found:
         return Reply(explain_unlisted(pool, name, call.shows, past, call.monitor.incidents.now()))
     if view == "history":
-        return Reply(_rows(call, pool, found))
+        return Reply(_rows(call, pool, found, pool.history.successor_of(name, call.shows)))
     outages = Outages(call.agent, pool, await report_for(call), call.monitor.holdups())
     found = pool.history.of(name) or found  # it may have changed during the wait
     with call.agent.asking() if call.has("ask") else nullcontext():
@@ -89,9 +89,12 @@ def _pool(call: Call) -> Pool | None:
     return call.agent.wan if call.get("wan") else call.agent.lan
 
 
-def _rows(call: Call, pool: Pool, found: Sequence[Change]) -> Rows:
+def _rows(call: Call, pool: Pool, found: Sequence[Change], successor: str = "") -> Rows:
+    """Render changes. `successor` concerns only the first one."""
+
     def render(change: Change) -> str:
+        data = pool.history.render(change, call.shows, successor if change is found[0] else "")
         # Unlike `json_text`, `to_json` replaces invalid UTF-8 in names.
-        return to_json(pool.history.render(change, call.shows), pretty=False).decode()
+        return to_json(data, pretty=False).decode()
 
     return Rows(found, render)

@@ -15,7 +15,13 @@ from enum import Enum, auto
 from math import inf
 from typing import TYPE_CHECKING, NamedTuple
 
-from agent.monitoring.conclusions import MACHINE_ANSWERS, PARTITION_WINDOW, cut_off, machine_answers
+from agent.monitoring.conclusions import (
+    MACHINE_ANSWERS,
+    PARTITION_WINDOW,
+    cut_off,
+    is_smaller_side,
+    machine_answers,
+)
 from agent.monitoring.incidents.entry import MAX_MEMBERS
 from agent.monitoring.incidents.incident import Kind
 from agent.monitoring.incidents.open_entries import RUNNING
@@ -100,7 +106,7 @@ class Partitions:
         if 2 * sum(tcp in MACHINE_ANSWERS for tcp in failed_pings) > len(failed_pings):
             return
         side = self._side_without(far)
-        if not side or not _is_smaller(side, far):
+        if not side or not is_smaller_side(side, far):
             return
         if self._minority and len(self._minority.side) <= len(side):  # the repair may have begun
             self._minority = self._minority._replace(at=roll.at)
@@ -193,11 +199,6 @@ class Partitions:
     def _side_without(self, far: frozenset[str]) -> list[str]:
         here = self._pool.history.census().changes_to(*RUNNING, State.LEAVING)
         return sorted(change.member for change in here if change.member not in far)
-
-
-def _is_smaller(side: list[str], far: frozenset[str]) -> bool:
-    """Of equal sides, the one with the first name counts as larger. One against one is a failure."""
-    return len(far) > 1 and (len(side), min(far)) < (len(far), side[0])
 
 
 def _port_answers(change: Change) -> bool:

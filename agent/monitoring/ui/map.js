@@ -29,7 +29,7 @@ function groupsOf(rows) {
   if (isCut()) {
     const lost = new Set(state.overview.Parts[1]); // an agent that is alone has no list
     const side = (row) => (!lost.size || lost.has(row.Name) ? "lost" : "others");
-    return groupBy((row) => (row.State === "failed" ? side(row) : "in reach"));
+    return groupBy((row) => (isTroubled(row) || lost.has(row.Name) ? side(row) : "in reach"));
   }
   const others = rows.length > FEW ? ownTags(rows[0]).map(([key]) => key) : [];
   for (const key of [...PREFERRED_TAGS, ...others]) {

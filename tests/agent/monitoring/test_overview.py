@@ -8,7 +8,7 @@ import pytest
 from agent.cli import main
 from agent.pools import agreement
 from gossip.events import QueryReceived
-from gossip.swim.evidence import Path, Tcp
+from gossip.swim.evidence import Path, State, Tcp
 from gossip.wire.messages import Suspect
 from tests.support.agents import WAN, eventually
 from tests.support.invented import invented
@@ -134,3 +134,29 @@ async def test_silent_members_are_named_and_other_software_is_counted(monkeypatc
         assert (await one.get("/v1/agent/agreement")).json["Text"] == (
             "1 of 2 agree. No answer from two. 1 member runs other software and cannot be asked."
         )
+
+
+@pytest.mark.parametrize(
+    ("failed", "suspect", "unanswered", "headline", "states"),
+    [
+        ("ab", "", "", "The pool is in 2 parts: 4 and 2 members", ["partition", "leaderless"]),
+        ("cde", "", "", "The pool is in 2 parts: 3 and 3 members", ["partition", "leaderless"]),
+        ("abc", "", "", "one is cut off from 3 members, together with d and e", ["partition"]),
+        ("ab", "c", "d", "one is cut off from 4 members, together with e", ["partition"]),
+        ("ab", "cd", "e", "one is alone: it has lost 5 members", ["isolated"]),
+    ],
+)
+async def test_only_answering_members_are_our_side(failed, suspect, unanswered, headline, states):
+    async with invented(*"abcde") as (agent, others):
+        agent.agent.lacks_leader = lambda: True
+        others.fail(*failed, tcp=Tcp.UNREACHABLE)
+        for name in suspect:
+            others.node.journal.record(name, State.SUSPECT, time.monotonic())
+        for name in unanswered:
+            others.node.journal.probed(name, Path.NONE)
+        seen = await overview(agent)
+        explained = (await agent.get(f"/v1/agent/members/{failed[0]}/explain")).json
+    assert (seen["Headline"], [one["State"] for one in seen["Problems"]]) == (headline, states)
+    assert headline in explained["Notes"][-1]
+    assert explained["Next"] == seen["Next"]
+    assert bool(explained["Problems"]) == ("leaderless" in states)

@@ -1,0 +1,149 @@
+"""Which members this agent still reaches: whether it is alone, or in one part of its pool."""
+
+from __future__ import annotations
+
+import time
+from functools import cached_property
+from typing import TYPE_CHECKING
+
+from agent.monitoring.conclusions import (
+    PARTITION_WINDOW,
+    cut_off,
+    is_smaller_side,
+    machine_answers,
+    partition_story,
+)
+from agent.monitoring.outages import Finding
+from agent.pools.phrases import counted, some_names
+from gossip.swim.evidence import Path, State
+
+if TYPE_CHECKING:
+    from agent.pools.census import Census
+    from agent.pools.pool import Pool
+
+__all__ = ["Reach"]
+
+
+class Reach:
+    """The reach of this agent at one moment, among the members of a `census`.
+
+    Attributes:
+        failures: the last changes of the failed members, without those that announced their stop.
+    """
+
+    def __init__(self, pool: Pool, census: Census) -> None:
+        self._pool = pool
+        self._census = census
+        self._own = pool.cluster.config.name
+        expected = pool.absences.expected()
+        self.failures = [c for c in census.changes_to(State.FAILED) if c.member not in expected]
+
+    @cached_property
+    def finding(self) -> Finding | None:
+        """That this agent is alone, or that the pool is in parts."""
+        return self._isolated() or self._partition()
+
+    @cached_property
+    def parts(self) -> list[list[str]]:
+        """Our side and the lost side, if many members vanished together; otherwise empty."""
+        size = len(self._census.last) - self._census.counts[State.LEFT]
+        lost = {change.member for change in cut_off(self.failures, size)}
+        if not lost or not self._here:
+            return []
+        return [self._here, sorted(lost | self._silent)]
+
+    def is_beyond_cut(self, name: str) -> bool:
+        """Tell whether a member is on the far side of a partition."""
+        return bool(self.parts) and name in self.parts[1]
+
+    def credible(self, findings: list[Finding]) -> list[Finding]:
+        """Drop a missing leader if this agent is cut off: the rest of the pool may have one."""
+        # A machine that still answers shows that its process ended, and that our network works.
+        unreachable = self._lost - sum(map(machine_answers, self.failures))
+        if (self._is_alone and unreachable > 1) or self._is_on_smaller_side:
+            return [one for one in findings if one.state != "leaderless"]
+        return findings
+
+    @cached_property
+    def _silent(self) -> set[str]:
+        """The members that do not answer, but have not been declared failed yet."""
+        cluster = self._pool.cluster
+        relays = self._silent_relays()
+        return {
+            change.member
+            for change in self._census.changes_to(State.ALIVE, State.SUSPECT, State.LEAVING)
+            if change.after is State.SUSPECT
+            or cluster.path_to(change.member) is Path.NONE
+            or change.at < relays.get(change.member, change.at)
+        }
+
+    def _silent_relays(self) -> dict[str, float]:
+        """Return the relays that sent no nack in their last probe, with the time.
+
+        An agent that is cut off probes slowly, and would take minutes to try every member itself.
+        """
+        cluster = self._pool.cluster
+        silent: dict[str, float] = {}
+        if not cluster.telemetry().score:  # probes have succeeded since
+            return silent
+        oldest = time.monotonic() - PARTITION_WINDOW
+        for change in self._census.changes_to(State.FAILED, State.SUSPECT):
+            case = cluster.case_of(change.member)
+            if case and case.probe and change.at >= oldest and not machine_answers(change):
+                silent |= dict.fromkeys(case.probe.relays, change.at)
+                for name in case.probe.nacks:
+                    silent.pop(name, None)
+        return silent
+
+    @cached_property
+    def _here(self) -> list[str]:
+        live = self._census.changes_to(State.ALIVE, State.LEAVING)
+        return sorted({change.member for change in live} - self._silent)
+
+    @property
+    def _lost(self) -> int:
+        return len(self.failures) + len(self._silent)
+
+    @cached_property
+    def _is_alone(self) -> bool:
+        failed = self.failures
+        if self._pool.seeds.isolated:
+            if not failed and self._pool.absences.expected():
+                return False  # the others said that they would stop
+            return not (len(failed) == 1 and machine_answers(failed[0]))
+        doubted = self._census.changes_to(State.FAILED, State.SUSPECT)
+        if sum(not (one.is_old_failure or machine_answers(one)) for one in doubted) < 2:
+            return False
+        hides_none = len(self._census.last) == len(self._pool.history.census().last)
+        return hides_none and self._here == [self._own]
+
+    @property
+    def _is_on_smaller_side(self) -> bool:
+        return bool(self.parts) and is_smaller_side(*self.parts)
+
+    def _isolated(self) -> Finding | None:
+        if not self._is_alone:
+            return None
+        seeds = self._pool.seeds.addresses
+        loss = (
+            f"has lost {counted(self._lost, 'member')}" if self._lost else "cannot reach its pool"
+        )
+        trying = f" Trying {counted(len(seeds), 'seed')}." if seeds else ""
+        return Finding(
+            "isolated",
+            f"{self._own} is alone: it {loss}",
+            f"Either its network is gone, or it is the only one left.{trying}",
+            f"Check the network of {self._own}, then whether the other agents run.",
+        )
+
+    def _partition(self) -> Finding | None:
+        if not self.parts:
+            return None
+        here, lost = self.parts
+        if self._is_on_smaller_side:
+            headline = f"{self._own} is cut off from {counted(len(lost), 'member')}"
+            if others := [name for name in here if name != self._own]:
+                headline += f", together with {some_names(others)}"
+            return Finding("partition", headline, *partition_story(here, self._own, lost[0]))
+        headline = f"The pool is in 2 parts: {len(here)} and {len(lost)} members"
+        return Finding("partition", headline, *partition_story(lost, self._own, lost[0]))

@@ -18,6 +18,7 @@ from unittest.mock import patch
 
 from agent.agent import Agent
 from agent.config.schema import AgentConfig
+from agent.local.maintenance import maintain_node
 from agent.model.receivers import Format, Receiver
 from agent.monitoring.monitor import Monitor
 from simulations.incidents.record import Message
@@ -68,6 +69,15 @@ class _Process:
         await self.agent.start()
         await self.monitor.start()
         await self.agent.join_configured()
+
+    async def leave(self) -> None:
+        if self.agent.config.expect_back:
+            await self.agent.absence.promise_return(self.agent.config.expect_back)
+        await self.agent.leave()
+
+    async def maintain(self, seconds: float) -> None:
+        await maintain_node(self.agent.local, enable=True, reason="", token="")
+        await self.agent.absence.hold(seconds)
 
     async def close(self) -> None:
         await self.monitor.close()
@@ -146,7 +156,7 @@ class Fleet:
         """Stop an agent as SIGTERM does."""
         self.note(f"{name} stops cleanly")
         process = self._running[name]
-        await self._on(name, process.agent.leave())
+        await self._on(name, process.leave())
         await self._on(name, process.close())
         await self._end(name)
 
@@ -167,6 +177,7 @@ class Fleet:
     async def announce_maintenance(self, name: str, seconds: float) -> None:
         """Do what ``gossip maint -enable -for`` does."""
         self.note(f"maintenance of {name} for {seconds:g} s")
+        await self._on(name, self._running[name].maintain(seconds))
 
     async def _on(self, name: str, work: Coroutine[Any, Any, object]) -> None:
         with self.loop.on_machine(self.loop.machines[name]):
@@ -184,6 +195,7 @@ class Fleet:
             bind_addr=self._ips[name],
             server=name == plan.server,
             bootstrap=name == plan.server,
+            expect_back=EXPECT_BACK if plan.expects_back else 0.0,
             record_size=0,  # the flight recorder costs time, and a seed repeats the run anyway
             retry_join=tuple(self._ips[one] for one in plan.names),
             notify=(Receiver(f"http://{self._ips[RECEIVER]}:{RECEIVER_PORT}/hook", Format.JSON),),

@@ -98,7 +98,7 @@ def test_a_planted_bug_breaks_its_rule(monkeypatch, rule, fault, plant):
 
 
 def test_a_seed_gives_the_same_story_in_every_process():
-    command = [sys.executable, "-m", "simulations.incidents", "-views", "-seed=2", "-faults=1"]
+    command = [sys.executable, "-m", "simulations.incidents", "-views", "-seed=36", "-faults=1"]
 
     first, second = (
         subprocess.run(

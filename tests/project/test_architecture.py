@@ -115,6 +115,8 @@ def imports_of(module: str, source: str) -> list[Import]:
     return found
 
 
+HOSTS_AGENTS = "simulations.incidents.fleet"
+"""It imports the agent, because virtual time cannot run one as a process."""
 MODULES = {
     module_of(path): path
     for folder in ("gossip", "agent", "simulations")
@@ -144,7 +146,7 @@ def breaches(imports: list[Import]) -> list[str]:
         importer, root = item.importer, item.imported.partition(".")[0]
         own, other = entry_of(importer), entry_of(target_of(item.imported))
         is_upward = own in ORDER and other in ORDER and ORDER.index(other) > ORDER.index(own)
-        if is_upward and importer != LAUNCHER:
+        if is_upward and importer != LAUNCHER and (importer, root) != (HOSTS_AGENTS, "agent"):
             wrong.append(f"{importer} imports {item.imported}, which stands above it")
         from_top = other == root == importer.partition(".")[0]
         if own in ORDER and from_top and item.imported != "gossip.__version__":

@@ -63,8 +63,6 @@ RESERVED_TAGS = frozenset(
         "ft_fs",
         "ft_si",
         "gapi",
-        "gback",
-        "ghold",
         "glead",
         "grpc_port",
         "grpc_tls_port",

@@ -50,6 +50,7 @@ class Incident:
         news: sentences that can stand alone in a chat. Release 0.4.0 stored none.
         ending: the worst among its members. None while it lasts, or if release 0.4.0 ended it.
         unreachable: the larger side of a partition, if this agent is on the smaller one.
+        is_witnessed: False for a failure from before this agent joined.
     """
 
     id: str
@@ -64,3 +65,4 @@ class Incident:
     news: str = ""
     ending: Ending | None = None
     unreachable: tuple[str, ...] = ()
+    is_witnessed: bool = True

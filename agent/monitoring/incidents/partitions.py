@@ -178,7 +178,7 @@ class Partitions:
         self, entry: Entry | None, minority: _Minority, lost: list[Change]
     ) -> Entry:
         # Without confirmations a suspicion takes much longer, so its start is closer to the truth.
-        at = min(c.at - c.lasted if c.before is State.SUSPECT else c.at for c in lost)
+        at = min(map(_doubted_at, lost))
         if entry is None:
             # To the larger side, a single member has simply failed.
             kind_there = Kind.PARTITION if len(minority.side) > 1 else Kind.FAILED
@@ -197,8 +197,17 @@ class Partitions:
         return [self._with_evidence(change) for change in changes if now - change.at < WINDOW]
 
     def _side_without(self, far: frozenset[str]) -> list[str]:
-        here = self._pool.history.census().changes_to(*RUNNING, State.LEAVING)
+        """Return our side. It includes members whose leave we heard during the cut, as in a reboot."""
+        census = self._pool.history.census()
+        doubted = census.changes_to(State.SUSPECT, State.FAILED)
+        cut_at = min((_doubted_at(c) for c in doubted if c.member in far), default=inf)
+        here = census.changes_to(*RUNNING, State.LEAVING)
+        here += [change for change in census.changes_to(State.LEFT) if change.at > cut_at]
         return sorted(change.member for change in here if change.member not in far)
+
+
+def _doubted_at(change: Change) -> float:
+    return change.at - change.lasted if change.before is State.SUSPECT else change.at
 
 
 def _port_answers(change: Change) -> bool:

@@ -10,6 +10,8 @@ from agent.monitoring.incidents.entry import Gap
 from agent.monitoring.incidents.incident import Ending, Incident, Kind
 from agent.pools.flaps import STEADY
 from agent.pools.phrases import counted, some_names
+from gossip.serf.awaited import PRESUMED
+from gossip.swim.evidence import Way
 from gossip.stories import brief_cause, duration, flapping, tell
 
 if TYPE_CHECKING:
@@ -52,7 +54,8 @@ _ENDINGS = {
     Ending.REMOVED: ("was removed from the pool", "were removed from the pool"),
     Ending.GIVEN_UP: ("never returned, and was given up", "never returned, and were given up"),
 }
-_ENDED = "its process ended"
+_EARLIER = {"its process ended": "its process had ended", "it stopped answering": "it had stopped answering"}
+"""Causes that would read like a new failure after the news of a return."""
 
 
 class _Texts(NamedTuple):
@@ -85,6 +88,7 @@ def describe(entry: Entry, own: str, now: float) -> Incident:
         news,
         entry.ending,
         unreachable=tuple(names) if entry.side else (),
+        is_witnessed=not any(change.is_old_failure for change in entry.evidence),
     )
 
 
@@ -133,7 +137,11 @@ def _failed(entry: Entry, names: list[str]) -> _Texts:
     news = f"{text}: {cause}."
     if len(names) > 1:
         news = f"{text}. As for {change.member}, {cause}."
-    if change.is_old_failure:
+    if change.way is Way.SNAPSHOT and change.incarnation == PRESUMED:
+        text = f"{some_names(names)} did not come back after the pool restarted"
+        reason = f"{change.member} was alive when this agent stopped, and no member has seen it since."
+        news = f"{text}. {_sentence(cause)}" if change.probe and len(names) == 1 else f"{text}."
+    elif change.is_old_failure:
         text += " while this agent was not watching"
     elif len(names) == 1:
         text = f"{names[0]}: {cause}"
@@ -141,8 +149,7 @@ def _failed(entry: Entry, names: list[str]) -> _Texts:
         return _Texts(text, reason, step, news)
     news = _outcome(entry, names)
     if len(names) == 1:
-        past = "its process had ended" if cause == _ENDED else cause
-        news += f" {past[0].upper()}{past[1:]}."
+        news += f" {_sentence(_EARLIER.get(cause, cause))}"
     step = f"If this was not planned, read the log of {change.member} for the cause."
     return _Texts(text, reason, step, news)
 
@@ -241,6 +248,10 @@ def _left_behind(entry: Entry) -> str:
     if not entry.left_behind:
         return ""
     return f" {some_names(entry.left_behind)} did not return, which is a separate incident."
+
+
+def _sentence(clause: str) -> str:
+    return f"{clause[0].upper()}{clause[1:]}."
 
 
 def _with_verb(names: list[str], singular: str, plural: str) -> str:

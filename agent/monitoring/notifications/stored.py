@@ -3,7 +3,7 @@
     {"Version": 1, "Outboxes": {"TAG FORMAT": {"Waiting": [[incident, time]], "Delivered": {key: time}}}}
 
 Times are Unix times in the file, and monotonic times in memory. The file has no URL.
-Release 0.4.0 neither writes nor reads an incident's `news`, `ending` and `unreachable`.
+Release 0.4.0 neither writes nor reads the fields of an incident from `news` on.
 """
 
 from __future__ import annotations
@@ -95,6 +95,7 @@ def _incident(values: Any) -> Incident:
         news=str(values.get("news", "")),
         ending=Ending(values["ending"]) if values.get("ending") else None,
         unreachable=tuple(map(str, values.get("unreachable", ()))),
+        is_witnessed=bool(values.get("is_witnessed", True)),
         **{name: str(values[name]) for name in ("id", "pool", "text", "reason", "next")},
     )
 

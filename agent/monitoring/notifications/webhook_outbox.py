@@ -123,7 +123,9 @@ class WebhookOutbox(Outbox):
         return self._delivered_at(message, "resolved") > earliest or self._is_covered(message)
 
     def _was_opened(self, message: Waiting) -> bool:
-        earliest = max(message.started_at - START_SLACK, self._delivered_at(message, _OVER))
+        earliest = self._delivered_at(message, _OVER)
+        if message.incident.is_witnessed:  # after a power cut, each agent counts from its own start
+            earliest = max(earliest, message.started_at - START_SLACK)
         if (resolved_at := self._delivered_at(message, "resolved")) < message.started_at:
             earliest = max(earliest, resolved_at)
         return self._delivered_at(message, "open") > earliest
@@ -166,5 +168,6 @@ def _keys(batch: list[Waiting]) -> list[bytes]:
     """Return what to ask the pool about. Release 0.4.0 reads only the first `MAX_BATCH` keys."""
     keys = [_key(message) for message in batch]
     for message in batch:
-        keys += key_of(message.incident.id, "open"), *_shared_keys(message.incident)
+        keys += (key_of(message.incident.id, state) for state in ("open", "resolved"))
+        keys += _shared_keys(message.incident)
     return list(dict.fromkeys(keys))

@@ -11,6 +11,7 @@ Feed it packets, exchanges and time, then drain packets and dials. All times her
 
 from __future__ import annotations
 
+from functools import cached_property
 from typing import TYPE_CHECKING
 
 from gossip.errors import WireError
@@ -129,8 +130,6 @@ class Membership(Outbox):
         self.prober = Prober(self)
         self.responder = Responder(self)
         self.examiner = Examiner(self)
-        self.verdicts = Verdicts(self)
-        self.last_calls = LastCalls(self)
         self.suspicions = Suspicions(
             config, self.timers, warn=self._warn, declare_dead=self._declare_dead
         )
@@ -140,6 +139,18 @@ class Membership(Outbox):
         self.claims = Claims(self)
         self.comeback = Comeback(self)
         self.own = Record(info, 0.0)  # placeholder until start()
+
+    # These parts are made on first use, because flight records up to 0.4.0 lack them.
+
+    @cached_property
+    def verdicts(self) -> Verdicts:
+        """The checks of other members' verdicts."""
+        return Verdicts(self)
+
+    @cached_property
+    def last_calls(self) -> LastCalls:
+        """The last pings of suspects."""
+        return LastCalls(self)
 
     # Inputs
 
@@ -402,8 +413,7 @@ class Membership(Outbox):
         if record is not None and stays and record is not self.own:
             current = record.status, record.incarnation
             if not supersedes(Status.ALIVE, alive.incarnation, *current):
-                if record.status is Status.LEFT:
-                    self._return_farewell(record)
+                self._return_farewell(record)
                 return  # nearly every alive ends here
         if self.leaving and alive.node == self.config.name:
             return
@@ -581,11 +591,13 @@ class Membership(Outbox):
                 self.send_to(accuser, [addressed_to(suspect.sender), self._alive(own)])
 
     def _return_farewell(self, record: Record) -> None:
-        """Send a member its own farewell, which it refutes if it has started again.
+        """Send a member that left its farewell, which it refutes if it has started again.
 
         A member that rejoins through a peer that has forgotten its leave keeps its old incarnation,
         which the farewell outranks. Members that left get no gossip, so it would not find out.
         """
+        if record.status is not Status.LEFT:
+            return
         name = record.info.name
         farewell = Dead(record.incarnation, name, name)
         self.send_to(record, [addressed_to(name), farewell.encode()])

@@ -73,8 +73,9 @@ def test_a_member_that_rejoins_through_a_restarted_seed_is_not_left_again(seed_r
     joins = [(seed, witness), (member, seed)]
 
     for host, peer in joins if seed_rejoins_first else reversed(joins):
-        pool.join(host, peer)
         pool.run(3)
+        pool.join(host, peer)
+    pool.run(0.2)
 
     assert witness.statuses()[member.name] is MemberStatus.ALIVE
     pool.run(60)

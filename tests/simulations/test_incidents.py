@@ -8,11 +8,11 @@ from dataclasses import replace
 
 import pytest
 
+from agent.monitoring.incidents.tracker import Tracker
 from agent.monitoring.notifications import outbox
 from agent.monitoring.notifications.notifier import Notifier
 from simulations.incidents import faults
 from simulations.incidents.__main__ import main
-from simulations.incidents.fleet import Fleet
 from simulations.incidents.plan import Ending, Fault, Kind, Plan, Twist, draw
 from simulations.incidents.rules import judge
 
@@ -36,7 +36,7 @@ def sending(change, delay=0):
     def plant(monkeypatch):
         real = outbox.post
 
-        async def post(dialer, receiver, body):
+        async def post(dialer, receiver, body, _connected):
             await asyncio.sleep(delay)
             for one in change(body):
                 await real(dialer, receiver, one)
@@ -62,11 +62,7 @@ DEAF = replacing(Notifier, "_hear", nothing)
 BUGS = {
     "nothing is queued": ("told", KILL, replacing(Notifier, "_add", lambda *_: None)),
     "the sender is named": ("blame", KILL, sending(lambda b: [b | {"members": [b["sender"]]}])),
-    "maintenance is lost": (
-        "early",
-        MAINTENANCE,
-        replacing(Fleet, "announce_maintenance", nothing),
-    ),
+    "nothing is held": ("early", MAINTENANCE, replacing(Tracker, "is_held", lambda *_: False)),
     "every agent posts": ("once", KILL, DEAF),
     "a worded message waits": ("stale", KILL, sending(lambda b: [b], delay=45)),
     "every agent posts its queue": ("merged", SWITCH, DEAF),

@@ -11,8 +11,8 @@ from agent.monitoring.incidents.incident import Ending, Incident, Kind
 from agent.pools.flaps import STEADY
 from agent.pools.phrases import counted, some_names
 from gossip.serf.awaited import PRESUMED
-from gossip.swim.evidence import Way
 from gossip.stories import brief_cause, duration, flapping, tell
+from gossip.swim.evidence import Way
 
 if TYPE_CHECKING:
     from agent.monitoring.incidents.entry import Entry
@@ -54,7 +54,10 @@ _ENDINGS = {
     Ending.REMOVED: ("was removed from the pool", "were removed from the pool"),
     Ending.GIVEN_UP: ("never returned, and was given up", "never returned, and were given up"),
 }
-_EARLIER = {"its process ended": "its process had ended", "it stopped answering": "it had stopped answering"}
+_EARLIER = {
+    "its process ended": "its process had ended",
+    "it stopped answering": "it had stopped answering",
+}
 """Causes that would read like a new failure after the news of a return."""
 
 
@@ -139,7 +142,9 @@ def _failed(entry: Entry, names: list[str]) -> _Texts:
         news = f"{text}. As for {change.member}, {cause}."
     if change.way is Way.SNAPSHOT and change.incarnation == PRESUMED:
         text = f"{some_names(names)} did not come back after the pool restarted"
-        reason = f"{change.member} was alive when this agent stopped, and no member has seen it since."
+        reason = (
+            f"{change.member} was alive when this agent stopped, and no member has seen it since."
+        )
         news = f"{text}. {_sentence(cause)}" if change.probe and len(names) == 1 else f"{text}."
     elif change.is_old_failure:
         text += " while this agent was not watching"

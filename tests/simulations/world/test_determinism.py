@@ -94,4 +94,4 @@ print(digest(3))
 
 def test_g05_a_seed_has_one_history_on_every_version_of_python() -> None:
     """`make newest` runs this too. A change of the protocol needs a new hash, from Python 3.11."""
-    assert run_seed(0, 0.5).digest == "46f7f761039da664b804d466f6b17f0c"
+    assert run_seed(0, 0.5).digest == "08a1b9c46bfef674998c2763b1e38d18"

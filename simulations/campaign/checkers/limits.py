@@ -93,6 +93,7 @@ class NoPlaintextLeak(Checker):
     def __init__(self, watch: Watch) -> None:
         super().__init__(watch)
         self._plain: Host | None = None
+        self._checked_before = 0
 
     def packet_sent(self, host: Host, data: bytes, address: Address, depth: int) -> None:
         codec = host.node.membership.packet_codec
@@ -108,12 +109,17 @@ class NoPlaintextLeak(Checker):
     def packet_read(self, host: Host, data: bytes, source: Address) -> None:
         keys = host.node.membership.packet_codec.keyring
         self._plain = host if keys and not self._is_sealed(host, data) else None
+        self._checked_before = host.node.membership.stats["verdicts_checked"]
 
     def changed(self, change: Transition) -> None:
         if change.observer is self._plain and change.cause in {"alive", "suspect", "dead"}:
             self.violated(f"{change.observer.name} believes plain text", change.observer.name)
 
     def drained(self, host: Host) -> None:
+        # A verdict that is being checked has been accepted, although no view has changed yet.
+        checked = host.node.membership.stats["verdicts_checked"]
+        if host is self._plain and checked > self._checked_before:
+            self.violated(f"{host.name} believes plain text", host.name)
         self._plain = None
 
     @staticmethod

@@ -303,6 +303,8 @@ def _routine(change: Change) -> str:
     """Describe a join, a leave or a removal, without the member's name."""
     lasted = duration(change.lasted)
     match change.before, change.after:
+        case (State.NONE, State.FORGOTTEN) | (State.LEFT, State.LEFT):
+            text = "had left, and is now gone for good: a force-leave"
         case _, State.FORGOTTEN:
             text = f"was removed from the member list after {lasted} as {change.before}"
         case State.FAILED, State.LEFT:

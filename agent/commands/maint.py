@@ -30,6 +30,8 @@ def run(context: Context) -> int:
     if not enable and flags.text("reason"):
         raise CommandError("Reason may only be provided with -enable")
     hold = flags.text("for")
+    if "for" in flags.values and not hold:
+        raise CommandError("-for needs a duration, such as 2h")
     if hold and (service or not enable):
         raise CommandError("-for may only be provided with -enable, and without -service")
     if not enable and not flags.on("disable"):

@@ -109,7 +109,9 @@ def _absence_marks(
     client: Client, query: dict[str, object], members: list[JsonObject]
 ) -> dict[str, str]:
     """Return when each expected member is due. Like `_name_to_mark`, this is only for terminals."""
-    if not sys.stdout.isatty() or all(BACK_TAG not in _tags(member) for member in members):
+    if not sys.stdout.isatty() or all(
+        "." not in _tags(member).get(BACK_TAG, "") for member in members
+    ):
         return {}
     try:
         overview = client.get("/v1/agent/overview", query).json()

@@ -34,6 +34,8 @@ def member_tags(
         "build": BUILD,
         "acls": "2" if config.acl_datacenter else "0",
     }
+    if config.expect_back:
+        tags["gback"] = str(round(config.expect_back))  # see `agent.pools.absences`
     if config.server:
         tags |= {"raft_vsn": "3", "ft_fs": "1"}
         if (port := server_port or config.ports.server) > 0:

@@ -88,7 +88,7 @@ async def take_over(agent: Agent, config: AgentConfig) -> list[str]:
     changed = list(_changed(old, config))
     applied = old.replace(**{key: getattr(config, key) for key in RELOADABLE})
     agent.local.check_references(applied)
-    if applied.tags != old.tags:
+    if (applied.tags, applied.expect_back) != (old.tags, old.expect_back):
         await agent.announce(applied)
     agent.config = applied
     agent.use_certificates(tls)

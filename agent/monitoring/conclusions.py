@@ -6,8 +6,9 @@ from bisect import bisect_right
 from typing import TYPE_CHECKING
 
 from agent.pools.phrases import some_names
+from gossip.serf.awaited import PRESUMED
 from gossip.stories import Story
-from gossip.swim.evidence import Tcp
+from gossip.swim.evidence import Tcp, Way
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
@@ -25,6 +26,7 @@ __all__ = [
     "leaderless_texts",
     "machine_answers",
     "partition_story",
+    "unseen_since_restart",
 ]
 
 MAX_NAMED = 10
@@ -57,7 +59,8 @@ DATACENTER_PROBLEMS = {
 def machine_answers(change: Change) -> bool:
     """Tell whether the machine of a failed member could still be reached."""
     tcp = change.probe.tcp if change.probe else Tcp.UNTRIED
-    return change.heard or change.early or tcp in MACHINE_ANSWERS
+    # A verdict also looks early to an agent that heard of the suspicion late, so our probe counts more.
+    return change.heard or tcp in MACHINE_ANSWERS or (change.early and tcp is Tcp.UNTRIED)
 
 
 def cut_off(failures: Iterable[Change], size: int) -> list[Change]:
@@ -90,6 +93,13 @@ def partition_story(side: list[str], own: str, far: str) -> Story:
         "The network is cut, or the machines on the far side are down.",
         f"Check the network between {own} and {far}. The parts rejoin by themselves.",
     )
+
+
+def unseen_since_restart(change: Change, incarnation: int) -> str:
+    """Explain a failure that is presumed after a restart of the pool. Empty for any other."""
+    if change.way is not Way.SNAPSHOT or incarnation != PRESUMED:
+        return ""
+    return f"{change.member} was alive when this agent stopped, and no member has seen it since."
 
 
 def leaderless_texts(datacenter: str, *, has_servers: bool) -> tuple[str, str, str]:

@@ -6,6 +6,7 @@ import time
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
+from agent.monitoring.absentees import Absentees
 from agent.monitoring.incidents.listing import render, timestamp
 from agent.monitoring.outages import check_story
 from agent.monitoring.reach import Reach
@@ -83,6 +84,9 @@ async def explain(
         notes.append(story)
         step = story.next
         shown[-1]["Next"] = step
+    if absence := _absence(pool, last.member):
+        notes.append(absence)
+        step = absence.next
     if claimed := _claim(pool, last):
         notes.append(claimed)
         step = claimed.next
@@ -115,20 +119,31 @@ def explain_unlisted(
 ) -> dict[str, Any]:
     """Return the explanation of a member that only the history knows. `past` is not empty."""
     since, own = max(one.end or one.start for one in past), pool.cluster.config.name
+    absence = _absence(pool, name)
+    note = absence or Story("It is not in the member list. The time is that of its last entry.")
     return {
         "Member": name,
         "Observer": own if _shows(visible, own) else "",
-        "State": State.FORGOTTEN.value,
+        "State": (State.LEFT if absence else State.FORGOTTEN).value,
         "Since": timestamp(since),
         "For": duration(max(now - since, 0)),
         "Earlier": 0,
         "Changes": [],
-        "Notes": ["It is not in the member list. The time is that of its last entry."],
+        "Notes": [note.text],
         "Flaps": 0,
         "Problems": [],
-        "Next": "",
+        "Next": note.next,
         "Past": [render(one) for one in past],
     }
+
+
+def _absence(pool: Pool, name: str) -> Story | None:
+    absentees = Absentees(pool.absences, lambda other: other == name)
+    if finding := absentees.missing() or absentees.expected():
+        return Story(
+            f"{finding.headline}. {finding.reason}", finding.next or "Wait for its return."
+        )
+    return None
 
 
 def _shows(visible: Callable[[str], bool] | None, name: str) -> bool:

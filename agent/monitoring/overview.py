@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import time
+from dataclasses import replace
 from math import ceil, isfinite
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from agent.monitoring.absentees import Absentees
+from agent.monitoring.conclusions import unseen_since_restart
 from agent.monitoring.critical import render_check
 from agent.monitoring.outages import MAX_NAMED, Finding, Outages
 from agent.monitoring.reach import Reach
@@ -114,7 +116,8 @@ class Overview:
             self._flapping_abroad(),
             None if cut else self._losing(),
             None if cut else self._suspect(),
-            None if self._loss else self._accuser(),  # loss makes every member accuse others
+            # Loss makes every member accuse others, and accusations count for a while.
+            None if self._pool.history.had_loss() else self._accuser(),
             self._path(),
             self._differ(),
             self._absentees.expected(),
@@ -151,9 +154,24 @@ class Overview:
         return self._story(changes, "is in doubt" if len(changes) == 1 else "are in doubt", left)
 
     def _story(self, changes: list[Change], predicate: str, addition: str) -> Finding:
-        newest = self._pool.history.render_last(changes[-1], self._shows)
+        change = changes[-1]
+        name = change.member
+        if (
+            change.after is State.FAILED
+            and not change.probe
+            and (case := self._cluster.case_of(name))
+        ):
+            change = replace(change, probe=case.probe)  # this agent has tried it since
+        newest = self._pool.history.render_last(change, self._shows)
+        text = (
+            unseen_since_restart(change, self._cluster.failed_incarnation(name)) or newest["Text"]
+        )
+        if (held := self._pool.absences.held_until(name) - time.monotonic()) > 0:
+            text += (
+                f" It is in maintenance, which holds back notifications for {roughly(held)} more."
+            )
         headline = f"{len(changes)} of {counted(self._size, 'member')} {predicate}"
-        reason = f"{newest['Text']} {addition}".rstrip()
+        reason = f"{text} {addition}".rstrip()
         names = some_names([change.member for change in reversed(changes)], MAX_NAMED)
         return Finding(newest["After"], headline, reason, newest["Next"], names)
 

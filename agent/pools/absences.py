@@ -1,5 +1,6 @@
 """Reads the planned absences of a pool's members from their tags.
 
+    tag `gback`   600               set while an agent with `expect_back` runs
     tag `gback`   600.9f3a61c2      set when a signal stops the agent: seconds until it is due, key
     tag `ghold`   7140.1766173624   set by ``maint -for``: seconds left, end by the member's clock
 
@@ -16,7 +17,7 @@ from math import inf
 from typing import TYPE_CHECKING, NamedTuple
 
 from gossip.events import MemberStatus
-from gossip.serf.tags import tags_of
+from gossip.serf.tags import BACK_TAG, tags_of
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -25,7 +26,6 @@ if TYPE_CHECKING:
 
 __all__ = ["BACK_TAG", "HOLD_INTERVAL", "HOLD_TAG", "Absences", "Expected"]
 
-BACK_TAG = "gback"
 HOLD_TAG = "ghold"
 HOLD_INTERVAL = 60.0
 """Seconds between a member's updates of the time that is left in `HOLD_TAG`."""

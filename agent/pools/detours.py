@@ -69,18 +69,23 @@ class Detours:
 
     def loss(self, probe_seconds: Sequence[float], now: float) -> Loss | None:
         """Return the general loss, if any. `probe_seconds` has the probes' lengths, oldest first."""
-        window = max(WINDOW, 2 * self._round)
-        ended = [one for one in self._ended if now - one.ended_at <= window]
-        if len(ended) < MIN_ENDED:
-            return None
-        if self._peers > 1 and len({one.member for one in ended}) == 1:
-            return None  # one bad link
-        starts = [*self._began_at.values(), *(one.began_at for one in ended)]
-        if max(starts) < ended[1].ended_at:
-            return None  # a repair ends many detours too, but no new ones follow
         recent = probe_seconds[-RECENT_PROBES:]
         missed = sum(seconds >= self._probe_timeout for seconds in recent)
-        return Loss(missed, len(recent)) if missed >= MIN_MISSED else None
+        if missed < MIN_MISSED or not self.are_scattered(now):
+            return None
+        return Loss(missed, len(recent))
+
+    def are_scattered(self, now: float, seconds: float = WINDOW) -> bool:
+        """Tell whether the detours of different members have lately begun and ended in turn."""
+        window = max(seconds, 2 * self._round)
+        ended = [detour for detour in self._ended if now - detour.ended_at <= window]
+        if len(ended) < MIN_ENDED:
+            return False
+        if self._peers > 1 and len({detour.member for detour in ended}) == 1:
+            return False  # one bad link
+        # A repair ends many detours too, but no new ones follow.
+        starts = [*self._began_at.values(), *(detour.began_at for detour in ended)]
+        return max(starts) >= ended[1].ended_at
 
     def is_lasting(self, name: str, now: float) -> bool:
         """Tell whether a member's detour has lasted too long for packet loss to explain it."""

@@ -15,6 +15,7 @@ from agent.pools.detours import SAMPLE_INTERVAL, Detours, Loss
 from agent.pools.flaps import Episode, Flaps
 from gossip.events import MemberStatus
 from gossip.stories import HIDDEN, redact, tell
+from gossip.swim import accusers
 from gossip.swim.evidence import State
 
 if TYPE_CHECKING:
@@ -119,6 +120,10 @@ class History:
         """Return the extent of general packet loss, if there is any."""
         probes = self._cluster.telemetry().samples["probe"]
         return self._detours.loss(probes.recent, time.monotonic())
+
+    def had_loss(self) -> bool:
+        """Tell whether there was general packet loss while the accusations that count were made."""
+        return self._detours.are_scattered(time.monotonic(), accusers.WINDOW)
 
     def has_lasting_detour(self, name: str) -> bool:
         """Tell whether a member has missed more direct pings in a row than loss would explain."""

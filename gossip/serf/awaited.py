@@ -11,12 +11,14 @@ lowest possible version: all members arrive at the same one, and a witness's ent
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from gossip.errors import ConfigError
 from gossip.events import MemberStatus
 from gossip.serf.leave import Lifecycle
-from gossip.serf.tags import is_capable
+from gossip.serf.tags import BACK_TAG, encode_own_tags, is_capable, tags_of
 from gossip.swim.evidence import Way
 from gossip.swim.slices import CHANGES, Job
 from gossip.wire.failures import Failure
@@ -64,7 +66,8 @@ class Awaited:
         node = self._node
         stored = self._snapshot.failures
         for peer in stored.read_peers(node.driver_time(now)):
-            if peer.age <= max_age and peer.name in self._snapshot.alive:
+            is_due_back = peer.name in self._snapshot.alive or _has_promised(peer.meta)
+            if peer.age <= max_age and is_due_back:
                 self._peers[peer.name] = peer
             else:
                 stored.remove_peer(peer.name)
@@ -74,10 +77,33 @@ class Awaited:
         """Store a live peer for the next start."""
         self._peers.pop(info.name, None)
         if not self._snapshot.left:
-            peer = Failure(
-                info.name, 0, 0, addr=info.addr, port=info.port, meta=info.meta, vsn=info.vsn
-            )
-            self._snapshot.failures.put_peer(peer, self._node.driver_time(now))
+            self._snapshot.failures.put_peer(_peer(info), self._node.driver_time(now))
+
+    def keep_returning(self, now: float) -> None:
+        """At this node's leave, forget the peers, unless both sides return after a shutdown.
+
+        Nobody hears the promise of the last member to stop, so it is stored on that one's behalf.
+        """
+        node = self._node
+        stored = self._snapshot.failures
+        stored.clear_peers()
+        if not _has_promised(node.membership.own.info.meta):
+            return
+        running = (MemberStatus.ALIVE, MemberStatus.LEAVING)
+        members = [member for status in running for member in node.members.with_status(status)]
+        for peer in (*self._peers.values(), *(_peer(member.info) for member in members)):
+            tags = tags_of(peer.meta)
+            if BACK_TAG in tags and peer.name != node.config.name:
+                tags[BACK_TAG] = f"{tags[BACK_TAG].partition('.')[0]}.unheard"
+                with suppress(ConfigError):  # then its own promise does not fit either
+                    stored.put_peer(
+                        replace(peer, meta=encode_own_tags(tags)), node.driver_time(now)
+                    )
+
+    def forget_all(self) -> None:
+        """Wait for nobody, because this node has joined another pool."""
+        for name in list(self._peers):
+            self.forget(name)
 
     def forget(self, name: str) -> None:
         """Wait for a peer neither now nor after the next start."""
@@ -127,3 +153,11 @@ class Awaited:
         self._snapshot.failures.stamp(node.driver_time(now))
         interval = min(max(node.members.reconnect_timeout, RETURN_TIMEOUT), STAMP_INTERVAL)
         node.membership.timers.call_at(now + interval, self._stamp)
+
+
+def _peer(info: NodeInfo) -> Failure:
+    return Failure(info.name, 0, 0, addr=info.addr, port=info.port, meta=info.meta, vsn=info.vsn)
+
+
+def _has_promised(meta: bytes) -> bool:
+    return "." in tags_of(meta).get(BACK_TAG, "")

@@ -180,6 +180,11 @@ class Failures:
             version = Version(ltime, ended=False, incarnation=incarnation, retry=True)
             self._store(name, Entry.of(version, node.driver_time(now), member.info), now)
 
+    def note_own_leave(self, now: float) -> None:
+        """Note that this node begins to leave."""
+        if self._awaited:
+            self._awaited.keep_returning(now)
+
     def _note_alive(self, name: str, now: float) -> None:
         member = self._node.members.get(name)
         if self._awaited and member and name != self._node.config.name:
@@ -261,6 +266,8 @@ class Failures:
         # A member on its own may be a newcomer that joins us.
         if len(others) > 1 and not is_known:
             node.stats["failures_of_another_pool"] += len(self._from_disk)
+            if self._awaited:
+                self._awaited.forget_all()
             job = Job(Way.EXCHANGE)
             job.walk([name for name, _ in self.table], self._drop, CHANGES)
             job.then(snapshot.failures.forget_former)

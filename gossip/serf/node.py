@@ -277,6 +277,8 @@ class Node:
             self.lifecycle = Lifecycle.LEAVING
             if self._snapshot is not None:
                 self._snapshot.leave()
+            if self.failures:
+                self.failures.note_own_leave(self.enter(now))
             self._departure = Departure(self, self._left)
             self._departure.begin(self.enter(now))
 
@@ -371,8 +373,7 @@ class Node:
         now = self.enter(now)
         if (member := self.members.get(name)) is None:
             return None
-        prober = self.membership.prober
-        return prober.dial_ping(member.info, prober.next_seq_no(), now + timeout)
+        return self.membership.prober.ping_on_request(member.info, timeout, now)
 
     def close_query(self, open_query: OpenQuery, now: float) -> None:
         """Stop accepting replies to an outgoing query."""

@@ -308,6 +308,7 @@ class Snapshot:
         lines += self.failures.lines()
         if self.left:
             lines.append(b"leave")
+        lines += self.failures.peer_lines()
         self._saved()
         blocks = [lines[at : at + BLOCK_LINES] for at in range(0, len(lines), BLOCK_LINES)]
         reserved = [b"#reserved: %d" % self._reserved] if self._reserved > self.event_clock else []

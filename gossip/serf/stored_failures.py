@@ -158,10 +158,14 @@ class StoredFailures:
     def lines(self) -> list[bytes]:
         """Return the lines of a whole file."""
         former = [b"#former: " + _encode_name(name) for name in self.former if self._entries]
+        return former + [b"#failure: %d %s" % entry for entry in self._entries.values()]
+
+    def peer_lines(self) -> list[bytes]:
+        """Return the lines of the peers. They belong after a ``leave`` line, which would void them."""
         peers = [b"#peer: " + text for text in self._peers.values()]
         if peers:
             peers.append(b"#running: %d" % self._running_at)
-        return former + peers + [b"#failure: %d %s" % entry for entry in self._entries.values()]
+        return peers
 
     def _wall(self, at: float) -> int:
         return round(at + (self._epoch or 0.0))

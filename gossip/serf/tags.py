@@ -22,11 +22,13 @@ from gossip.wire.values import decode_tags, encode_tags
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-__all__ = ["encode_own_tags", "is_capable", "is_our_kind", "tags_of"]
+__all__ = ["BACK_TAG", "encode_own_tags", "is_capable", "is_our_kind", "tags_of"]
 
 OUR_HEADER = b"\xff\xdf"
 MARK = b"\x01"
 FIXMAP_LIMIT = 16
+BACK_TAG = "gback"
+"""``SECONDS`` on a member that returns after a shutdown, and ``SECONDS.KEY`` once it shuts down."""
 
 
 def encode_own_tags(tags: Mapping[str, str], *, marked: bool = True) -> bytes:

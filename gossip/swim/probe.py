@@ -20,7 +20,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
-from gossip.swim.evidence import Path, Probe, Tcp, Way
+from gossip.swim.evidence import Path, Probe, State, Tcp, Way
 from gossip.swim.exchange import Exchange, PingExchange
 from gossip.swim.members import NodeInfo, Record, Status
 from gossip.swim.tcp_only import TcpOnly
@@ -248,6 +248,19 @@ class Prober:
         exchange = PingExchange(self._membership, target.address, deadline, ping, seq_no)
         self._membership.dial(exchange)
         return exchange
+
+    def ping_on_request(self, target: NodeInfo, timeout: float, now: float) -> PingExchange:
+        """Ping over TCP for the application. The result is evidence if a dead member lacks any."""
+        exchange = self.dial_ping(target, self.next_seq_no(), now + timeout)
+        exchange.on_done(partial(self._note_requested, target.name, now))
+        return exchange
+
+    def _note_requested(self, name: str, sent_at: float, exchange: Exchange, now: float) -> None:
+        journal = self._membership.journal
+        case = journal.cases.get(name)
+        lacks_evidence = case and not case.probe and journal.state(name) is State.FAILED
+        if case and lacks_evidence and isinstance(exchange, PingExchange) and not exchange.answered:
+            case.probe = Probe(now - sent_at, exchange.failure)
 
     def ask(self, relay: Record, target: NodeInfo, seq_no: int, now: float) -> bool:
         """Ask `relay` to ping a member. Return whether it will send a nack if that fails."""

@@ -86,6 +86,42 @@ def test_no_rule_is_broken_without_a_planted_bug(fault):
     assert violations(fault) == []
 
 
+def in_turn(monkeypatch, pause):
+    """Stop and start the members of a pool in the order of their names."""
+
+    async def spread(_round, action, names):
+        for name in names:
+            await action(name)
+            await asyncio.sleep(pause)
+
+    monkeypatch.setattr("simulations.incidents.faults._Round._spread", spread)
+
+
+def told(plan):
+    messages = faults.run(plan).episodes[0].messages
+    return [(message.state, message.kind, message.members[-1]) for message in messages]
+
+
+def test_the_last_member_to_shut_down_is_missed(monkeypatch):
+    in_turn(monkeypatch, 1)
+    plan = Plan(1, NAMES, (Fault(Kind.SHUTDOWN, ("m4",), 100),), expects_back=True)
+
+    assert told(plan) == [("open", "missing", "m4"), ("resolved", "missing", "m4")]
+
+
+def test_slow_boots_after_a_power_cut_are_one_incident(monkeypatch):
+    in_turn(monkeypatch, 25)
+    plan = Plan(1, NAMES, (Fault(Kind.BLACKOUT, ("m4",), 60),))
+
+    assert told(plan) == [("open", "failed", "m4"), ("resolved", "failed", "m4")]
+
+
+def test_in_a_pool_of_two_the_one_that_was_cut_off_blames_nobody():
+    cable = Fault(Kind.CABLE, ("m1",), 75, is_muted=True)
+
+    assert judge(faults.run(Plan(1, NAMES[:2], (cable,)))) == []
+
+
 @pytest.mark.parametrize(("rule", "fault", "plant"), BUGS.values(), ids=BUGS)
 def test_a_planted_bug_breaks_its_rule(monkeypatch, rule, fault, plant):
     plant(monkeypatch)

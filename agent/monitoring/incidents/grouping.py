@@ -39,7 +39,7 @@ from agent.monitoring.incidents.entry import MAX_MEMBERS, Gap
 from agent.monitoring.incidents.flapping import Flapping
 from agent.monitoring.incidents.incident import Ending, Kind
 from agent.monitoring.incidents.missing import end_missing, open_missing
-from agent.monitoring.incidents.open_entries import RUNNING, groups
+from agent.monitoring.incidents.open_entries import RUNNING, groups, is_presumed
 from agent.monitoring.incidents.partitions import Partitions, Phase
 from agent.monitoring.incidents.routine import Routine
 from gossip.swim.evidence import State
@@ -189,7 +189,8 @@ class Grouping:
             entries = open_by_member.pop(name, [])
             self._met_at = self._met_at or change.at
             self._end_failure(change, entries)
-            self._list_routine(change, was_down=bool(entries), is_planned=is_planned)
+            was_down = bool(entries) or any(name in e.down for e in self.entries.of(Kind.MISSING))
+            self._list_routine(change, was_down=was_down, is_planned=is_planned)
         elif name in open_by_member:
             return
         elif partition := self._partitions.expecting(name):
@@ -289,11 +290,12 @@ class Grouping:
         if self._lan:
             return
         end_missing(self._pool, self.entries, schedule.now, knows_pool=self.knows_pool(schedule))
-        # After a restart of the whole pool, the others need time to start too.
-        is_new = self.entries.ledger.has_past and schedule.waits_until(
-            self._started_at + RESUME_TIMEOUT
-        )
-        if not is_new and not self._partitions.is_outnumbered(schedule):
+        # Members that were late before this start may have been down with the whole pool.
+        was_late = any(absent.due_at < self._started_at for absent in expected.values())
+        is_unsure = was_late or self._met_at is None
+        if is_unsure and schedule.waits_until(self._started_at + RESUME_TIMEOUT):
+            return
+        if not self._partitions.is_outnumbered(schedule):
             open_missing(self._pool, self.entries, schedule)
 
     def _follow_roll_call(self, schedule: Schedule) -> None:
@@ -358,13 +360,13 @@ class Grouping:
         times = [failure.learned_at for failure in failures]
         if self._partitions.is_outnumbered(schedule):  # the roll call has named the rest already
             return min(times) + SETTLING
-        if self.is_undecided and self._has_doubts():
+        if self._roll_call.is_running or (self.is_undecided and self._has_doubts()):
             return min(times) + MAX_SETTLING
         return min(max(times) + SETTLING, min(times) + MAX_SETTLING)
 
     def _has_doubts(self) -> bool:
         """Tell whether more members may be about to fail for the same reason."""
-        if self._roll_call.is_running or self._cluster.suspects():
+        if self._cluster.suspects():
             return True
         last = self._cluster.last_changes()
         silent = (last[name] for name in self._roll.silent if name in last)
@@ -401,6 +403,9 @@ class Grouping:
         return [failure for failure in failures if failure.change.number not in taken]
 
     def _open_failed(self, failures: list[_Failure]) -> None:
+        if presumed := [failure.change for failure in failures if is_presumed(failure.change)]:
+            self.entries.begin_with(Kind.FAILED, presumed)
+        failures = [failure for failure in failures if not is_presumed(failure.change)]
         for stage in (_Stage.RECOVERED, _Stage.WAITING):
             for group in groups([failure for failure in failures if failure.stage is stage]):
                 entry = self.entries.begin_with(Kind.FAILED, [f.change for f in group])

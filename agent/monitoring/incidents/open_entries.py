@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from agent.monitoring.incidents.entry import MAX_MEMBERS, Entry, identify
 from agent.monitoring.incidents.incident import Ending, Kind
+from gossip.serf.awaited import PRESUMED
 from gossip.swim.evidence import State
 
 if TYPE_CHECKING:
@@ -22,7 +23,7 @@ if TYPE_CHECKING:
     from agent.monitoring.incidents.ledger import Ledger
     from gossip.swim.evidence import Change
 
-__all__ = ["MAX_SEPARATE", "RUNNING", "OpenEntries", "groups"]
+__all__ = ["MAX_SEPARATE", "RUNNING", "OpenEntries", "groups", "is_presumed"]
 
 MAX_SEPARATE = 3
 """Members that fail or flap together and still get an entry each."""
@@ -41,6 +42,11 @@ def groups(items: list[_T]) -> list[list[_T]]:
     if len(items) > MAX_SEPARATE:
         return [items]
     return [[item] for item in items]
+
+
+def is_presumed(change: Change) -> bool:
+    """Tell whether a member counts as failed because it is not back after a restart of the pool."""
+    return change.is_old_failure and change.incarnation == PRESUMED
 
 
 class OpenEntries:
@@ -97,6 +103,10 @@ class OpenEntries:
             key = identify(kind, key)
         return key
 
+    def identify_restart(self) -> str:
+        """Return the ID for presumed failures. It names none, as agents that boot later miss fewer."""
+        return self.identify(Kind.FAILED, "", "restart")
+
     def begin(self, kind: Kind, key: str, at: float) -> Entry:
         """Return a new entry, which is reported once it has members. At the limit, reuse the last."""
         others = self.of(kind)
@@ -109,7 +119,12 @@ class OpenEntries:
     def begin_with(self, kind: Kind, changes: list[Change]) -> Entry:
         """Open an entry for these changes."""
         first = min((change.member, change.incarnation) for change in changes)
-        entry = self.begin(kind, self.identify(kind, *first), min(change.at for change in changes))
+        key = (
+            self.identify_restart()
+            if all(map(is_presumed, changes))
+            else self.identify(kind, *first)
+        )
+        entry = self.begin(kind, key, min(change.at for change in changes))
         self.add(entry, changes)
         return entry
 
@@ -144,6 +159,8 @@ class OpenEntries:
         self._open.remove(entry)
         entry.end = max(entry.start, self.wall_time(at))
         entry.ending = max(entry.gone.values(), key=list(Ending).index, default=Ending.RETURNED)
+        if 2 * len(entry.gone) > len(entry.members):
+            entry.side = []  # the far side was really down, so the incident was about that one
         entry.left_behind = sorted(entry.down)
         for name in entry.left_behind:
             del entry.members[name]

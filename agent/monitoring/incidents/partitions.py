@@ -24,7 +24,7 @@ from agent.monitoring.conclusions import (
 )
 from agent.monitoring.incidents.entry import MAX_MEMBERS
 from agent.monitoring.incidents.incident import Kind
-from agent.monitoring.incidents.open_entries import RUNNING
+from agent.monitoring.incidents.open_entries import RUNNING, is_presumed
 from agent.pools.flaps import WINDOW
 from gossip.swim.evidence import State
 
@@ -142,6 +142,9 @@ class Partitions:
     def take(self, changes: list[Change], now: float) -> tuple[Entry | None, list[Change]]:
         """Open or extend a partition if these failures show one. Return it, and those that it took."""
         minority = self._minority
+        # After a power cut, machines boot at different times. Only a lone agent doubts its network.
+        if not minority or len(minority.side) > 1:
+            changes = [change for change in changes if not is_presumed(change)]
         entry = None
         if self.phase(now) is Phase.GROWING:
             entry = self._entries.of(Kind.PARTITION)[-1]
@@ -183,6 +186,8 @@ class Partitions:
             # To the larger side, a single member has simply failed.
             kind_there = Kind.PARTITION if len(minority.side) > 1 else Kind.FAILED
             key = self._entries.identify(kind_there, minority.side[0], minority.incarnation)
+            if all(map(is_presumed, lost)):
+                key = self._entries.identify_restart()
             entry = self._entries.begin(Kind.PARTITION, key, at)
         entry.side = minority.side
         for name in sorted(minority.far)[:MAX_MEMBERS]:
@@ -194,7 +199,8 @@ class Partitions:
         """Return the recent failures that have entries of their own."""
         last = self._pool.cluster.last_changes()
         changes = (last[name] for name in sorted(self._entries.down(Kind.FAILED)) if name in last)
-        return [self._with_evidence(change) for change in changes if now - change.at < WINDOW]
+        recent = (self._with_evidence(change) for change in changes if now - change.at < WINDOW)
+        return [change for change in recent if not is_presumed(change)]
 
     def _side_without(self, far: frozenset[str]) -> list[str]:
         """Return our side. It includes members whose leave we heard during the cut, as in a reboot."""

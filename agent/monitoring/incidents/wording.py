@@ -5,14 +5,17 @@ from __future__ import annotations
 from shlex import quote
 from typing import TYPE_CHECKING, NamedTuple
 
-from agent.monitoring.conclusions import datacenter_texts, leaderless_texts
+from agent.monitoring.conclusions import (
+    MAX_NAMED,
+    datacenter_texts,
+    leaderless_texts,
+    unseen_since_restart,
+)
 from agent.monitoring.incidents.entry import Gap
 from agent.monitoring.incidents.incident import Ending, Incident, Kind
 from agent.pools.flaps import STEADY
 from agent.pools.phrases import counted, some_names
-from gossip.serf.awaited import PRESUMED
 from gossip.stories import brief_cause, duration, flapping, tell
-from gossip.swim.evidence import Way
 
 if TYPE_CHECKING:
     from agent.monitoring.incidents.entry import Entry
@@ -134,17 +137,16 @@ def _failed(entry: Entry, names: list[str]) -> _Texts:
         text += f"; still down: {some_names(sorted(entry.down))}"
     if not entry.evidence:
         return _Texts(text, "Only the evidence about other members of this entry was kept.")
-    change = entry.evidence[0]
+    change = next((c for c in entry.evidence if c.member in entry.down), entry.evidence[0])
     reason, step = tell(change, wan=entry.pool == "wan", successor=entry.subject)
     cause = brief_cause(change, successor=entry.subject)
     news = f"{text}: {cause}."
     if len(names) > 1:
         news = f"{text}. As for {change.member}, {cause}."
-    if change.way is Way.SNAPSHOT and change.incarnation == PRESUMED:
-        text = f"{some_names(names)} did not come back after the pool restarted"
-        reason = (
-            f"{change.member} was alive when this agent stopped, and no member has seen it since."
-        )
+    if unseen := unseen_since_restart(change, change.incarnation):
+        down = some_names(sorted(entry.down) or names, MAX_NAMED)
+        text = f"{down} did not come back after the pool restarted"
+        reason = unseen
         news = f"{text}. {_sentence(cause)}" if change.probe and len(names) == 1 else f"{text}."
     elif change.is_old_failure:
         text += " while this agent was not watching"
@@ -177,9 +179,9 @@ def _missing(entry: Entry, names: list[str]) -> _Texts:
 
 def _partition(entry: Entry, lost: list[str], own: str) -> _Texts:
     smaller = entry.side or lost
-    count = len(lost) if entry.side else entry.count
+    count = len(lost) + len(entry.left_behind) if entry.side else entry.count
     rest = counted(count, "member") if count else "the rest"
-    far = some_names(lost) if entry.side else "their machines"
+    far = some_names(lost, MAX_NAMED) if entry.side else "their machines"
     if entry.end is None:
         text = f"{_with_verb(smaller, 'is', 'are')} cut off from {rest}"
         reason = f"Either the network is cut, or {far} are down."
@@ -252,7 +254,7 @@ def _after(entry: Entry) -> str:
 def _left_behind(entry: Entry) -> str:
     if not entry.left_behind:
         return ""
-    return f" {some_names(entry.left_behind)} did not return, which is a separate incident."
+    return f" {some_names(entry.left_behind)} did not return with the others."
 
 
 def _sentence(clause: str) -> str:

@@ -28,7 +28,7 @@ from typing import TYPE_CHECKING
 
 from agent.version import REVISION
 from gossip.errors import GossipError
-from gossip.events import QueryAnswer
+from gossip.events import MemberStatus, QueryAnswer
 from gossip.serf.incoming_queries import NOTIFY_QUERY
 
 if TYPE_CHECKING:
@@ -96,6 +96,11 @@ class SenderElection:
         self._tag = tag
         self._state = _State.IDLE
         self._free_at = -inf  # until then the turn is another agent's
+
+    @property
+    def is_pair(self) -> bool:
+        """Whether the pool has just two live members."""
+        return self._cluster.count(MemberStatus.ALIVE) == 2
 
     def note(self, key: bytes, at: float) -> None:
         """Remember a delivery."""

@@ -55,7 +55,13 @@ class WebhookOutbox(Outbox):
         return answer
 
     def _delay(self, incident: Incident) -> float:
-        return YIELD_WINDOWS * self.election.window() if _is_own_return(incident) else 0.0
+        yields = _is_own_return(incident) or (self.problem and self._is_mutual(incident))
+        return YIELD_WINDOWS * self.election.window() if yields else 0.0
+
+    def _is_mutual(self, incident: Incident) -> bool:
+        """In a pool of two, each takes a cut for the other's failure. Only one reaches the receiver."""
+        is_return = incident.kind is Kind.FAILED and incident.ending is Ending.RETURNED
+        return is_return and self.election.is_pair
 
     async def _attempt(self) -> None:
         since = time.monotonic()
@@ -124,7 +130,8 @@ class WebhookOutbox(Outbox):
 
     def _was_opened(self, message: Waiting) -> bool:
         earliest = self._delivered_at(message, _OVER)
-        if message.incident.is_witnessed:  # after a power cut, each agent counts from its own start
+        # After a restart of the pool, each agent counts from its own start.
+        if message.incident.is_witnessed and message.incident.kind is not Kind.MISSING:
             earliest = max(earliest, message.started_at - START_SLACK)
         if (resolved_at := self._delivered_at(message, "resolved")) < message.started_at:
             earliest = max(earliest, resolved_at)
@@ -133,9 +140,15 @@ class WebhookOutbox(Outbox):
     def _is_covered(self, message: Waiting) -> bool:
         """Tell whether the end of our cut was reported under another ID."""
         incident = message.incident
-        if not _is_own_return(incident) or self._was_opened(message):
+        if self._was_opened(message):
             return False
-        times = (self.election.delivered.get(key, -inf) for key in _shared_keys(incident))
+        if _is_own_return(incident):
+            keys = _shared_keys(incident)
+        elif self._is_mutual(incident):
+            keys = [key_of(self._tracker.own, "back")]
+        else:
+            return False
+        times = (self.election.delivered.get(key, -inf) for key in keys)
         return max(times) > max(message.started_at, message.since - END_SLACK)
 
     def _delivered_at(self, message: Waiting, state: str) -> float:

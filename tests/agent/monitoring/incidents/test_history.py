@@ -129,6 +129,40 @@ async def test_an_agent_that_is_cut_off_names_itself_and_not_the_leader():
         assert await lines(agent) == [("one was cut off from 5 members (returned)", False)] * 4
 
 
+async def test_a_majority_that_is_removed_was_really_down():
+    async with watching(*"ab") as (agent, others):
+        others.fail(*"ab", tcp=Tcp.UNREACHABLE)
+        await asyncio.sleep(SETTLED)
+        assert await lines(agent) == [("one is cut off from 2 members", True)]
+        for name in "ab":
+            others.begin_to_leave(name)
+        (entry,) = await entries(agent)
+    assert (entry["Members"], entry["Ending"]) == (["a", "b"], "removed")
+
+
+async def test_a_verdict_that_only_looks_early_stays_in_its_partition():
+    async with watching(*"abcd") as (agent, others):
+        others.fail("a", tcp=Tcp.UNREACHABLE, early=True)
+        others.fail("b", tcp=Tcp.UNREACHABLE)
+        await asyncio.sleep(SETTLED)
+        assert await lines(agent) == [("a and b are cut off from 3 members", True)]
+
+
+async def test_a_late_member_is_missing_in_the_history_and_in_its_explanation():
+    async with watching(*"bc") as (agent, others):
+        others.join("a", tags={"gback": "60.key"})
+        others.fail("a", tcp=Tcp.REFUSED)
+        await asyncio.sleep(59)
+        assert await lines(agent) == []
+        await asyncio.sleep(5)
+        assert await lines(agent) == [("a is missing", True)]
+        assert "have started" in (await agent.get("/v1/agent/members/a/explain")).json["Next"]
+        others.join("a")
+        assert await lines(agent, kinds={"missing", "restarted"}) == [
+            ("a was missing (returned)", False)
+        ]
+
+
 async def test_an_incident_says_how_it_ended():
     async with watching(*"abcd") as (agent, others):
         heard = []

@@ -153,7 +153,7 @@ HOW_TOS = [
         before=RECEIVER,
         shows={
             "gossip notify": "delivered",
-            "cat posted": '"state": "open".*two: its process ended.*Next: ',
+            "cat posted": '"state": "open".*two failed: its process ended.*Next: ',
         },
         after="cat posted\n",
     ),

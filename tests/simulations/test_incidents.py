@@ -116,6 +116,37 @@ def test_slow_boots_after_a_power_cut_are_one_incident(monkeypatch):
     assert told(plan) == [("open", "failed", "m4"), ("resolved", "failed", "m4")]
 
 
+def losing_power(monkeypatch, name, after):
+    """Let one more machine fail during the fault, for good."""
+
+    async def twist(round_):
+        await asyncio.sleep(after)
+        await round_._fleet.kill(name, power=True)  # noqa: SLF001 - it stands in for a method
+
+    monkeypatch.setattr("simulations.incidents.faults._Round._twist", twist)
+    monkeypatch.setattr(faults, "MAX_CALM", 0)
+
+
+def test_a_death_while_the_switch_is_down_is_the_only_open(monkeypatch):
+    losing_power(monkeypatch, "m3", after=20)
+
+    messages = told(Plan(1, NAMES, (SWITCH,)))
+
+    assert sorted(messages) == [("open", "failed", "m3"), ("resolved", "partition", "m4")]
+
+
+def test_a_later_failure_does_not_hide_in_an_open_partition(monkeypatch):
+    losing_power(monkeypatch, "m3", after=40)
+
+    messages = told(Plan(1, (*NAMES, "m5", "m6"), (Fault(Kind.RACK, ("m5", "m6"), 75),)))
+
+    assert messages == [
+        ("open", "partition", "m6"),
+        ("open", "failed", "m3"),
+        ("resolved", "partition", "m6"),
+    ]
+
+
 def test_in_a_pool_of_two_the_one_that_was_cut_off_blames_nobody():
     cable = Fault(Kind.CABLE, ("m1",), 75, is_muted=True)
 

@@ -213,6 +213,8 @@ class Grouping:
         for entry in entries:
             entry.is_end_unseen = self._is_first_contact(change) and name in self._resumed
             self._release(entry, name, change.at, ending)
+        if change.after is State.ALIVE and self._partitions.expecting(name):
+            self._partitions.note_return(change.at)  # it may only have been suspect
         if change.before is State.FAILED and ending is not Ending.RETURNED:
             self._flapping.note_gone(name, change.at, ending)
 

@@ -40,6 +40,8 @@ if TYPE_CHECKING:
 
 __all__ = ["Partitions", "Phase"]
 
+STRAGGLING = 8.0
+"""Seconds after a partition's last failure by which the rest of the far side is suspect."""
 MERGE_TIME = 40.0
 """Seconds after a repair in which suspicions from the time of the cut can still run out."""
 
@@ -100,19 +102,26 @@ class Partitions:
         far = roll.silent.union(change.member for change in failures if not _port_answers(change))
         if self.phase(roll.at) is Phase.GROWING:
             far |= self._entries.of(Kind.PARTITION)[-1].down
+        side = self._side_without(far)
+        if not side or not is_smaller_side(side, far):
+            self._note_repair(roll)
+            return
         # Suspects were not pinged. If the others' machines answer, their processes have ended too.
         pings = roll.results | {c.member: c.probe.tcp for c in failures if c.probe}
         failed_pings = [tcp for tcp in pings.values() if tcp]
         if 2 * sum(tcp in MACHINE_ANSWERS for tcp in failed_pings) > len(failed_pings):
-            return
-        side = self._side_without(far)
-        if not side or not is_smaller_side(side, far):
             return
         if self._minority and len(self._minority.side) <= len(side):  # the repair may have begun
             self._minority = self._minority._replace(at=roll.at)
         else:
             incarnation = self._pool.cluster.incarnation_of(side[0])
             self._minority = _Minority(side, far, incarnation, roll.at)
+
+    def _note_repair(self, roll: Roll) -> None:
+        """Our cut does not explain the members that stay silent now that most answer again."""
+        if self._minority:
+            dead = {name for name, tcp in roll.results.items() if tcp}
+            self._minority = self._minority._replace(far=self._minority.far - dead)
 
     def note_return(self, at: float) -> None:
         """Note that a member of a partition is back."""
@@ -149,11 +158,13 @@ class Partitions:
         if self.phase(now) is Phase.GROWING:
             entry = self._entries.of(Kind.PARTITION)[-1]
             entry = entry if len(entry.members) < MAX_MEMBERS else None
+        lost: list[Change] = []
         if minority:
             lost = [c for c in changes if c.member in minority.far and not _port_answers(c)]
         elif entry:
-            lost = [c for c in changes if not (machine_answers(c) or c.is_old_failure)]
-        else:
+            lost = list(filter(self._is_straggler, changes))
+        if not minority and not lost:
+            entry = None
             lost = self._newly_cut_off(changes, now)
         if not lost:
             return None, []
@@ -166,6 +177,14 @@ class Partitions:
         entry.count = len(self._side_without(frozenset(entry.members)))
         self._grown_at = max(change.at for change in lost)
         return entry, lost
+
+    def _is_straggler(self, change: Change) -> bool:
+        """Tell whether a failure belongs to the open partition. A later fault needs its own message."""
+        if machine_answers(change) or change.is_old_failure:
+            return False
+        return (
+            change.before is not State.SUSPECT or _doubted_at(change) < self._grown_at + STRAGGLING
+        )
 
     def _newly_cut_off(self, changes: list[Change], now: float) -> list[Change]:
         """Return the far side of a new partition, which may include failures that have entries."""

@@ -129,7 +129,8 @@ class Tracker:
             pool.cluster.state_of(name) is State.NONE for name in entry.down
         ):
             return True  # from before this start; the pool has yet to confirm it
-        names = sorted(entry.down)
+        # A partition is over for the most part even if a member has died meanwhile.
+        names = sorted(entry.members if entry.kind is Kind.PARTITION else entry.down)
         if entry.kind is Kind.LEADERLESS and not entry.count:
             names = [server.name for server in self._agent.servers.lan_members()]
         try:

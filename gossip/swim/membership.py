@@ -367,6 +367,7 @@ class Membership(Outbox):
                 sealed = self.packet_codec.sealed
                 self.delegate.notify_message(message.payload, source, now, sealed=sealed)
             case Alive():
+                self.verdicts.apply_before_move(message, now)
                 self.handle_alive(message, source, now)
             case Suspect() if message.sender == message.node:
                 self.stats["accusations_refused"] += 1  # nobody suspects itself (serf issue 336)
@@ -437,7 +438,6 @@ class Membership(Outbox):
             self.dissemination.resize(nodes=len(self.table))
             self.state_exchange.learned(now)
         elif not stays:
-            self.verdicts.apply(alive.node, now)  # a member that moved sends the verdict ahead
             if not self.claims.grant(record, info, alive.incarnation, now):
                 return
             record.former = max(record.former, record.incarnation)

@@ -24,7 +24,7 @@ from math import inf
 from typing import TYPE_CHECKING
 
 from gossip.swim.evidence import Way
-from gossip.wire.messages import Dead, Suspect
+from gossip.wire.messages import Alive, Dead, Suspect
 
 if TYPE_CHECKING:
     from gossip.swim.members import Record
@@ -103,6 +103,12 @@ class Verdicts:
         if check := self._checks.get(name):
             self.drop(name)
             self._membership.handle_dead(check.dead, check.source, now)
+
+    def apply_before_move(self, alive: Alive, now: float) -> None:
+        """Believe the verdict on a member that claims a new address. It sends that verdict ahead."""
+        check = self._checks.get(alive.node)
+        if check is not None and not check.record.info.lives_at(alive.addr, alive.port):
+            self.apply(alive.node, now)
 
     def drop(self, name: str) -> None:
         """End the check of a member, if there is one."""

@@ -225,9 +225,7 @@ SHOWS_THE_TIME = {
     # The expiry of a TTL check, which must also pass while the agent is down. A clock step extends
     # the status by at most one TTL, or discards it.
     "agent.local.files": {"time"},
-    # Incidents and alerts have dates, and messages also wait while the agent is down. A clock step
-    # can repeat a notification. Retries use the monotonic clock.
-    "agent.monitoring.notifications.outbox": {"time"},
+    # Messages also wait while the agent is down. A clock step meanwhile can repeat one.
     "agent.monitoring.notifications.posting": {"time"},
     "agent.monitoring.notifications.stored": {"time"},
     "agent.http.api.host": {"time", "time_ns"},  # host information

@@ -155,7 +155,9 @@ def _failed(entry: Entry, names: list[str]) -> _Texts:
     if entry.end is None:
         return _Texts(text, reason, step, news)
     news = _outcome(entry, names)
-    if len(names) == 1:
+    if unseen:  # an agent that booted late knows only the last of them, and not since when
+        news += " Nobody else is still awaited after the restart of the pool."
+    elif len(names) == 1:
         news += f" {_sentence(_EARLIER.get(cause, cause))}"
     step = f"If this was not planned, read the log of {change.member} for the cause."
     return _Texts(text, reason, step, news)
@@ -248,6 +250,8 @@ def _outcome(entry: Entry, names: list[str]) -> str:
 
 def _after(entry: Entry) -> str:
     length = lasted((entry.end or entry.start) - entry.start)
+    if any(unseen_since_restart(change, change.incarnation) for change in entry.evidence):
+        return f"after at least {length}"
     return f"after at most {length}" if entry.is_end_unseen else f"after {length}"
 
 

@@ -17,7 +17,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[1]
 ENVIRONMENT = ROOT / ".venv-lowest"
-LEFT_OUT = {"matplotlib", "mypy", "numpy", "py-consul", "pyyaml", "ruff", "uvicorn"}
+LEFT_OUT = {"aiosmtpd", "matplotlib", "mypy", "numpy", "py-consul", "pyyaml", "ruff", "uvicorn"}
 """Packages that the selected tests do not need."""
 TESTS = (
     "tests/gossip/driver/test_cluster.py",

@@ -28,6 +28,8 @@ def run(context: Context) -> int:
         for one in results:
             outcome = f"failed: {one['Error']}" if one.get("Error") else "delivered"
             context.print(printable(f"{one.get('Host')} ({one.get('Format')}): {outcome}"))
+            if one.get("Body"):
+                context.print(printable(f"  It answered: {one['Body']}"))
     return 1 if any(one.get("Error") for one in results) else 0
 
 
@@ -35,7 +37,7 @@ COMMAND = Command(
     "notify",
     "-test [options]",
     "Makes the agent send a test message to each receiver of its `notify` setting, and prints "
-    "the results. Exits with 1 if one fails, or if there is none.",
+    "the results, with the start of a refusal. Exits with 1 if one fails, or if there is none.",
     flags=(Flag("test", "Send the test message."), *HTTP_FLAGS),
     examples=(("gossip notify -test", "Check that notifications arrive."),),
     run=run,

@@ -15,13 +15,13 @@ from agent.config.consul_keys import CONSUL_FLAGS, judge, known_keys
 from agent.config.declaration import Kind
 from agent.config.dns import is_dns_key
 from agent.config.files import MAX_FILE, DocumentError, read_document
+from agent.config.receivers import usable_receiver
 from agent.config.serf_files import DEFAULTS, WITHOUT_EFFECT, is_serf_file, names_serf, translate
 from agent.config.spellings import SETTINGS
 from agent.decode import Body
 from agent.durations import parse_duration
 from agent.flags import looks_secret, suggest
 from agent.model.definitions import check_definition, service_definition
-from agent.model.receivers import receiver_definition
 from agent.model.secrets import secrets_in
 from agent.model.watches import watch_definition
 from gossip.errors import GossipError
@@ -279,7 +279,7 @@ _DEFINITIONS: Mapping[Kind, Callable[[Body], Any]] = {
     Kind.SERVICES: service_definition,
     Kind.CHECKS: check_definition,
     Kind.WATCHES: watch_definition,
-    Kind.RECEIVERS: receiver_definition,
+    Kind.RECEIVERS: usable_receiver,
 }
 _DEFINED = frozenset(setting.key for setting in SETTINGS.values() if setting.kind in _DEFINITIONS)
 _FILE_SETTINGS = frozenset(key for key, setting in SETTINGS.items() if setting.file)

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 from agent.config.consul_keys import CONSUL_FLAGS, explain
 from agent.config.files import FORMATS, config_files
 from agent.config.layers import Layers
+from agent.config.receivers import with_further_lines
 from agent.config.rules import MISSING_DATA_DIR
 from agent.config.schema import AgentConfig, AgentConfigError
 from agent.config.settings import DECLARED
@@ -105,6 +106,8 @@ def parse(argv: Sequence[str], secrets: SecretFlags | None = None) -> AgentConfi
     secrets.files += map(str, layers.secret_files)
     layers.add_flags(parsed.values)
     notes = skipped + layers.notes
+    if lines := secrets.further_lines.get("notify"):
+        layers.values["notify"] = with_further_lines(layers.values.get("notify", ()), lines, notes)
     if idle := layers.conclude():
         notes.append(f"settings that have no effect here: {explain(idle)}")
     unify_keys(layers.values, layers.origins)

@@ -501,8 +501,9 @@ class AgentSettings:
     )
     notify: tuple[Receiver, ...] = setting(
         (),
-        "URL that is notified when an incident opens and when it ends. In a file, an entry may also"
-        " be an object with `url` and `format`: `json` or `alertmanager`.",
+        "URL that is notified when an incident opens and when it ends: a webhook, or with the"
+        " extra `notify` a service such as `mailto://` or `discord://`. In a file, an entry may also"
+        " be an object with `url`, `format`, `headers`, `ca_file` and `labels`.",
         flag="notify",
         value="url",
         secret=True,

@@ -39,3 +39,4 @@ def secrets_in(
             yield from url_secrets(plan.handler.url)
     for receiver in notify:
         yield receiver.url
+        yield from credentials(receiver.headers)

@@ -31,6 +31,7 @@ __all__ = [
     "PlanError",
     "ScriptHandler",
     "event_handler_plans",
+    "is_header",
     "is_url",
     "watch_definition",
     "watch_plan",
@@ -247,7 +248,7 @@ def _http_handler(body: Body, default_timeout: float) -> HttpHandler:
     if not (method.isascii() and method.isalpha()):
         raise PlanError(f"{failed}'method' is not one of HTTP's")
     for name, text in headers:
-        if not _is_token(name) or not (text.isascii() and text.isprintable()):
+        if not is_header(name, text):
             raise PlanError(f"{failed}a 'header' cannot be sent")
     return HttpHandler(
         url=url,
@@ -266,6 +267,11 @@ def is_url(text: str) -> bool:
     except ValueError:
         return False
     return usable and text.isprintable() and " " not in text
+
+
+def is_header(name: str, value: str) -> bool:
+    """Whether a request can carry this header."""
+    return _is_token(name) and value.isascii() and value.isprintable()
 
 
 def _is_token(name: str) -> bool:

@@ -75,7 +75,7 @@ class Monitor:
         if self._notifier is None and self.agent.config.notify:
             from agent.monitoring.notifications.notifier import Notifier  # noqa: PLC0415 - often off
 
-            self._notifier = Notifier(self.agent, self.incidents)
+            self._notifier = Notifier(self.agent, self.incidents, self.metrics.notifications)
         if self._notifier is not None:
             await self._notifier.follow()
 

@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import ssl
+from contextlib import suppress
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
+
+from aiohappyeyeballs import start_connection
 
 from agent.net.unreachable import why_unreachable
 from gossip.errors import GossipError
@@ -17,6 +20,8 @@ __all__ = ["ClientTls", "DialError", "Dialer"]
 
 BUFFER = 64 * 1024
 """The stream reader's limit in bytes. It buffers up to about twice as much."""
+NEXT_ADDRESS = 0.25
+"""Seconds after which the next address is tried beside a silent one (RFC 8305)."""
 
 
 class DialError(GossipError):
@@ -57,19 +62,16 @@ class Dialer:
         """
         failure = OSError("no address")
         try:
-            found = await self._names.resolve(host or "localhost", port)
+            found = list(await self._names.resolve(host or "localhost", port))
             context = None if tls is None else await self._context(tls)
         except OSError as error:
             found, failure = [], error
-        for one in found:
-            ip, zone = str(one[4][0]), one[4][3] if len(one[4]) > 3 else 0
+        name = (tls.name or host) if tls else None
+        while found:
             try:
+                where = await _take_reachable(found)
                 return await asyncio.open_connection(
-                    f"{ip}%{zone}" if zone else ip,
-                    port,
-                    limit=BUFFER,
-                    ssl=context,
-                    server_hostname=(tls.name or host) if tls else None,
+                    **where, limit=BUFFER, ssl=context, server_hostname=name
                 )
             except (OSError, ValueError) as error:  # ValueError: invalid server name
                 failure = error if isinstance(error, OSError) else OSError(str(error))
@@ -85,6 +87,24 @@ class Dialer:
             if tls.http2:
                 self._contexts[key].set_alpn_protocols(["h2"])
         return self._contexts[key]
+
+
+async def _take_reachable(found: list[Any]) -> dict[str, Any]:
+    """Return the arguments of `open_connection` for the first address that answers.
+
+    It is removed from `found`, so that the others can be tried if its handshake fails.
+    """
+    if len(found) == 1:
+        ip, port, *ipv6 = found.pop()[4]
+        zone = ipv6[1] if ipv6 else 0
+        return {"host": f"{ip}%{zone}" if zone else ip, "port": port}
+    candidates = found.copy()
+    found.clear()
+    sock = await start_connection(candidates, happy_eyeballs_delay=NEXT_ADDRESS)
+    with suppress(OSError):  # the connection is reset already, which its reader will report
+        others = [info for info in candidates if info[4][:2] != sock.getpeername()[:2]]
+        found += others[: len(candidates) - 1]
+    return {"sock": sock}
 
 
 def _trusting() -> ssl.SSLContext:

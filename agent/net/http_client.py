@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
     from agent.net.dial import Dialer
 
-__all__ = ["AnswerError", "Request", "Response", "send"]
+__all__ = ["AnswerError", "Request", "Response", "request_target", "send"]
 
 MAX_HEAD = 1024 * 1024
 """Maximum size of the status line and headers, in bytes."""
@@ -121,11 +121,16 @@ async def send(
         writer.transport.abort()  # no unsent data matters now
 
 
+def request_target(url: str) -> str:
+    """Return the path and query, with only those characters escaped that a request cannot carry."""
+    parts = urlsplit(url)
+    path = quote(parts.path or "/", safe=_PLAIN)
+    return f"{path}?{quote(parts.query, safe=_PLAIN)}" if parts.query else path
+
+
 def _head(request: Request) -> bytes:
     url = urlsplit(request.url)
-    target = quote(url.path or "/", safe=_PLAIN) + (
-        f"?{quote(url.query, safe=_PLAIN)}" if url.query else ""
-    )
+    target = request_target(request.url)
     user, at, host = url.netloc.rpartition("@")
     lines = [(name, value) for name, value in request.headers if name.lower() != "host"]
     given = {name.lower(): value for name, value in request.headers}

@@ -3,7 +3,8 @@
     -encrypt=-              the key is the next line of standard input
     -encrypt-file=/a/path   the key is the first line of a file
 
-Every secret setting with a flag supports both forms.
+Every secret setting with a flag supports both forms. If the flag may be repeated, its file may
+have several lines.
 """
 
 from __future__ import annotations
@@ -18,12 +19,31 @@ if TYPE_CHECKING:
 
     from agent.flags import ParsedFlags
 
-__all__ = ["STDIN", "SecretFlags", "file_flag", "read_secret", "read_secret_file", "secret_line"]
+__all__ = [
+    "STDIN",
+    "Line",
+    "SecretFlags",
+    "file_flag",
+    "read_secret",
+    "read_secret_file",
+    "read_secret_lines",
+    "secret_line",
+]
 
 STDIN = "-"
 """The flag value that reads the secret from the next line of standard input."""
 _MAX_LINE = 8 * 1024
 """Line limit in characters, enough for the longest token."""
+_MAX_FILE = 1 << 20
+"""Bytes in a file of several secrets."""
+
+
+class Line:
+    """A secret `text`, and its `place` in a file for messages."""
+
+    def __init__(self, text: str, place: str) -> None:
+        self.text = text
+        self.place = place
 
 
 def read_secret() -> str:
@@ -64,11 +84,41 @@ def read_secret_file(flag: str, path: str) -> str:
     return line
 
 
+def read_secret_lines(flag: str, path: str) -> list[Line]:
+    """The lines of the file that a flag names, except empty ones and comments that begin with #.
+
+    Raises:
+        UsageError: the file cannot be read, is too large, or has no such line.
+    """
+    from gossip.system.texts import decode_text  # noqa: PLC0415 - few commands take a secret
+
+    try:
+        with open(path, "rb") as file:  # noqa: PTH123 - avoids importing pathlib
+            data = file.read(_MAX_FILE + 1)
+    except OSError as error:
+        raise UsageError([f"flag -{flag}: {path}: {error.strerror or error}"]) from None
+    if len(data) > _MAX_FILE:
+        raise UsageError([f"flag -{flag}: {path}: it is larger than {_MAX_FILE} bytes"])
+    try:
+        content = decode_text(data)
+    except ValueError:
+        content = data.decode("utf-8-sig", "replace")
+    lines = [
+        Line(text, f"{path}, line {number}")
+        for number, text in enumerate(map(str.strip, content.splitlines()), 1)
+        if text and not text.startswith("#")
+    ]
+    if not lines:
+        raise UsageError([f"flag -{flag}: {path}: it is empty, or has only comments"])
+    return lines
+
+
 def file_flag(flag: Flag) -> Flag:
     """Return the ``-<name>-file`` variant of a secret flag."""
+    lines = "each line" if flag.many else "the first line"
     return Flag(
         f"{flag.name}-file",
-        f"Read -{flag.name} from the first line of this file, to keep it out of the process list.",
+        f"Read -{flag.name} from {lines} of this file, to keep it out of the process list.",
         value="path",
         many=flag.many,
     )
@@ -78,13 +128,14 @@ class SecretFlags:
     """Resolves the ``-`` and ``-<name>-file`` forms of the given secret flags.
 
     `files` lists the secret files of the last command line. `parse` adds the configuration files
-    that contain secrets.
+    that contain secrets. `further_lines` has the lines after the first of each file, by flag.
     """
 
     def __init__(self, flags: Iterable[Flag]) -> None:
         self._flags = {flag.name: flag for flag in flags}
         self._lines: dict[tuple[str, int], str] = {}
         self.files: list[str] = []
+        self.further_lines: dict[str, list[Line]] = {}
 
     def fill_in(self, parsed: ParsedFlags) -> None:
         """Replace each ``-`` and file name with the secret.
@@ -95,6 +146,7 @@ class SecretFlags:
         Errors are added to `parsed.errors`.
         """
         self.files = []
+        self.further_lines = {}
         for name in dict.fromkeys(name for name, _ in parsed.given):
             try:
                 if (flag := self._flags.get(name.removesuffix("-file"))) is None:
@@ -108,12 +160,19 @@ class SecretFlags:
                 elif flag.name in parsed.values:
                     raise UsageError([f"flag -{name}: excludes -{flag.name}"])
                 else:
-                    found = [read_secret_file(name, path) for path in given]
+                    found = [self._first_line(flag, path) for path in given]
                     self.files += given
                 parsed.values[flag.name] = found if flag.many else found[0]
             except UsageError as error:
                 parsed.errors += error.errors
                 parsed.values.pop(name)  # avoid a second error about the same flag
+
+    def _first_line(self, flag: Flag, path: str) -> str:
+        if not flag.many:
+            return read_secret_file(f"{flag.name}-file", path)
+        first, *further = read_secret_lines(f"{flag.name}-file", path)
+        self.further_lines.setdefault(flag.name, []).extend(further)
+        return first.text
 
     def _line(self, name: str, position: int) -> str:
         if (name, position) not in self._lines:

@@ -96,3 +96,17 @@ groups:
         annotations:
           summary: "A handler has failed on {{ $labels.instance }}."
           description: Its log has the exit status and the end of the standard error.
+
+      - alert: GossipNotificationsFail
+        expr: increase(gossip_notifications_total{outcome="failed"}[20m]) > 2
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps failing to notify a receiver."
+          description: Run `gossip notify -test` on that agent to see which one, and why.
+
+      - alert: GossipNotificationDropped
+        expr: increase(gossip_notifications_total{outcome="dropped"}[10m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has given up a notification."
+          description: Its log names the incident and the receiver. `gossip history` shows what happened.

@@ -34,6 +34,8 @@ TROUBLE = [
     ("GossipEventLogFails", "gossip_event_log_errors_total", "", "0+1x20"),
     ("GossipHandlerHoldsUpEvents", "gossip_handler_oldest_event_age_seconds", "", "0x18 30 90"),
     ("GossipHandlerFails", "gossip_handler_runs_total", 'outcome="failed"', "0x15 1x5"),
+    ("GossipNotificationsFail", "gossip_notifications_total", 'outcome="failed"', "0x15 4x5"),
+    ("GossipNotificationDropped", "gossip_notifications_total", 'outcome="dropped"', "0x15 1x5"),
 ]
 CALM = [
     {"series": 'gossip_handler_oldest_event_age_seconds{instance="b"}', "values": "45x20"},

@@ -9,7 +9,7 @@ from dataclasses import replace
 import pytest
 
 from agent.monitoring.incidents.tracker import Tracker
-from agent.monitoring.notifications import outbox
+from agent.monitoring.notifications import webhook_outbox
 from agent.monitoring.notifications.notifier import Notifier
 from simulations.incidents import faults
 from simulations.incidents.__main__ import main
@@ -34,14 +34,14 @@ def sending(change, delay=0):
     """Return a bug that posts the bodies `change(body)` instead of each body."""
 
     def plant(monkeypatch):
-        real = outbox.post
+        real = webhook_outbox.post
 
-        async def post(dialer, receiver, body, _connected):
+        async def post(receiver, body, _connected):
             await asyncio.sleep(delay)
             for one in change(body):
-                await real(dialer, receiver, one)
+                await real(receiver, one)
 
-        monkeypatch.setattr(outbox, "post", post)
+        monkeypatch.setattr(webhook_outbox, "post", post)
 
     return plant
 

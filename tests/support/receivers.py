@@ -18,6 +18,9 @@ class Hook:
         self.host = ""
         self.bodies = []
         self.attempts = []
+        self.heads = []
+        self.answer = SECRET
+        self.headers = ""
         self.status = lambda _body: 200
 
     @property
@@ -38,13 +41,14 @@ class Hook:
             head = await reader.readuntil(b"\r\n\r\n")
             size = int(re.search(rb"Content-Length: (\d+)", head)[1])
             body = json.loads((await reader.readexactly(size)).decode())
+            self.heads.append(head.decode())
             self.attempts.append((time.monotonic(), body))
             if (status := self.status(body)) is None:
                 await reader.read()
                 return
             if status == 200:
                 self.bodies.append(body)
-            writer.write(f"HTTP/1.1 {status} {SECRET}\r\n\r\n{SECRET}".encode())
+            writer.write(f"HTTP/1.1 {status} {SECRET}\r\n{self.headers}\r\n{self.answer}".encode())
         except (OSError, EOFError):
             pass  # the sender was killed
         finally:
@@ -52,8 +56,8 @@ class Hook:
 
 
 @asynccontextmanager
-async def hook():
+async def hook(ip="127.0.0.1", **options):
     one = Hook()
-    async with await asyncio.start_server(one.serve, "127.0.0.1", 0) as server:
-        one.host = f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
+    async with await asyncio.start_server(one.serve, ip, 0, **options) as server:
+        one.host = f"{ip}:{server.sockets[0].getsockname()[1]}"
         yield one

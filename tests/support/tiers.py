@@ -18,7 +18,16 @@ import pytest
 from tests.support.loopback_only import OWN_NETWORK
 
 SPECIAL_PROGRAMS = {
-    *("chromium", "chromium-headless-shell", "consul", "dig", "dnsmasq", "etcd", "node"),
+    *(
+        "chromium",
+        "chromium-headless-shell",
+        "consul",
+        "dig",
+        "dnsmasq",
+        "etcd",
+        "node",
+        "tinyproxy",
+    ),
     *("prometheus", "prometheus-alertmanager", "promtool", "serf"),
     *("ip", "mount", "nft", "nsenter", "sudo", "unshare"),
 }

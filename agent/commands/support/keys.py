@@ -6,7 +6,7 @@ from string import hexdigits
 from typing import TYPE_CHECKING
 
 from agent.flags import Flag, UsageError
-from agent.secrets.in_flags import file_flag, read_secret_file
+from agent.secrets.in_flags import file_flag, read_secret_lines
 from gossip.wire.keyring import KeyringError, decode_key
 from gossip.wire.limits import KEY_SIZES
 
@@ -23,8 +23,15 @@ POOL_FLAGS = (_KEY, _KEY_FILE, Flag("label", "Label of the cluster.", value="tex
 def read_keys(context: Context) -> list[bytes]:
     """Return the keys of ``-key``, then those of ``-key-file``."""
     keys = [_key(key, _KEY) for key in context.flags.list(_KEY.name)]
-    paths = context.flags.list(_KEY_FILE.name)
-    return keys + [_key(read_secret_file(_KEY_FILE.name, path), _KEY_FILE) for path in paths]
+    for path in context.flags.list(_KEY_FILE.name):
+        first, *further = read_secret_lines(_KEY_FILE.name, path)
+        keys.append(_key(first.text, _KEY_FILE))
+        for line in further:
+            try:
+                keys.append(_key(line.text, _KEY_FILE))
+            except UsageError:  # release 0.4.0 ignored these lines
+                context.note(f"Warning: {line.place} is not a key, and is skipped.")
+    return keys
 
 
 def _key(text: str, flag: Flag) -> bytes:

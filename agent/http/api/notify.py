@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from agent.http.access import own_node, writes
 from agent.http.endpoint import Call, Methods, Reply, Route
-from agent.monitoring.notifications.posting import send_tests
+from agent.monitoring.notifications.trial import send_tests
 
 __all__ = ["routes"]
 
@@ -18,8 +18,4 @@ def routes() -> tuple[Route, ...]:
 
 async def try_receivers(call: Call) -> Reply:
     """Send a test message to each receiver of this agent, and tell how each fared."""
-    config = call.agent.config
-    results = zip(config.notify, await send_tests(config), strict=True)
-    return Reply(
-        [{"Host": one.host, "Format": one.format.value, "Error": error} for one, error in results]
-    )
+    return Reply(await send_tests(call.agent.config))

@@ -27,6 +27,7 @@ class Measurements:
         tasks: the agent's background tasks.
         watches: returns the agent's watches, if they run.
         meter: samples under Consul's names and in Consul's units.
+        notifications: messages that were delivered or dropped, and attempts that failed.
         reporter: created by the first scrape.
     """
 
@@ -34,6 +35,7 @@ class Measurements:
         self.tasks = tasks
         self.watches = watches
         self.meter = Meter()
+        self.notifications = {"delivered": 0, "failed": 0, "dropped": 0}
         self.gc = _gc_timer()
         self.stability = Stability()
         self.reporter: Reporter | None = None

@@ -125,6 +125,8 @@ def _agent_series(agent: Agent, measured: Measurements) -> Iterator[Series]:
     dropped = {"stdout": 0} | {outlet.name: outlet.dropped for outlet in agent.logs.outlets}
     for name, count in dropped.items():
         yield counter("gossip.log_lines_dropped_total", count, destination=name)
+    for outcome, count in measured.notifications.items():
+        yield counter("gossip.notifications_total", count, outcome=outcome)
     watches = measured.watches()
     for outcome, count in (watches.runs() if watches else dict.fromkeys(OUTCOMES, 0)).items():
         yield counter("gossip.handler_runs_total", count, outcome=outcome)

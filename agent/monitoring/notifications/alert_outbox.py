@@ -2,10 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
 import time
+from functools import partial
+from typing import TYPE_CHECKING, Any
 
+from agent.monitoring.notifications.alertmanager import AlertClient, annotations_at
 from agent.monitoring.notifications.bodies import alert
-from agent.monitoring.notifications.outbox import Outbox
+from agent.monitoring.notifications.outbox import Outbox, Sender
+
+if TYPE_CHECKING:
+    from agent.model.receivers import Receiver
+    from agent.monitoring.incidents.incident import Incident
 
 __all__ = ["AlertOutbox"]
 
@@ -13,10 +21,18 @@ REFRESH_INTERVAL = 60.0
 """Seconds between two posts of an open alert."""
 ALERT_LIFE = 5 * REFRESH_INTERVAL
 """Seconds after which Alertmanager ends an alert that no agent has posted again."""
+MAX_LOOKUPS = 16
+"""Alerts that are read before one post."""
 
 
 class AlertOutbox(Outbox):
     """Each post has the news, and all incidents that are still open."""
+
+    def __init__(self, sender: Sender, receiver: Receiver) -> None:
+        super().__init__(sender, receiver)
+        self._client = AlertClient()
+        self._texts: dict[str, dict[str, str]] = {}  # annotations by incident ID
+        self._members: dict[str, str] = {}  # the label `member` of each alert in the last post
 
     def _idle_until(self) -> float:
         if self._tracker.current():
@@ -30,11 +46,33 @@ class AlertOutbox(Outbox):
         ended = [message.incident for message in sent if not message.is_open]
         lasting = [incident for incident in self._tracker.current() if incident.id not in put_off]
         newest = {incident.id: incident for incident in (*ended, *lasting)}
-        expires_at = self._tracker.now() + ALERT_LIFE
-        if body := [
-            alert(incident, self._sender.config, expires_at) for incident in newest.values()
-        ]:
-            await self._post(body, sent)
-        else:
+        if not newest:
             for message in sent:
                 self._remove(message)
+            return
+        await self._keep_witnesses_texts(lasting)
+        alerts = partial(self._alerts, list(newest.values()))
+        await self._post(partial(self._client.post, self.receiver, alerts), sent)
+
+    async def _keep_witnesses_texts(self, lasting: list[Incident]) -> None:
+        """Alertmanager shows the texts of the last post, so a newcomer repeats those it finds there."""
+        ids = [incident.id for incident in lasting if not incident.is_witnessed]
+        self._texts = {key: self._texts[key] for key in ids if self._texts.get(key)}
+        unknown = [key for key in ids if key not in self._texts][:MAX_LOOKUPS]
+        found = await asyncio.gather(*(annotations_at(self.receiver, key) for key in unknown))
+        self._texts.update(zip(unknown, found, strict=True))
+
+    def _alerts(self, incidents: list[Incident], lead: float) -> list[dict[str, Any]]:
+        expires_at = self._tracker.now() + ALERT_LIFE
+        alerts = []
+        members = {}
+        for incident in incidents:
+            body = alert(incident, self._sender.config, self.receiver, expires_at, lead)
+            body["annotations"] |= self._texts.get(incident.id, {})
+            # Other labels would make another alert, so the first stays when `members` changes.
+            if member := self._members.get(incident.id, body["labels"].pop("member", "")):
+                body["labels"]["member"] = member
+            members[incident.id] = member
+            alerts.append(body)
+        self._members = members
+        return alerts

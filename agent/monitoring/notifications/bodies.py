@@ -1,28 +1,33 @@
-"""The JSON that receivers get."""
+"""What each kind of receiver gets."""
 
 from __future__ import annotations
 
 import re
 from dataclasses import replace
 from html import escape
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
-from agent.monitoring.incidents.incident import Ending
+from agent.monitoring.incidents.incident import Ending, Kind
 from agent.monitoring.incidents.listing import timestamp
 from agent.monitoring.incidents.wording import lasted
 from agent.pools.phrases import shorten, some_names
 
 if TYPE_CHECKING:
     from agent.config.schema import AgentConfig
+    from agent.model.receivers import Receiver
     from agent.monitoring.incidents.incident import Incident
 
 __all__ = [
+    "Note",
     "alert",
     "chat_text",
     "message",
+    "note",
+    "plain_text",
     "state_of",
     "trial_alert",
     "trial_message",
+    "trial_note",
     "with_other_sides",
     "with_relapse",
 ]
@@ -35,6 +40,16 @@ TRIAL_LIFE = 60.0
 """Seconds after which a test alert expires."""
 _PUNCTUATED = re.compile(r"""([("']*)(.*?)([)"',.:;]*)""")
 _PLAIN = re.compile(r"-?[^\W_]+(?:[-_'][^\W_]+)*|\d+(?:[.:]\d+)*|")
+_OF_MEMBERS = frozenset({Kind.FAILED, Kind.MISSING, Kind.FLAPPING})
+
+
+class Note(NamedTuple):
+    """A message for Apprise. `text` is not escaped yet, and `type` is one of Apprise's four."""
+
+    id: str
+    text: str
+    type: str
+    is_end: bool
 
 
 def state_of(incident: Incident) -> str:
@@ -81,12 +96,34 @@ def with_relapse(incident: Incident, failed: list[str]) -> Incident:
     return replace(incident, news=news)
 
 
-def alert(incident: Incident, config: AgentConfig, expires_at: float) -> dict[str, Any]:
-    """Return an alert for Alertmanager, which merges those with equal labels.
+def note(incident: Incident, config: AgentConfig) -> Note:
+    """Return the message for a service that Apprise knows."""
+    if incident.end is not None:
+        kind = "success" if incident.ending is Ending.RETURNED else "info"
+    else:
+        kind = "failure" if _severity(incident) == "critical" else "warning"
+    text = _chat_line(incident, config.datacenter)
+    return Note(incident.id, text, kind, is_end=incident.end is not None)
 
-    So the labels have nothing that differs between agents, or that changes as an incident grows.
+
+def alert(
+    incident: Incident, config: AgentConfig, receiver: Receiver, expires_at: float, lead: float
+) -> dict[str, Any]:
+    """Return an alert for an Alertmanager whose clock is `lead` seconds ahead.
+
+    It merges alerts with equal labels. So these have nothing that differs between agents, or that
+    changes as an incident grows.
     """
-    labels = {"kind": incident.kind.value, "id": incident.id, "pool": incident.pool}
+    labels = {
+        "alertname": "GossipIncident",
+        "datacenter": config.datacenter,
+        "severity": _severity(incident),
+        "kind": incident.kind.value,
+        "id": incident.id,
+        "pool": incident.pool,
+    }
+    if len(incident.members) == 1 and (incident.kind in _OF_MEMBERS or incident.unreachable):
+        labels["member"] = incident.members[0]
     texts = {
         "summary": incident.text,
         "description": (incident.ending and incident.news) or _story(incident),
@@ -95,10 +132,10 @@ def alert(incident: Incident, config: AgentConfig, expires_at: float) -> dict[st
     }
     end = expires_at if incident.end is None else incident.end
     return {
-        "labels": {"alertname": "GossipIncident", "datacenter": config.datacenter, **labels},
-        "annotations": {name: chat_text(text) for name, text in texts.items() if text},
-        "startsAt": timestamp(min(incident.start, end)),  # the clock may have been set back
-        "endsAt": timestamp(end),
+        "labels": labels | dict(receiver.labels),
+        "annotations": {name: plain_text(text) for name, text in texts.items() if text},
+        "startsAt": timestamp(min(incident.start, end) + lead),  # the clock may have been set back
+        "endsAt": timestamp(end + lead),
     }
 
 
@@ -111,7 +148,7 @@ def trial_message(config: AgentConfig, now: float) -> dict[str, Any]:
         "members": [],
         "unreachable": [],
         "ending": None,
-        "text": _trial_text(config),
+        "text": chat_text(_trial_text(config)),
         "start": timestamp(now),
         "end": None,
         "pool": "lan",
@@ -120,34 +157,52 @@ def trial_message(config: AgentConfig, now: float) -> dict[str, Any]:
     }
 
 
-def trial_alert(config: AgentConfig, now: float) -> dict[str, Any]:
-    """Return a test alert."""
+def trial_note(config: AgentConfig, now: float) -> Note:
+    """Return a test message for a service that Apprise knows."""
+    return Note(f"test-{now:.0f}", _trial_text(config), "info", is_end=False)
+
+
+def trial_alert(config: AgentConfig, receiver: Receiver, now: float) -> dict[str, Any]:
+    """Return a test alert. It has the severity of a failure, so that it takes the same route."""
+    labels = {"alertname": "GossipTest", "kind": "test", "datacenter": config.datacenter}
     return {
-        "labels": {"alertname": "GossipTest", "kind": "test", "datacenter": config.datacenter},
-        "annotations": {"summary": _trial_text(config)},
+        "labels": labels | {"severity": "critical"} | dict(receiver.labels),
+        "annotations": {"summary": plain_text(_trial_text(config))},
+        "startsAt": timestamp(now),  # Alertmanager would take the end for it
         "endsAt": timestamp(now + TRIAL_LIFE),
     }
 
 
-def chat_text(text: str) -> str:
-    """Return one line in which Slack and Mattermost find no mention, link markup or formatting.
+def plain_text(text: str) -> str:
+    """Return one line without control characters and backticks."""
+    printable = "".join(char if char.isprintable() else " " for char in shorten(text, MAX_TEXT))
+    return " ".join(printable.replace("`", "'").split())
 
-    Any word may be a member's name. The two share no escape for Markdown, so a word with unusual
-    characters becomes a code span, and no backtick is left that could end it.
+
+def chat_text(text: str, *, entities: bool = True) -> str:
+    """Return one line in which a chat finds no mention, link markup or formatting.
+
+    Any word may be a member's name. Chats share no escape for Markdown, so a word with unusual
+    characters becomes a code span, and no backtick is left that could end it. Slack's webhooks
+    need HTML's `entities`; Apprise adds them itself where they are needed.
     """
-    printable = "".join(one if one.isprintable() else " " for one in shorten(text, MAX_TEXT))
-    return " ".join(map(_chat_word, printable.replace("`", "'").split()))
+    return " ".join(_chat_word(word, entities=entities) for word in plain_text(text).split())
 
 
-def _chat_word(text: str) -> str:
+def _chat_word(text: str, *, entities: bool) -> str:
     parts = _PUNCTUATED.fullmatch(text)
     assert parts is not None  # noqa: S101 - the pattern matches every word
     before, word, after = parts.groups()
     if _PLAIN.fullmatch(word):
         return text
     # Slack reads <…> and URLs even in a code span. A zero-width space breaks a mention or a URL.
-    word = escape(word, quote=False).replace("@", "@\u200b").replace("://", ":\u200b//")
+    word = escape(word, quote=False) if entities else word.replace("<", "<\u200b")
+    word = word.replace("@", "@\u200b").replace("://", ":\u200b//")
     return f"{before}`{word}`{after}"
+
+
+def _severity(incident: Incident) -> str:
+    return "warning" if incident.kind is Kind.FLAPPING else "critical"
 
 
 def _chat_line(incident: Incident, datacenter: str) -> str:
@@ -170,4 +225,4 @@ def _story(incident: Incident) -> str:
 
 
 def _trial_text(config: AgentConfig) -> str:
-    return chat_text(f"Test from {config.node_name} in {config.datacenter}: notifications arrive.")
+    return f"Test from {config.node_name} in {config.datacenter}: notifications arrive."

@@ -26,6 +26,7 @@ from math import inf, log2
 from struct import Struct
 from typing import TYPE_CHECKING
 
+from agent.monitoring.notifications.posting import MAX_RETRY_AFTER
 from agent.version import REVISION
 from gossip.errors import GossipError
 from gossip.events import MemberStatus, QueryAnswer
@@ -52,6 +53,8 @@ SPREAD_ROUNDS = 5
 PATIENCE = 120.0
 """Seconds after which an agent posts without the turn. Others that fail may keep taking it."""
 _HEAD, _ENTRY = Struct("!B8s"), Struct("!8sf")
+_RESUMES = b"resumes!"
+"""The key of an entry whose time is in the future: the end of a receiver's ``Retry-After``."""
 _OURS = {"build": REVISION}
 """Serf and Consul would log an internal query that they do not know, unless it excludes them."""
 
@@ -96,6 +99,7 @@ class SenderElection:
         self._tag = tag
         self._state = _State.IDLE
         self._free_at = -inf  # until then the turn is another agent's
+        self._resumes_at = -inf
 
     @property
     def is_pair(self) -> bool:
@@ -118,7 +122,9 @@ class SenderElection:
         left = spread
         while True:
             await asyncio.sleep(left)
-            if (left := min(self._free_at + spread, since + PATIENCE) - time.monotonic()) <= 0:
+            patience_ends_at = max(since, self._resumes_at) + PATIENCE
+            free_at = max(min(self._free_at + spread, patience_ends_at), self._resumes_at + spread)
+            if (left := free_at - time.monotonic()) <= 0:
                 return
 
     @asynccontextmanager
@@ -127,20 +133,32 @@ class SenderElection:
         try:
             self._state = _State.ASKING
             self.sharers = set()
-            if time.monotonic() < since + PATIENCE:
+            if time.monotonic() < max(since, self._resumes_at) + PATIENCE:
                 await self._ask(keys)
-            if self._state is not _State.ASKING:
+            if self._state is not _State.ASKING or time.monotonic() < self._resumes_at:
                 yield False
                 return
             self._state, began_at = _State.POSTING, time.monotonic()
             yield True
             if news := [key for key in keys if self.delivered.get(key, -inf) >= began_at]:
-                with suppress(GossipError):  # then the others ask
-                    payload = self._encode(_Verb.DELIVERED, news)
-                    async with self._cluster.query(NOTIFY_QUERY, payload, tags=_OURS):
-                        pass
+                await self._announce(self._encode(_Verb.DELIVERED, news))
         finally:
             self._state = _State.IDLE
+
+    async def suspend(self, seconds: float) -> None:
+        """Keep all agents from posting for as long as the receiver has asked."""
+        self._resumes_at = time.monotonic() + seconds
+        await self._announce(self._suspension())
+
+    async def _announce(self, payload: bytes) -> None:
+        with suppress(GossipError):  # then the others ask
+            async with self._cluster.query(NOTIFY_QUERY, payload, tags=_OURS):
+                pass
+
+    def _suspension(self) -> bytes:
+        # An age below zero, which release 0.4.0 ignores. To it, the verb means to wait.
+        entry = _ENTRY.pack(_RESUMES, time.monotonic() - self._resumes_at)
+        return _HEAD.pack(_Verb.BUSY, self._tag) + entry
 
     def hear(self, query: QueryReceived, *, shares: bytes = b"") -> bytes | None:
         """Handle a query, and return the answer if it needs one. Our messages share the key `shares`."""
@@ -151,6 +169,8 @@ class SenderElection:
         if verb is not _Verb.ASK:
             self._learn(entries)
             return None
+        if time.monotonic() < self._resumes_at:
+            return self._suspension()
         known = [key for key, _ in entries if key in self.delivered]
         if self._state is _State.POSTING or (self._state is _State.ASKING and own < query.source):
             return self._encode(_Verb.BUSY, known)
@@ -183,7 +203,9 @@ class SenderElection:
 
     def _learn(self, entries: Iterable[tuple[bytes, float]]) -> None:
         for key, age in entries:
-            if 0 <= age < inf:
+            if key == _RESUMES and -MAX_RETRY_AFTER <= age < 0:
+                self._resumes_at = max(self._resumes_at, time.monotonic() - age)
+            elif 0 <= age < inf:
                 self.note(key, time.monotonic() - age)
 
     def _encode(self, verb: _Verb, keys: Iterable[bytes]) -> bytes:

@@ -14,8 +14,6 @@ from agent.monitoring.notifications.election import SenderElection, tag_of
 from agent.monitoring.notifications.outbox import Outbox, Sender
 from agent.monitoring.notifications.stored import Stored, load, save
 from agent.monitoring.notifications.webhook_outbox import WebhookOutbox
-from agent.net.dial import Dialer
-from agent.net.names import Names
 from gossip.serf.incoming_queries import NOTIFY_QUERY
 from gossip.system.tasks import Tasks
 
@@ -43,13 +41,13 @@ class _Running(NamedTuple):
 
 
 class Notifier:
-    """The notifications of one started agent."""
+    """The notifications of one started agent. It adds their outcomes to `counts`."""
 
-    def __init__(self, agent: Agent, tracker: Tracker) -> None:
+    def __init__(self, agent: Agent, tracker: Tracker, counts: dict[str, int]) -> None:
         self._agent, self._tracker = agent, tracker
-        folder, self._names = agent.config.local_dir, Names()
+        folder = agent.config.local_dir
         self._path = folder / FILE if folder else None
-        self._sender = Sender(agent.config, Dialer(self._names), tracker, self._save_soon)
+        self._sender = Sender(agent.config, counts, tracker, self._save_soon)
         self._running: dict[str, _Running] = {}
         self._is_loaded = False
         self._joined_at = time.monotonic() + JOIN_TIME
@@ -66,10 +64,15 @@ class Notifier:
             stored: dict[str, Stored] = {}
             if self._path and not self._is_loaded:
                 stored = await asyncio.to_thread(load, self._path)
-            wanted = {}
+            wanted: dict[str, tuple[Receiver, bytes]] = {}
             for receiver in self._agent.config.notify:
                 tag = await asyncio.to_thread(tag_of, receiver.url)
-                wanted[f"{tag.hex()} {receiver.format}"] = receiver, tag
+                name = f"{tag.hex()} {receiver.format}"
+                # One URL can serve several receivers, such as tenants that a header selects.
+                while name in wanted and wanted[name][0] != receiver:
+                    tag = await asyncio.to_thread(tag_of, f"{receiver.url} after {name}")
+                    name = f"{tag.hex()} {receiver.format}"
+                wanted[name] = receiver, tag
             for name in [name for name in self._running if name not in wanted]:
                 outbox, task = self._running.pop(name)
                 task.cancel()
@@ -77,7 +80,10 @@ class Notifier:
                     outbox.drop(one, "the receiver was removed")
             for name in [name for name in wanted if name not in self._running]:
                 self._running[name] = self._start(*wanted[name], stored.pop(name, Stored([], {})))
+            for name, (receiver, _) in wanted.items():
+                self._running[name].outbox.receiver = receiver  # its headers may have changed
             if count := sum(len(one.waiting) for one in stored.values()):
+                self._sender.counts["dropped"] += count
                 log.error("notifications for removed receivers dropped count=%d", count)
             self._is_loaded = True
             for incident in self._tracker.current():
@@ -91,7 +97,6 @@ class Notifier:
     async def close(self) -> None:
         """Stop. The next start sends the messages that still wait."""
         await self._tasks.cancel()
-        self._names.close()
         if self._saving:
             with suppress(TimeoutError):
                 await asyncio.wait_for(self._saving, SAVE_TIMEOUT)

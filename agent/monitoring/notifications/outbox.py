@@ -19,16 +19,16 @@ from typing import TYPE_CHECKING, NamedTuple
 from agent.logs.lines import Value
 from agent.monitoring.notifications.bodies import state_of
 from agent.monitoring.notifications.election import MAX_BATCH
-from agent.monitoring.notifications.posting import PostError, RejectedError, post
+from agent.monitoring.notifications.errors import PostError
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Awaitable, Callable
 
     from agent.config.schema import AgentConfig
     from agent.model.receivers import Receiver
     from agent.monitoring.incidents.incident import Incident
     from agent.monitoring.incidents.tracker import Tracker
-    from agent.net.dial import Dialer
+    from agent.monitoring.notifications.posting import Connected
 
 __all__ = ["Outbox", "Sender", "Waiting"]
 
@@ -40,6 +40,8 @@ MAX_WAIT = 24 * 3600.0
 """Seconds after which an undelivered message is dropped in the same way."""
 FIRST_RETRY, LAST_RETRY = 10.0, 300.0
 """Seconds after a failed attempt. The backoff doubles from the first value to the last."""
+MAX_REJECTIONS = 4
+"""Attempts after which a rejected message is dropped. Mattermost answers 400 for its own faults too."""
 RECHECK = 10.0
 """Seconds after which a message that was put off is looked at again."""
 MAX_DOUBT = 90.0
@@ -49,10 +51,10 @@ SLOW_CONNECTION = 0.9
 
 
 class Sender(NamedTuple):
-    """What the outboxes of an agent share."""
+    """What the outboxes of an agent share. `counts` has the metrics, by outcome."""
 
     config: AgentConfig
-    dialer: Dialer
+    counts: dict[str, int]
     tracker: Tracker
     on_change: Callable[[], None]
 
@@ -67,6 +69,7 @@ class Waiting:
         due_at: it is not sent before this time.
         doubted_at: since when its members have answered pings.
         is_held: announced maintenance covered it at the last look.
+        rejections: how often the receiver has objected to it.
     """
 
     incident: Incident
@@ -75,6 +78,7 @@ class Waiting:
     due_at: float = -inf
     doubted_at: float = inf
     is_held: bool = False
+    rejections: int = 0
 
     @property
     def is_open(self) -> bool:
@@ -123,6 +127,7 @@ class Outbox(ABC):
     def drop(self, message: Waiting, reason: str) -> None:
         """Give up a message, and log it."""
         self._remove(message)
+        self._sender.counts["dropped"] += 1
         incident = message.incident
         log.error(
             "notification dropped receiver=%s state=%s incident=%s reason=%s",
@@ -141,12 +146,9 @@ class Outbox(ABC):
             try:
                 await self._attempt()
             except PostError as error:
-                self.problem = str(error)
-                log.warning(
-                    "cannot notify receiver=%s error=%s retry_seconds=%g",
-                    *(Value(self.receiver.host), Value(error), backoff),
-                )
-                await self._back_off(backoff)
+                self._note_failure(error, max(backoff, error.retry_after))
+                await asyncio.sleep(error.retry_after)
+                await self._back_off(backoff - error.retry_after)
                 backoff = min(2 * backoff, LAST_RETRY)
 
     @abstractmethod
@@ -212,8 +214,10 @@ class Outbox(ABC):
 
         await asyncio.gather(*(verify(m) for m in messages[:MAX_BATCH] if m.is_open))
 
-    async def _post(self, body: object, sent: list[Waiting]) -> bool:
-        """Send a body, and remove its messages. Return whether the receiver took it."""
+    async def _post(
+        self, send: Callable[[Connected], Awaitable[object]], sent: list[Waiting]
+    ) -> bool:
+        """Call `send`, and remove its messages. Return whether the receiver took it."""
         began_at = time.monotonic()
 
         async def connected() -> None:
@@ -224,23 +228,42 @@ class Outbox(ABC):
                 raise _OutdatedError
 
         try:
-            await post(self._sender.dialer, self.receiver, body, connected)
+            await send(connected)
         except _OutdatedError:
             return False
-        except RejectedError as error:
-            self.problem = str(error)
-            for message in sent:
-                self.drop(message, self.problem)
+        except PostError as error:
+            if not (error.is_rejection and sent):
+                raise
+            self._retry_rejected(sent, error)
             return False
         self.problem = ""
         for message in sent:
             self._remove(message)
+            self._sender.counts["delivered"] += 1
             incident = message.incident
             log.info(
                 "notified receiver=%s state=%s incident=%s",
                 *map(Value, (self.receiver.host, state_of(incident), incident.text)),
             )
         return True
+
+    def _retry_rejected(self, sent: list[Waiting], error: PostError) -> None:
+        """Put off only these messages, so that one bad message does not hold up the others."""
+        backoff = max(FIRST_RETRY * 2 ** sent[0].rejections, error.retry_after)
+        self._note_failure(error, backoff)
+        for message in sent:
+            message.rejections += 1
+            message.due_at = time.monotonic() + backoff
+            if message.rejections >= MAX_REJECTIONS:
+                self.drop(message, f"{error}, {MAX_REJECTIONS} times")
+
+    def _note_failure(self, error: PostError, backoff: float) -> None:
+        self.problem = str(error)
+        self._sender.counts["failed"] += 1
+        log.warning(
+            "cannot notify receiver=%s error=%s retry_seconds=%g",
+            *(Value(self.receiver.host), Value(error), backoff),
+        )
 
     def _remove(self, message: Waiting) -> None:
         if message in self.queue:

@@ -1,78 +1,237 @@
-"""Sends one request to a receiver.
+"""Sends HTTP requests to a receiver, through the machine's proxy if it has one.
 
-Errors name no more of the URL than its host and port, and never quote the answer, which may repeat
-the URL. Redirects are not followed.
+Each request has a connection of its own, as they are minutes or months apart. Redirects are not
+followed. aiohttp's errors quote the URL, so none of their text is passed on.
 """
 
 from __future__ import annotations
 
 import asyncio
 import json
-import time
-from contextlib import closing
-from typing import TYPE_CHECKING
+import logging
+import ssl
+from base64 import b64encode
+from contextlib import suppress
+from email.utils import parsedate_to_datetime
+from functools import cache
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
+from urllib.parse import unquote_to_bytes, urlencode, urlsplit
 
-from agent.model.receivers import Format
-from agent.monitoring.notifications.bodies import trial_alert, trial_message
-from agent.net.dial import Dialer, DialError
-from agent.net.http_client import AnswerError, Request, send
-from agent.net.names import Names
-from gossip.errors import GossipError
+import aiohttp
+from yarl import URL
+
+from agent.logs.lines import Value
+from agent.monitoring.notifications.errors import PostError
+from agent.net.http_client import request_target
+from agent.net.posting import TcpPool, new_session
+from agent.net.proxies import proxy_for
+from agent.net.unreachable import why_unreachable
+from agent.version import VERSION
+from gossip.system.machine import machine_of
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from agent.config.schema import AgentConfig
+    from aiohttp.connector import Connection
+
     from agent.model.receivers import Receiver
 
-__all__ = ["PostError", "RejectedError", "post", "send_tests"]
+__all__ = ["MAX_RETRY_AFTER", "Answer", "Connected", "fetch", "post", "warn_of_proxy"]
+
+log = logging.getLogger(__name__)
 
 TIMEOUT = 10.0
 """Seconds for one request."""
-_REJECTIONS = frozenset({400, 413, 422})
+BODY_TIMEOUT = 1.0
+"""Seconds for the body of a response. The status alone decides about a delivery."""
+MAX_ANSWER = 64 * 1024
+"""Bytes of a response's body that are read."""
+MAX_RETRY_AFTER = 3600.0
+"""Seconds that a receiver can make us wait."""
+
+Connected: TypeAlias = "Callable[[], Awaitable[None]] | None"
+"""Awaited once the connection stands. If it raises, nothing is sent."""
 
 
-class PostError(GossipError):
-    """The receiver did not take the request."""
+class Answer(NamedTuple):
+    """A 2xx response. The receiver's clock is `clock_lead` seconds ahead of ours, if it says."""
+
+    body: bytes
+    clock_lead: float | None
 
 
-class RejectedError(PostError):
-    """The receiver objects to this body, so sending it again would not help."""
+class _Request(NamedTuple):
+    receiver: Receiver
+    data: bytes | None
+    query: str = ""
+    connected: Connected = None
 
 
-async def post(
-    dialer: Dialer,
-    receiver: Receiver,
-    body: object,
-    connected: Callable[[], Awaitable[None]] | None = None,
-) -> None:
-    """Send JSON, unless `connected` raises first. Raise `PostError` unless the answer is 2xx."""
+async def post(receiver: Receiver, body: object, connected: Connected = None) -> Answer:
+    """Send JSON. Raise `PostError` unless the response is 2xx."""
     # A name may be invalid UTF-8, for which strict parsers would refuse the whole body.
     data = json.dumps(body, ensure_ascii=False).encode("utf-8", "replace")
-    request = Request(receiver.url, "POST", [("Content-Type", "application/json")], data)
+    return await _route(_Request(receiver, data, connected=connected))
+
+
+async def fetch(receiver: Receiver, **parameters: str) -> Answer:
+    """Get the receiver's URL with these parameters. Raise `PostError` unless the response is 2xx."""
+    return await _route(_Request(receiver, None, urlencode(parameters)))
+
+
+def warn_of_proxy(receiver: Receiver, error: PostError) -> None:
+    """Log that only a direct connection worked."""
+    log.warning(
+        "the proxy did not reach the receiver, but a direct connection did; add its host to"
+        " NO_PROXY receiver=%s error=%s",
+        *map(Value, (receiver.host, error)),
+    )
+
+
+async def _route(request: _Request) -> Answer:
+    """Try the proxy, and then directly: a proxy for the internet often reaches no internal host."""
+    url = request.receiver.url
+    if (proxy := proxy_for(url)) is None:
+        return await _send(request, None)
     try:
-        async with asyncio.timeout(TIMEOUT), send(dialer, request, connected) as response:
-            status = response.status
-    except TimeoutError:
-        raise PostError(f"no answer within {TIMEOUT:g}s") from None
-    except (DialError, AnswerError) as error:
-        raise PostError(str(error)) from None
-    if not 200 <= status < 300:
-        raise (RejectedError if status in _REJECTIONS else PostError)(f"HTTP {status}")
+        return await _send(request, proxy)
+    except PostError as error:
+        # Without TLS, a proxy's own error page looks like a response of the receiver.
+        is_receivers = error.status == 429 or (error.status and urlsplit(url).scheme == "https")
+        if is_receivers or error.retry_after:
+            raise
+        proxied = error
+    try:
+        answer = await _send(request, None)
+    except PostError as error:
+        if error.status:
+            raise
+        both = f"through the proxy: {proxied}; directly: {error}"
+        raise PostError(both, proxied.status, proxied.answer) from None
+    warn_of_proxy(request.receiver, proxied)
+    return answer
 
 
-async def send_tests(config: AgentConfig) -> list[str]:
-    """Send a test message to each receiver, once. Return their errors; empty for a success."""
+async def _send(request: _Request, proxy: str | None) -> Answer:
+    try:
+        async with new_session(_Pool(request.connected)) as session:
+            async with asyncio.timeout(TIMEOUT):
+                response = await session.request(
+                    "GET" if request.data is None else "POST",
+                    _url(request),
+                    data=request.data,
+                    headers=_headers(request.receiver),
+                    proxy=proxy,
+                    ssl=await _tls(request.receiver, proxy),
+                    allow_redirects=False,
+                )
+            try:
+                return await _read(response, wants_body=request.data is None)
+            finally:
+                response.close()
+    except (aiohttp.ClientError, OSError, ValueError) as error:
+        raise PostError(_describe(error)) from None
 
-    async def send_test(receiver: Receiver) -> str:
-        now, takes_alerts = time.time(), receiver.format is Format.ALERTMANAGER
-        body = [trial_alert(config, now)] if takes_alerts else trial_message(config, now)
+
+class _Pool(TcpPool):
+    def __init__(self, connected: Connected) -> None:
+        super().__init__(force_close=True)
+        self._connected = connected
+
+    async def connect(self, req: aiohttp.ClientRequest, *args: Any, **options: Any) -> Connection:
+        connection = await super().connect(req, *args, **options)
         try:
-            await post(dialer, receiver, body)
-        except PostError as error:
-            return str(error)
-        return ""
+            if self._connected:
+                await self._connected()
+        except BaseException:
+            connection.close()
+            raise
+        return connection
 
-    with closing(Names()) as names:
-        dialer = Dialer(names)
-        return await asyncio.gather(*map(send_test, config.notify))
+
+def _url(request: _Request) -> URL:
+    """Keep the escapes of the path and query as they are, because a signature may cover them."""
+    receiver = request.receiver
+    target = request_target(receiver.url)
+    if request.query:
+        target += ("&" if "?" in target else "?") + request.query
+    origin = URL(f"{urlsplit(receiver.url).scheme}://{receiver.host}")
+    return URL(f"{origin}{target}", encoded=True)
+
+
+def _headers(receiver: Receiver) -> dict[str, str]:
+    headers = {"Content-Type": "application/json", "User-Agent": f"gossip-agent/{VERSION}"}
+    if user := urlsplit(receiver.url).netloc.rpartition("@")[0]:
+        headers["Authorization"] = f"Basic {b64encode(unquote_to_bytes(user)).decode()}"
+    for name, _ in receiver.headers:
+        headers.pop(name.title(), None)
+    return headers | dict(receiver.headers)
+
+
+async def _tls(receiver: Receiver, proxy: str | None) -> ssl.SSLContext | bool:
+    """Return our own context, because `agent.process.loading` leaves aiohttp's without CAs."""
+    if receiver.ca_file:  # read each time, so that a renewed file needs no reload
+        try:
+            return await asyncio.to_thread(ssl.create_default_context, cafile=receiver.ca_file)
+        except OSError:
+            raise PostError(f"cannot read a certificate from {receiver.ca_file}") from None
+    if "https" in {urlsplit(receiver.url).scheme, urlsplit(proxy or "").scheme}:
+        return await asyncio.to_thread(_system_context)
+    return True
+
+
+@cache
+def _system_context() -> ssl.SSLContext:
+    return ssl.create_default_context()
+
+
+async def _read(response: aiohttp.ClientResponse, *, wants_body: bool) -> Answer:
+    now = machine_of().wall()
+    their_time = _moment(response.headers.get("Date", ""))
+    is_success = 200 <= response.status < 300
+    body = b""
+    if wants_body or not is_success:
+        with suppress(aiohttp.ClientError, OSError):
+            async with asyncio.timeout(BODY_TIMEOUT):
+                while more := await response.content.read(MAX_ANSWER - len(body)):
+                    body += more
+    if is_success:
+        return Answer(body, None if their_time is None else their_time - now)
+    pause = _retry_after(response.headers.get("Retry-After", ""), their_time or now)
+    raise PostError(
+        f"HTTP {response.status}", response.status, body.decode(errors="replace"), pause
+    )
+
+
+def _retry_after(text: str, now: float) -> float:
+    """Read seconds or a date."""
+    try:
+        seconds = float(text)
+    except ValueError:
+        seconds = (_moment(text) or now) - now
+    return min(seconds, MAX_RETRY_AFTER) if seconds > 0 else 0.0
+
+
+def _moment(text: str) -> float | None:
+    try:
+        moment = parsedate_to_datetime(text)
+    except (ValueError, OverflowError):
+        return None
+    return moment.timestamp() if 2000 <= moment.year < 3000 else None
+
+
+def _describe(error: Exception) -> str:
+    match error:
+        case TimeoutError():
+            text = f"no answer within {TIMEOUT:g}s"
+        case aiohttp.ClientHttpProxyError():
+            text = f"the proxy answered HTTP {error.status}"
+        case aiohttp.ClientConnectorError() if isinstance(error.__cause__, OSError):
+            text = f"dial tcp {error.host}:{error.port}: {why_unreachable(error.__cause__)}"
+        case aiohttp.ClientResponseError():
+            text = "malformed HTTP response"
+        case ValueError():
+            text = "the URL, or that of the proxy, cannot be used"
+        case _:
+            text = "the connection ended without a response"
+    return text

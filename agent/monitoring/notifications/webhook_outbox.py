@@ -9,14 +9,18 @@ from __future__ import annotations
 
 import asyncio
 import time
+from functools import partial
 from math import inf
 from typing import TYPE_CHECKING
 
+from agent.model.receivers import Format
 from agent.monitoring.incidents.incident import Ending, Kind
 from agent.monitoring.incidents.roll_call import TIMEOUT
-from agent.monitoring.notifications import bodies
+from agent.monitoring.notifications import bodies, services
 from agent.monitoring.notifications.election import MAX_BATCH, key_of
+from agent.monitoring.notifications.errors import PostError
 from agent.monitoring.notifications.outbox import Outbox
+from agent.monitoring.notifications.posting import Connected, post
 
 if TYPE_CHECKING:
     from agent.model.receivers import Receiver
@@ -90,18 +94,30 @@ class WebhookOutbox(Outbox):
                 continue
             if message.is_held and not self._was_opened(message):
                 self._remove(message)  # it began and ended during announced maintenance
-            elif await self._post(self._body(message), [message]):
+            elif await self._post(partial(self._send, self._current(message)), [message]):
                 for key in (_key(message), *_shared_keys(message.incident)):
                     self.election.note(key, time.monotonic())
                 self._note_end(message)
 
-    def _body(self, message: Waiting) -> object:
+    def _current(self, message: Waiting) -> Incident:
         incident = message.incident
         if _is_own_return(incident) and not self._was_opened(message):
             incident = bodies.with_other_sides(incident, self.election.sharers)
         if incident.ending is Ending.RETURNED:
             incident = bodies.with_relapse(incident, self._tracker.failed_again(incident))
-        return bodies.message(incident, self._sender.config)
+        return incident
+
+    async def _send(self, incident: Incident, connected: Connected) -> None:
+        config = self._sender.config
+        if self.receiver.format is Format.APPRISE:
+            await services.send(self.receiver, bodies.note(incident, config))
+            return
+        try:
+            await post(self.receiver, bodies.message(incident, config), connected)
+        except PostError as error:
+            if error.retry_after:
+                await self.election.suspend(error.retry_after)
+            raise
 
     def _undelivered(self) -> list[Waiting]:
         """Remove the messages that some agent has delivered. Return the others, if they are due."""

@@ -224,6 +224,36 @@ async def test_no_message_is_dropped_in_silence(scene, monkeypatch, caplog):
     names = [text.partition('incident="')[2].partition(":")[0] for text in dropped]
     assert names == ["oldest", "rejected", "expired", "removed"]
     assert chat.told == [("open", "failed", "taken")]
+    counts = {"delivered": 1, "failed": len(chat.attempts) - 1, "dropped": 4}
+    assert one.monitor.metrics.notifications == counts
+
+
+@pytest.mark.parametrize(("rejections", "told"), [(3, [OPEN]), (4, [])])
+@virtual_time
+async def test_a_rejected_message_is_tried_a_few_times(scene, rejections, told):
+    chat = await scene.hook()
+    await scene.start("a", chat)
+    chat.status = lambda _: 400 if len(chat.attempts) <= rejections else 200
+
+    scene.open()
+    await asyncio.sleep(600)
+
+    assert (len(chat.attempts), chat.told) == (4, told)
+
+
+@pytest.mark.parametrize("seconds", [40, 400])
+@virtual_time
+async def test_the_whole_pool_waits_as_long_as_the_receiver_asks(scene, seconds):
+    chat = await scene.hook()
+    await scene.start("abcd", chat)
+    chat.status = lambda _: 429 if len(chat.attempts) == 1 else 200
+    chat.headers = f"Retry-After: {seconds}\r\n"
+
+    scene.open()
+    await asyncio.sleep(seconds + QUIET)
+
+    (refused_at, _), (taken_at, _) = chat.attempts
+    assert seconds <= taken_at - refused_at < seconds + 20
 
 
 @virtual_time

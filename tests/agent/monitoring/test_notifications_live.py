@@ -11,6 +11,8 @@ from simulations.local import wait
 from simulations.local.ports import Ports
 from tests.support.alertmanager import alertmanagers
 from tests.support.clients import ours, settings
+from tests.support.own_network import run_in_own_network
+from tests.support.prerequisites import require
 from tests.support.processes import output_of
 from tests.support.receivers import SECRET, hook
 
@@ -121,6 +123,7 @@ async def test_alertmanager_is_added_by_a_reload_and_merges_the_agents_alerts(st
         assert output.splitlines() == [
             f"{manager.url.removeprefix('http://')} (alertmanager): delivered",
             f"{chat.host} (json): failed: HTTP 404",
+            "  It answered: ***",
         ]
         assert status == 1
         assert await alerts("GossipTest")
@@ -132,3 +135,11 @@ async def test_alertmanager_is_added_by_a_reload_and_merges_the_agents_alerts(st
 
         await revive(db, one)
         await eventually(has_ended, "the end of the alert")
+
+
+@pytest.mark.system
+@pytest.mark.timeout(330)
+def test_a_proxy_a_mail_server_and_the_routes_of_alertmanager():
+    require("tinyproxy")
+    require("alertmanager")
+    run_in_own_network("empty", "tests/agent/monitoring/receiver_cases.py", within=300)

@@ -1,0 +1,76 @@
+"""Sends a message to a service that Apprise knows, by running `agent.net.apprise_child`."""
+
+from __future__ import annotations
+
+import json
+from typing import TYPE_CHECKING, Any
+from urllib.parse import quote
+from urllib.request import getproxies
+
+from agent.monitoring.notifications.bodies import chat_text, plain_text
+from agent.monitoring.notifications.errors import PostError
+from agent.monitoring.notifications.posting import warn_of_proxy
+from agent.net.apprise_child import COMMAND, PROXY_FAILED
+from agent.net.proxies import exempt_hosts
+from agent.pools.phrases import shorten
+from agent.process.captured import Tail
+from agent.process.programs import run_program
+from gossip.errors import GossipError
+
+if TYPE_CHECKING:
+    from agent.model.receivers import Receiver
+    from agent.monitoring.notifications.bodies import Note
+
+__all__ = ["send"]
+
+TIMEOUT = 30.0
+"""Seconds after which the process is killed."""
+MAX_TITLE = 120
+_WITH_TITLE = frozenset({"mailto", "mailtos", "ntfy", "ntfys"})
+"""Services that show a title apart. A chat would print it above the same words."""
+_WITHOUT_MARKUP = _WITH_TITLE | {"pagerduty"}
+"""Any other service may find mentions and Markdown in plain text, as Discord does."""
+_PROXY_STATUSES = frozenset({403, 407, 500, 502, 503, 504})
+
+
+async def send(receiver: Receiver, note: Note) -> None:
+    """Deliver a message, or raise `PostError`."""
+    job = json.dumps(_job(receiver, note)).encode()
+    try:
+        await _run(job, exempt_hosts())
+    except PostError as error:
+        may_be_proxy = str(error) in {PROXY_FAILED, "timed out"} or error.status in _PROXY_STATUSES
+        if not may_be_proxy or getproxies().keys() <= {"no"}:
+            raise
+        try:
+            await _run(job, "*")
+        except PostError as direct:
+            raise (direct if direct.status else error) from None
+        warn_of_proxy(receiver, error)
+
+
+def _job(receiver: Receiver, note: Note) -> dict[str, str]:
+    job = {"url": receiver.url, "type": note.type, "title": "", "body": plain_text(note.text)}
+    if receiver.scheme in _WITH_TITLE:
+        job["title"] = shorten(job["body"].partition(". ")[0], MAX_TITLE)
+    if receiver.scheme not in _WITHOUT_MARKUP:
+        job["body"] = chat_text(note.text, entities=False)
+    if receiver.scheme == "pagerduty":  # without these, an end would page somebody again
+        action = "resolve" if note.is_end else "trigger"
+        separator = "&" if "?" in receiver.url else "?"
+        job["url"] += f"{separator}action={action}&dedup={quote(note.id)}"
+    return job
+
+
+async def _run(job: bytes, no_proxy: str) -> None:
+    output = Tail()
+    try:
+        # The URL goes through standard input, because other users can read a command line.
+        await run_program(COMMAND, output, within=TIMEOUT, stdin=job, env={"no_proxy": no_proxy})
+        result: dict[str, Any] = json.loads(output.text())
+    except TimeoutError:
+        raise PostError(f"no answer within {TIMEOUT:g}s") from None
+    except (OSError, GossipError, ValueError):
+        raise PostError("Apprise did not run to its end") from None
+    if result["error"]:
+        raise PostError(result["error"], result.get("status", 0), result.get("answer", ""))

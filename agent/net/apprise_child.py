@@ -1,0 +1,81 @@
+"""The program that hands one message to Apprise. It reads a JSON job, and prints a JSON result.
+
+Apprise runs in a process of its own for three reasons. Its threads cannot be stopped at a deadline.
+It takes some 40 MB. And it logs parts of URLs even in warnings, such as an ntfy topic, so its log
+must never reach ours. This file imports nothing of the agent.
+
+    job      url, and to send: title, body, type. Without a body, the URL is only checked
+    result   error (fixed words, empty for a success), status (of HTTP, or 0), answer (untrusted)
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+import os
+import re
+import sys
+from typing import Any
+
+__all__ = ["COMMAND", "INVALID", "NOT_INSTALLED", "PROXY_FAILED"]
+
+COMMAND = (sys.executable, "-P", __file__)
+NOT_INSTALLED = "other services need Apprise: pip install 'gossip-agent[notify]'"
+INVALID = "Apprise knows no such service, or a part of the URL is missing"
+PROXY_FAILED = "the proxy did not pass the request on"
+_CAUSES = {
+    "ProxyError|SOCKS": PROXY_FAILED,
+    "CERTIFICATE_VERIFY_FAILED": "tls: the certificate is not trusted",
+    "SSL|STARTTLS": "tls: the handshake failed",
+    "Connection refused": "connection refused",
+    "not known|name resolution|No address": "lookup: no such host",
+    "unreachable|No route": "no route to the host",
+    "timed out": "timed out",
+    r"\(53[045],|AUTH": "the mail server refused the login",
+    r"\([45]\d\d, b": "the mail server refused the message",
+    "There are no .* to notify": "the URL names no valid recipient",
+}
+"""Our words for what Apprise logs. It reports a cause nowhere else."""
+_ANSWER = "Response Details:"
+
+
+def _run(job: dict[str, str]) -> dict[str, Any]:
+    try:
+        import apprise  # noqa: PLC0415 - only in the child
+    except ImportError:
+        return {"error": NOT_INSTALLED}
+    service = apprise.Apprise.instantiate(job["url"])
+    if service is None:
+        return {"error": INVALID}
+    if "body" not in job:
+        return {"error": ""}
+    logging.getLogger(apprise.LOGGER_NAME).setLevel(logging.DEBUG)
+    result = apprise.Apprise(service).notify(
+        job["body"],
+        job["title"],
+        job["type"],
+        body_format=apprise.NotifyFormat.TEXT,  # or a mail would take names for HTML
+        log_level=logging.DEBUG,
+    )
+    if result:
+        return {"error": ""}
+    return _failure([entry.message for entry in result.logs() if "Payload" not in entry.message])
+
+
+def _failure(lines: list[str]) -> dict[str, Any]:
+    log = "\n".join(lines)
+    if status := re.search(r"error=(\d{3})", log):
+        answer = next(
+            (line.removeprefix(_ANSWER) for line in lines if line.startswith(_ANSWER)), ""
+        )
+        answer = re.sub(r"^b(['\"])(.*)\1$", r"\2", answer.strip())
+        return {"error": f"HTTP {status[1]}", "status": int(status[1]), "answer": answer[:600]}
+    causes = (cause for pattern, cause in _CAUSES.items() if re.search(pattern, log))
+    return {
+        "error": next(causes, "Apprise could not deliver it; `apprise -vv -b test URL` says why")
+    }
+
+
+if __name__ == "__main__":
+    os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stderr.fileno())  # a warning may quote the URL
+    json.dump(_run(json.load(sys.stdin)), sys.stdout)

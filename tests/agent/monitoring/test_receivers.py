@@ -1,0 +1,193 @@
+"""One request to a receiver: its route, headers and errors, and the services behind Apprise."""
+
+import asyncio
+import json
+import socket
+import ssl
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from agent.commands.support.keys import POOL_FLAGS, read_keys
+from agent.config.parse import parse
+from agent.config.schema import AgentConfigError
+from agent.flags import parse_flags
+from agent.model.receivers import Format, Receiver
+from agent.monitoring.notifications import services
+from agent.monitoring.notifications.bodies import Note
+from agent.monitoring.notifications.errors import PostError
+from agent.monitoring.notifications.posting import post
+from agent.monitoring.notifications.trial import send_tests
+from agent.net import apprise_child
+from agent.net.dial import Dialer
+from agent.net.proxies import proxy_for
+from tests.support.receivers import SECRET, hook
+from tests.support.tls import Certificates
+
+NAME = "<b>@everyone</b>"
+OPEN = Note("1f", f"Open in dc1: {NAME} failed. Next: Start it.", "failure", is_end=False)
+
+
+@pytest.mark.parametrize(
+    ("url", "proxy"),
+    [
+        ("https://hooks.example.com/a", "http://secure:3128"),
+        ("http://u:p@chat.example.com:8065/a", "http://plain:3128"),
+        ("http://notcorp.test/a", "http://plain:3128"),
+        ("http://u:p@chat.corp.test:8065/a", None),
+        ("http://10.1.2.3/a", None),
+        ("http://127.0.0.9:80/a", None),
+        ("https://[::1]/a", None),
+        ("http://LOCALHOST./a", None),
+    ],
+)
+def test_the_variables_choose_the_proxy(monkeypatch, url, proxy):
+    monkeypatch.setenv("https_proxy", "secure:3128")
+    monkeypatch.setenv("http_proxy", "http://plain:3128")
+    monkeypatch.setenv("no_proxy", ".corp.test, 10.0.0.0/8")
+
+    assert proxy_for(url) == proxy
+
+
+async def test_a_request_has_its_headers_its_login_and_its_exact_url(tmp_path):
+    certificates = Certificates(tmp_path)
+    certificates.make("localhost")
+    tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+    tls.load_cert_chain(certificates.path("localhost"), certificates.path("localhost-key"))
+    async with hook(ssl=tls) as chat:
+        url = f"https://u:p%40@{chat.host.replace('127.0.0.1', 'localhost')}/a%2Fb?sp=%2Frun"
+        entry = {"url": url, "headers": {"X-Key": "k"}, "ca_file": str(certificates.path("ca"))}
+        (tmp_path / "a.json").write_text(json.dumps({"notify": [entry]}))
+        (receiver,) = parse(["-dev", f"-config-file={tmp_path / 'a.json'}"]).notify
+
+        await post(receiver, {})
+        with pytest.raises(PostError, match="tls: unable to get local issuer"):
+            await post(Receiver(url), {})
+
+    (head,) = chat.heads
+    for line in (
+        "POST /a%2Fb?sp=%2Frun ",
+        "X-Key: k",
+        "Basic dTpwQA==",
+        "User-Agent: gossip-agent/",
+    ):
+        assert line in head
+
+
+@pytest.mark.slow
+async def test_a_test_shows_the_refusal_without_the_secrets_that_it_repeats(caplog):
+    async with hook() as chat:
+        chat.status = lambda _: 400
+        chat.answer = f"Cannot send\x1b an empty message to \\/{SECRET}"
+        flags = ["-dev", f"-notify={chat.url}", f"-notify=ntfy://{chat.host}/{SECRET}"]
+        results = await send_tests(parse(flags))
+
+    assert [(one["Host"], one["Error"]) for one in results] == [
+        (chat.host, "HTTP 400"),
+        ("ntfy://", "HTTP 400"),
+    ]
+    assert results[0]["Body"] == "Cannot send an empty message to \\/***"
+    assert "an empty message" in results[1]["Body"]
+    assert SECRET not in f"{results} {caplog.text}"
+
+
+async def test_a_silent_first_address_does_not_hide_the_second(monkeypatch):
+    loop = asyncio.get_running_loop()
+    connect = loop.sock_connect
+
+    async def connect_or_hang(sock, address):
+        await (loop.create_future() if address[0] == "127.0.0.2" else connect(sock, address))
+
+    async with hook() as chat, asyncio.timeout(30):
+        port = int(chat.host.partition(":")[2])
+        found = [
+            (socket.AF_INET, socket.SOCK_STREAM, 6, "", (f"127.0.0.{n}", port)) for n in (2, 1)
+        ]
+        monkeypatch.setattr(loop, "sock_connect", connect_or_hang)
+        monkeypatch.setattr(loop, "getaddrinfo", AsyncMock(return_value=found))
+
+        await post(Receiver(f"http://localhost:{port}/"), {})
+        _, writer = await Dialer(Mock(resolve=loop.getaddrinfo)).connect("localhost", port)
+        writer.close()
+
+    assert (chat.bodies, writer.get_extra_info("peername")) == ([{}], ("127.0.0.1", port))
+
+
+STAND_IN = """
+import pathlib, runpy, sys, unittest.mock as mock
+with mock.patch("requests.post") as post:
+    post.return_value = mock.Mock(status_code=200, headers={}, content=b"{}")
+    runpy.run_path(sys.argv[1], run_name="__main__")
+pathlib.Path(sys.argv[2]).write_text(post.call_args.kwargs["data"])
+"""
+"""Runs the child, and saves what Apprise would post. The addresses of most services are fixed."""
+
+
+@pytest.mark.slow
+async def test_names_stay_text_and_an_end_resolves_the_page(monkeypatch, tmp_path):
+    python, *_, child = services.COMMAND
+    monkeypatch.setattr(services, "COMMAND", (python, "-c", STAND_IN, child, f"{tmp_path}/sent"))
+
+    async def sent(url, note):
+        await services.send(Receiver(url, Format.APPRISE), note)
+        return json.loads((tmp_path / "sent").read_text())
+
+    discord = await sent(f"discord://{'1' * 18}/{SECRET}", OPEN)
+    ntfy = await sent(f"ntfy://127.0.0.1/{SECRET}", OPEN)
+    pages = [
+        await sent(f"pagerduty://{SECRET}@key?region=eu", note)
+        for note in (OPEN, OPEN._replace(type="info", is_end=True))
+    ]
+
+    assert "`<\u200bb>@\u200beveryone<\u200b/b>` failed" in discord["content"]
+    assert (ntfy["title"], ntfy["message"]) == (f"Open in dc1: {NAME} failed", OPEN.text)
+    assert [(page["event_action"], page["dedup_key"]) for page in pages] == [
+        ("trigger", "1f"),
+        ("resolve", "1f"),
+    ]
+
+
+async def test_apprise_is_stopped_at_the_deadline(monkeypatch):
+    monkeypatch.setattr(services, "TIMEOUT", 0.01)
+    async with hook() as chat:
+        chat.status = lambda _: None
+        with pytest.raises(PostError, match="no answer within"):
+            await services.send(Receiver(f"ntfy://{chat.host}/topic", Format.APPRISE), OPEN)
+
+
+def test_without_the_extra_the_error_says_how_to_install_it(monkeypatch):
+    python, *rest = apprise_child.COMMAND
+    monkeypatch.setattr(apprise_child, "COMMAND", (python, "-IS", *rest))  # no installed packages
+
+    with pytest.raises(AgentConfigError, match=r"pip install 'gossip-agent\[notify\]'"):
+        parse(["-dev", "-notify=ntfy://127.0.0.1/not-checked-before"])
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_every_line_of_a_file_counts_or_gets_a_warning(tmp_path, encoding):
+    lines = ["# chat", "http://a/1", "", SECRET, *(f" http://b{n}/ " for n in range(8))]
+    (tmp_path / "urls").write_bytes("\r\n".join(lines).encode(encoding))
+
+    config = parse(["-dev", f"-notify-file={tmp_path / 'urls'}"])
+
+    assert [receiver.host for receiver in config.notify] == ["a", *(f"b{n}" for n in range(7))]
+    assert [note.partition("urls, ")[2] for note in config.notes] == [
+        "line 4 is skipped: the URL is not an http:// or https:// URL",
+        "line 12 is skipped: the limit is 8 receivers",
+    ]
+
+
+def test_every_line_of_a_key_file_counts_or_gets_a_warning(tmp_path):
+    (tmp_path / "keys").write_text(f"{'0a' * 16}\nold key\n{'0b' * 16}\n")
+    context = Mock(flags=parse_flags(POOL_FLAGS, [f"-key-file={tmp_path / 'keys'}"]))
+
+    assert read_keys(context) == [b"\x0a" * 16, b"\x0b" * 16]
+    assert "line 2 is not a key" in context.note.call_args.args[0]
+
+
+def test_headers_and_labels_may_be_blocks_of_hcl():
+    text = 'notify { url = "http://a" format = "alertmanager" headers { X-A = "b" } labels { team = "db" } }'
+
+    (receiver,) = parse(["-dev", f"-hcl={text}"]).notify
+
+    assert (receiver.headers, receiver.labels) == ((("X-A", "b"),), (("team", "db"),))

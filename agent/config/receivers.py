@@ -35,7 +35,12 @@ def usable_receiver(body: Body) -> Receiver:
         except ssl.SSLError:
             raise ConfigError(f"ca_file {receiver.ca_file} has no certificate in PEM") from None
         except OSError as error:
-            raise ConfigError(f"ca_file {receiver.ca_file}: {error.strerror}") from None
+            why = (
+                "this user may not read it"
+                if isinstance(error, PermissionError)
+                else error.strerror
+            )
+            raise ConfigError(f"ca_file {receiver.ca_file}: {why}") from None
     return receiver
 
 

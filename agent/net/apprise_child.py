@@ -10,21 +10,24 @@ must never reach ours. This file imports nothing of the agent.
 
 from __future__ import annotations
 
+import io
 import json
 import logging
 import os
 import re
+import ssl
 import sys
 from typing import Any
 
-__all__ = ["COMMAND", "INVALID", "NOT_INSTALLED", "PROXY_FAILED"]
+__all__ = ["COMMAND", "PARTIAL"]
 
 COMMAND = (sys.executable, "-P", __file__)
 NOT_INSTALLED = "other services need Apprise: pip install 'gossip-agent[notify]'"
 INVALID = "Apprise knows no such service, or a part of the URL is missing"
-PROXY_FAILED = "the proxy did not pass the request on"
+BAD_RECIPIENT = "Apprise would skip a part of the URL, such as a malformed recipient"
+PARTIAL = "only some of the recipients got it"
 _CAUSES = {
-    "ProxyError|SOCKS": PROXY_FAILED,
+    "ProxyError|SOCKS": "the proxy did not pass the request on",
     "CERTIFICATE_VERIFY_FAILED": "tls: the certificate is not trusted",
     "SSL|STARTTLS": "tls: the handshake failed",
     "Connection refused": "connection refused",
@@ -44,11 +47,17 @@ def _run(job: dict[str, str]) -> dict[str, Any]:
         import apprise  # noqa: PLC0415 - only in the child
     except ImportError:
         return {"error": NOT_INSTALLED}
+    warnings = io.StringIO()
+    logging.getLogger(apprise.LOGGER_NAME).addHandler(logging.StreamHandler(warnings))
     service = apprise.Apprise.instantiate(job["url"])
     if service is None:
         return {"error": INVALID}
+    if "invalid" in warnings.getvalue():
+        return {"error": BAD_RECIPIENT}
     if "body" not in job:
         return {"error": ""}
+    if ca_file := ssl.get_default_verify_paths().cafile:  # requests has its own list otherwise
+        os.environ.setdefault("REQUESTS_CA_BUNDLE", ca_file)
     logging.getLogger(apprise.LOGGER_NAME).setLevel(logging.DEBUG)
     result = apprise.Apprise(service).notify(
         job["body"],
@@ -63,6 +72,8 @@ def _run(job: dict[str, str]) -> dict[str, Any]:
 
 
 def _failure(lines: list[str]) -> dict[str, Any]:
+    if any(line.startswith("Sent ") for line in lines):
+        return {"error": PARTIAL}
     log = "\n".join(lines)
     if status := re.search(r"error=(\d{3})", log):
         answer = next(

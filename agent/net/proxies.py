@@ -6,33 +6,39 @@ in ``NO_PROXY``, and add passwords from ``~/.netrc``.
 
 from __future__ import annotations
 
+import socket
 from contextlib import suppress
 from ipaddress import ip_address, ip_network
 from urllib.parse import urlsplit
-from urllib.request import getproxies, proxy_bypass
+from urllib.request import getproxies
 
-__all__ = ["exempt_hosts", "proxy_for"]
+__all__ = ["proxy_for", "proxy_variables"]
 
-_THIS_MACHINE = "localhost,127.0.0.0/8,0.0.0.0,::1,::ffff:127.0.0.0/104"
+_LOOPBACK = ("localhost", "127.0.0.0/8", "0.0.0.0/32", "::1", "::ffff:127.0.0.0/104")
 
 
-def exempt_hosts() -> str:
-    """Return a value for ``NO_PROXY`` that includes this machine."""
-    listed = getproxies().get("no", "")
-    return listed if listed == "*" else f"{_THIS_MACHINE},{listed}".rstrip(",")
+def proxy_variables() -> dict[str, str]:
+    """Return the variables in the form that every library reads, with this machine exempt."""
+    given = {scheme: value.strip() for scheme, value in getproxies().items()}
+    listed = [host.removeprefix("*.") for host in given.get("no", "").replace(",", " ").split()]
+    exempt = (*_LOOPBACK, socket.gethostname(), *listed)
+    variables = {"no_proxy": "*" if "*" in listed else ",".join(exempt).lower()}
+    for scheme in ("http", "https"):
+        if proxy := given.get(scheme):
+            variables[f"{scheme}_proxy"] = proxy if "://" in proxy else f"http://{proxy}"
+    return variables
 
 
 def proxy_for(url: str) -> str | None:
     """Return the proxy's URL, which may contain a password, or None to connect directly."""
     parts = urlsplit(url)
-    proxy = getproxies().get(parts.scheme, "").strip()
+    variables = proxy_variables()
     host = (parts.hostname or "").rstrip(".")
-    if not proxy or f".{host}".endswith(".localhost"):
-        return None
-    if proxy_bypass(parts.netloc.rpartition("@")[2]):
-        return None
-    for exempt in exempt_hosts().split(","):
+    for exempt in variables["no_proxy"].split(","):
+        domain = f".{exempt.lstrip('.')}"
+        if exempt == "*" or f".{host}".endswith(domain) or f".{host}:{parts.port}".endswith(domain):
+            return None
         with suppress(ValueError):  # one of the two is a name
-            if ip_address(host) in ip_network(exempt.strip(), strict=False):
+            if ip_address(host) in ip_network(exempt, strict=False):
                 return None
-    return proxy if "://" in proxy else f"http://{proxy}"
+    return variables.get(f"{parts.scheme}_proxy")

@@ -85,7 +85,7 @@ def read_secret_file(flag: str, path: str) -> str:
 
 
 def read_secret_lines(flag: str, path: str) -> list[Line]:
-    """The lines of the file that a flag names, except empty ones and comments that begin with #.
+    """The lines of the file that a flag names, without empty ones and comments, which begin with #.
 
     Raises:
         UsageError: the file cannot be read, is too large, or has no such line.
@@ -104,7 +104,7 @@ def read_secret_lines(flag: str, path: str) -> list[Line]:
     except ValueError:
         content = data.decode("utf-8-sig", "replace")
     lines = [
-        Line(text, f"{path}, line {number}")
+        Line(text.partition(" #")[0].rstrip(), f"{path}, line {number}")
         for number, text in enumerate(map(str.strip, content.splitlines()), 1)
         if text and not text.startswith("#")
     ]

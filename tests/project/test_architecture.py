@@ -226,7 +226,6 @@ SHOWS_THE_TIME = {
     # the status by at most one TTL, or discards it.
     "agent.local.files": {"time"},
     # Messages also wait while the agent is down. A clock step meanwhile can repeat one.
-    "agent.monitoring.notifications.posting": {"time"},
     "agent.monitoring.notifications.stored": {"time"},
     "agent.http.api.host": {"time", "time_ns"},  # host information
     "agent.monitoring.metrics.formats": {"gmtime", "strftime"},  # the timestamp of a report

@@ -99,7 +99,12 @@ def _settings(context: Context) -> tuple[Questions, int]:
     try:
         for seed in context.args:
             parse_seed(seed, DEFAULT_PORT)
-        return Questions(read_keys(context), context.flags.text("label"), timeout), limit
+        keys = read_keys(context)
+        if len(keys) > 1:
+            context.note(
+                "Warning: the pool must have the first key. The others only decrypt answers."
+            )
+        return Questions(keys, context.flags.text("label"), timeout), limit
     except ConfigError as error:
         raise UsageError([str(error)]) from None
     except UnicodeEncodeError:

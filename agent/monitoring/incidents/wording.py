@@ -154,13 +154,17 @@ def _failed(entry: Entry, names: list[str]) -> _Texts:
         text = f"{names[0]}: {cause}"
     if entry.end is None:
         return _Texts(text, reason, step, news)
-    news = _outcome(entry, names)
-    if unseen:  # an agent that booted late knows only the last of them, and not since when
-        news += " Nobody else is still awaited after the restart of the pool."
-    elif len(names) == 1:
-        news += f" {_sentence(_EARLIER.get(cause, cause))}"
+    news = _outcome(entry, names) + _looking_back(names, cause, is_restart=bool(unseen))
     step = f"If this was not planned, read the log of {change.member} for the cause."
     return _Texts(text, reason, step, news)
+
+
+def _looking_back(names: list[str], cause: str, *, is_restart: bool) -> str:
+    if is_restart:  # an agent that booted late knows only the last of them
+        return " Nobody else is still awaited after the restart of the pool."
+    if len(names) == 1:
+        return f" {_sentence(_EARLIER.get(cause, cause))}"
+    return ""
 
 
 def _missing(entry: Entry, names: list[str]) -> _Texts:

@@ -174,9 +174,9 @@ def trial_alert(config: AgentConfig, receiver: Receiver, now: float) -> dict[str
 
 
 def plain_text(text: str) -> str:
-    """Return one line without control characters and backticks."""
+    """Return one line without control characters."""
     printable = "".join(char if char.isprintable() else " " for char in shorten(text, MAX_TEXT))
-    return " ".join(printable.replace("`", "'").split())
+    return " ".join(printable.split())
 
 
 def chat_text(text: str, *, entities: bool = True) -> str:
@@ -186,7 +186,8 @@ def chat_text(text: str, *, entities: bool = True) -> str:
     characters becomes a code span, and no backtick is left that could end it. Slack's webhooks
     need HTML's `entities`; Apprise adds them itself where they are needed.
     """
-    return " ".join(_chat_word(word, entities=entities) for word in plain_text(text).split())
+    words = plain_text(text).replace("`", "'").split()
+    return " ".join(_chat_word(word, entities=entities) for word in words)
 
 
 def _chat_word(text: str, *, entities: bool) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from agent.net.apprise_child import PARTIAL
 from gossip.errors import GossipError
 
 __all__ = ["PostError"]
@@ -25,6 +26,11 @@ class PostError(GossipError):
         self.status = status
         self.answer = answer
         self.retry_after = retry_after
+
+    @property
+    def is_partial(self) -> bool:
+        """Whether some recipients have the message, so that a retry would send it to them again."""
+        return str(self) == PARTIAL
 
     @property
     def is_rejection(self) -> bool:

@@ -232,6 +232,10 @@ class Outbox(ABC):
         except _OutdatedError:
             return False
         except PostError as error:
+            if error.is_partial:
+                self.problem = str(error)
+                self.drop(sent[0], self.problem)
+                return True
             if not (error.is_rejection and sent):
                 raise
             self._retry_rejected(sent, error)

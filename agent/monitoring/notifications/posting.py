@@ -9,6 +9,8 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
+import re
+import socket
 import ssl
 from base64 import b64encode
 from contextlib import suppress
@@ -48,6 +50,7 @@ MAX_ANSWER = 64 * 1024
 """Bytes of a response's body that are read."""
 MAX_RETRY_AFTER = 3600.0
 """Seconds that a receiver can make us wait."""
+_SUCCESS = re.compile(rb"HTTP/1\.\d 2\d\d")
 
 Connected: TypeAlias = "Callable[[], Awaitable[None]] | None"
 """Awaited once the connection stands. If it raises, nothing is sent."""
@@ -82,8 +85,8 @@ async def fetch(receiver: Receiver, **parameters: str) -> Answer:
 def warn_of_proxy(receiver: Receiver, error: PostError) -> None:
     """Log that only a direct connection worked."""
     log.warning(
-        "the proxy did not reach the receiver, but a direct connection did; add its host to"
-        " NO_PROXY receiver=%s error=%s",
+        "the proxy did not reach the receiver, but a direct connection did; check the proxy,"
+        " or add its host to NO_PROXY receiver=%s error=%s",
         *map(Value, (receiver.host, error)),
     )
 
@@ -113,8 +116,9 @@ async def _route(request: _Request) -> Answer:
 
 
 async def _send(request: _Request, proxy: str | None) -> Answer:
+    pool = _Pool(request.connected)
     try:
-        async with new_session(_Pool(request.connected)) as session:
+        async with new_session(pool) as session:
             async with asyncio.timeout(TIMEOUT):
                 response = await session.request(
                     "GET" if request.data is None else "POST",
@@ -130,12 +134,16 @@ async def _send(request: _Request, proxy: str | None) -> Answer:
             finally:
                 response.close()
     except (aiohttp.ClientError, OSError, ValueError) as error:
+        # Hand-written receivers send sloppy headers and bodies. They have the message all the same.
+        if _SUCCESS.match(pool.first_bytes):
+            return Answer(b"", None)
         raise PostError(_describe(error)) from None
 
 
 class _Pool(TcpPool):
     def __init__(self, connected: Connected) -> None:
         super().__init__(force_close=True)
+        self.first_bytes = bytearray()  # of the response
         self._connected = connected
 
     async def connect(self, req: aiohttp.ClientRequest, *args: Any, **options: Any) -> Connection:
@@ -146,7 +154,24 @@ class _Pool(TcpPool):
         except BaseException:
             connection.close()
             raise
+        if connection.transport is not None and connection.protocol is not None:
+            connection.transport.set_protocol(_Tap(connection.protocol, self.first_bytes))
         return connection
+
+
+class _Tap(asyncio.Protocol):
+    """Copies the status line, which aiohttp drops together with a response that it cannot parse."""
+
+    def __init__(self, inner: asyncio.Protocol, first_bytes: bytearray) -> None:
+        self._inner = inner
+        self._first_bytes = first_bytes
+
+    def data_received(self, data: bytes) -> None:
+        self._first_bytes += data[: len(b"HTTP/1.1 200") - len(self._first_bytes)]
+        self._inner.data_received(data)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._inner.connection_lost(exc)
 
 
 def _url(request: _Request) -> URL:
@@ -156,6 +181,8 @@ def _url(request: _Request) -> URL:
     if request.query:
         target += ("&" if "?" in target else "?") + request.query
     origin = URL(f"{urlsplit(receiver.url).scheme}://{receiver.host}")
+    with suppress(OSError):  # aiohttp refuses short forms of an address, such as 127.1
+        origin = origin.with_host(socket.inet_ntoa(socket.inet_aton(origin.raw_host or "")))
     return URL(f"{origin}{target}", encoded=True)
 
 

@@ -5,13 +5,12 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
-from urllib.request import getproxies
 
 from agent.monitoring.notifications.bodies import chat_text, plain_text
 from agent.monitoring.notifications.errors import PostError
 from agent.monitoring.notifications.posting import warn_of_proxy
-from agent.net.apprise_child import COMMAND, PROXY_FAILED
-from agent.net.proxies import exempt_hosts
+from agent.net.apprise_child import COMMAND
+from agent.net.proxies import proxy_variables
 from agent.pools.phrases import shorten
 from agent.process.captured import Tail
 from agent.process.programs import run_program
@@ -30,20 +29,21 @@ _WITH_TITLE = frozenset({"mailto", "mailtos", "ntfy", "ntfys"})
 """Services that show a title apart. A chat would print it above the same words."""
 _WITHOUT_MARKUP = _WITH_TITLE | {"pagerduty"}
 """Any other service may find mentions and Markdown in plain text, as Discord does."""
-_PROXY_STATUSES = frozenset({403, 407, 500, 502, 503, 504})
+_FROM_RECEIVER = frozenset({400, 429})
+"""Statuses that a proxy hardly gives by itself."""
 
 
 async def send(receiver: Receiver, note: Note) -> None:
     """Deliver a message, or raise `PostError`."""
-    job = json.dumps(_job(receiver, note)).encode()
+    variables = proxy_variables()
     try:
-        await _run(job, exempt_hosts())
+        await _run(receiver, note, variables)
     except PostError as error:
-        may_be_proxy = str(error) in {PROXY_FAILED, "timed out"} or error.status in _PROXY_STATUSES
-        if not may_be_proxy or getproxies().keys() <= {"no"}:
+        has_proxy = len(variables) > 1 and not receiver.scheme.startswith("mailto")
+        if not has_proxy or error.status in _FROM_RECEIVER or error.is_partial:
             raise
         try:
-            await _run(job, "*")
+            await _run(receiver, note, {"no_proxy": "*"})
         except PostError as direct:
             raise (direct if direct.status else error) from None
         warn_of_proxy(receiver, error)
@@ -62,11 +62,12 @@ def _job(receiver: Receiver, note: Note) -> dict[str, str]:
     return job
 
 
-async def _run(job: bytes, no_proxy: str) -> None:
+async def _run(receiver: Receiver, note: Note, variables: dict[str, str]) -> None:
+    job = json.dumps(_job(receiver, note)).encode()
     output = Tail()
     try:
         # The URL goes through standard input, because other users can read a command line.
-        await run_program(COMMAND, output, within=TIMEOUT, stdin=job, env={"no_proxy": no_proxy})
+        await run_program(COMMAND, output, within=TIMEOUT, stdin=job, env=variables)
         result: dict[str, Any] = json.loads(output.text())
     except TimeoutError:
         raise PostError(f"no answer within {TIMEOUT:g}s") from None

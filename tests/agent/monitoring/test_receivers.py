@@ -44,7 +44,7 @@ OPEN = Note("1f", f"Open in dc1: {NAME} failed. Next: Start it.", "failure", is_
 def test_the_variables_choose_the_proxy(monkeypatch, url, proxy):
     monkeypatch.setenv("https_proxy", "secure:3128")
     monkeypatch.setenv("http_proxy", "http://plain:3128")
-    monkeypatch.setenv("no_proxy", ".corp.test, 10.0.0.0/8")
+    monkeypatch.setenv("no_proxy", "*.corp.test, 10.0.0.0/8")
 
     assert proxy_for(url) == proxy
 
@@ -89,6 +89,25 @@ async def test_a_test_shows_the_refusal_without_the_secrets_that_it_repeats(capl
     assert results[0]["Body"] == "Cannot send an empty message to \\/***"
     assert "an empty message" in results[1]["Body"]
     assert SECRET not in f"{results} {caplog.text}"
+
+
+@pytest.mark.parametrize("headers", ["Content-Length: 1\r\n" * 2, f"X: {'x' * 12000}\r\n"], ids=len)
+async def test_a_sloppy_success_is_a_delivery(headers):
+    async with hook() as chat:
+        chat.headers = headers
+        await post(Receiver(chat.url.replace("127.0.0.1", "127.1")), {})
+
+    assert chat.bodies == [{}]
+
+
+@pytest.mark.slow
+async def test_recipients_that_do_not_get_a_message_are_an_error():
+    with pytest.raises(AgentConfigError, match="malformed recipient"):
+        parse(["-dev", "-notify=mailto://127.0.0.1?from=a@example.com&to=ops@example.com&cc=oops"])
+    async with hook() as chat:
+        chat.status = lambda body: 200 if body["topic"] == "ops" else 403
+        with pytest.raises(PostError, match="only some"):
+            await services.send(Receiver(f"ntfy://{chat.host}/ops/gone", Format.APPRISE), OPEN)
 
 
 async def test_a_silent_first_address_does_not_hide_the_second(monkeypatch):

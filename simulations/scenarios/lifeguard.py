@@ -52,7 +52,7 @@ ABOUT = {
     "LHA-Suspicion": "a suspicion is long until others confirm it, so a member that hears nobody waits",
     "Buddy System": "a ping to a suspect carries the accusation, so that it can refute",
     "Lifeguard": "the three parts of the paper together",
-    "Lifeguard, ours": "with the stall guard and the last word",
+    "Lifeguard, ours": "with the stall guard, the last word and the check of verdicts",
     "SWIM, stall guard": "a member that wakes from a stop accuses nobody",
     "SWIM, last word": "a member warns the suspect before declaring it dead",
 }

@@ -18,6 +18,7 @@ from gossip.swim.clock import LocalClock
 from gossip.swim.members import Status
 from gossip.swim.membership import Membership
 from gossip.swim.suspicion import Suspicions
+from gossip.swim.verdicts import Verdicts
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator
@@ -38,6 +39,8 @@ class Component(Enum):
     """Our addition: a node warns the suspect before declaring it dead."""
     STALL_GUARD = "stall guard"
     """Ours: a process that was stopped accuses nobody when it wakes (`gossip.swim.clock`)."""
+    VERDICT_CHECK = "verdict check"
+    """Ours: a node pings the accused before it believes a surprising verdict."""
 
 
 ALL = frozenset(Component)
@@ -63,6 +66,8 @@ def only(components: Collection[Component]) -> Iterator[dict[str, Any]]:
             stack.enter_context(patch.object(Membership, "_warn", _nothing))
         if Component.STALL_GUARD not in components:
             stack.enter_context(patch.object(LocalClock, "enter", _as_it_comes))
+        if Component.VERDICT_CHECK not in components:
+            stack.enter_context(patch.object(Verdicts, "_is_supported", _always))
         yield settings
 
 
@@ -87,6 +92,10 @@ def detector(variant: Detector) -> Iterator[dict[str, Any]]:
 
 def _no_news(*_arguments: object) -> bool:
     return False
+
+
+def _always(*_arguments: object) -> bool:
+    return True
 
 
 def _nothing(*_arguments: object) -> None:

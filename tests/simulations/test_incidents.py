@@ -86,6 +86,10 @@ def test_no_rule_is_broken_without_a_planted_bug(fault):
     assert violations(fault) == []
 
 
+def test_an_agent_that_misses_a_return_does_not_repeat_the_flapping():
+    assert judge(faults.run(draw(271, list(Kind), 1))) == []
+
+
 def in_turn(monkeypatch, pause):
     """Stop and start the members of a pool in the order of their names."""
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from agent.monitoring.incidents.entry import MAX_MEMBERS
+from agent.monitoring.incidents.entry import MAX_MEMBERS, identify
 from agent.monitoring.incidents.incident import Ending, Kind
 from agent.monitoring.incidents.open_entries import MAX_SEPARATE, RUNNING
 from agent.pools.flaps import STEADY, Flaps
@@ -19,7 +19,12 @@ if TYPE_CHECKING:
     from agent.pools.pool import Pool
     from gossip.swim.evidence import Change
 
-__all__ = ["Flapping"]
+__all__ = ["Flapping", "flapping_id"]
+
+
+def flapping_id(pool: str, datacenter: str, name: str) -> str:
+    """Return the ID of a member's flapping. It has no incarnation, as an agent may miss a return."""
+    return identify(Kind.FLAPPING, pool, datacenter, name, 0)
 
 
 class Flapping:
@@ -49,7 +54,7 @@ class Flapping:
         last = self._pool.cluster.last_changes()
         for name in sorted(episodes.keys() - self._entries.down(Kind.FLAPPING)):
             if name in last:
-                self._open(replace(last[name], at=episodes[name].returns[0]))
+                self._open(replace(last[name], at=episodes[name].returns[0], incarnation=0))
         for entry in self._entries.of(Kind.FLAPPING):
             for name in sorted(entry.down):
                 self._follow(entry, name, episodes.get(name), schedule)

@@ -52,7 +52,7 @@ if TYPE_CHECKING:
     from agent.pools.pool import Pool
     from gossip.swim.evidence import Change
 
-__all__ = ["RESUME_TIMEOUT", "Grouping"]
+__all__ = ["FLAP_SETTLING", "RESUME_TIMEOUT", "Grouping"]
 
 SETTLING = 3.0
 """Seconds without another failure after which the waiting ones become incidents."""

@@ -68,7 +68,7 @@ class Waiting:
         started_at: when its incident began.
         due_at: it is not sent before this time.
         doubted_at: since when its members have answered pings.
-        is_held: announced maintenance covered it at the last look.
+        is_held: at the last look, the receiver was not to hear of it.
         rejections: how often the receiver has objected to it.
     """
 
@@ -114,7 +114,7 @@ class Outbox(ABC):
         else:
             message = Waiting(incident, now, now - (self._tracker.now() - incident.start))
             message.due_at = now + self._delay(incident)
-            message.is_held = self._tracker.is_held(incident)
+            message.is_held = self._is_held(message)
             if opening:
                 message.is_held |= opening.is_held
                 self.queue.remove(opening)
@@ -159,6 +159,9 @@ class Outbox(ABC):
         """Return the seconds for which a new message waits."""
         return 0.0
 
+    def _is_held(self, message: Waiting) -> bool:
+        return self._tracker.is_held(message.incident)
+
     def _idle_until(self) -> float:
         """Return when the next attempt is due, unless a message is added."""
         now = time.monotonic()
@@ -190,7 +193,7 @@ class Outbox(ABC):
         put_off: set[str] = set()
         for message in self.queue:
             if message.is_open and message.due_at <= now:
-                message.is_held = self._tracker.is_held(message.incident)
+                message.is_held = self._is_held(message)
                 if message.is_held:
                     message.since = now
                     message.due_at = now + RECHECK

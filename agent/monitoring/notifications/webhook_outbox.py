@@ -14,6 +14,8 @@ from math import inf
 from typing import TYPE_CHECKING
 
 from agent.model.receivers import Format
+from agent.monitoring.incidents.flapping import flapping_id
+from agent.monitoring.incidents.grouping import FLAP_SETTLING
 from agent.monitoring.incidents.incident import Ending, Kind
 from agent.monitoring.incidents.roll_call import TIMEOUT
 from agent.monitoring.notifications import bodies, services
@@ -21,6 +23,7 @@ from agent.monitoring.notifications.election import MAX_BATCH, key_of
 from agent.monitoring.notifications.errors import PostError
 from agent.monitoring.notifications.outbox import Outbox
 from agent.monitoring.notifications.posting import Connected, post
+from agent.pools.flaps import STEADY
 
 if TYPE_CHECKING:
     from agent.model.receivers import Receiver
@@ -41,6 +44,8 @@ YIELD_WINDOWS = 4
 """Elections for which the smaller side waits after a repair. The larger one knows the length best."""
 _OVER = "over"
 """A state that is never sent. Its time is when the last end that this agent saw was delivered."""
+_WITHOUT_COMMON_START = frozenset({Kind.MISSING, Kind.FLAPPING})
+"""Like an unwitnessed failure, these can start much later at an agent that has restarted."""
 _CUT_ENDED = key_of("", "cut ended")
 
 
@@ -61,6 +66,18 @@ class WebhookOutbox(Outbox):
     def _delay(self, incident: Incident) -> float:
         yields = _is_own_return(incident) or (self.problem and self._is_mutual(incident))
         return YIELD_WINDOWS * self.election.window() if yields else 0.0
+
+    def _is_held(self, message: Waiting) -> bool:
+        """Also hold a short failure of a member that other agents have reported as flapping."""
+        incident = message.incident
+        is_short = time.monotonic() < message.started_at + FLAP_SETTLING - 1
+        if incident.kind is Kind.FAILED and len(incident.members) == 1 and is_short:
+            key = flapping_id(incident.pool, self._sender.config.datacenter, incident.members[0])
+            opened_at = self.election.delivered.get(key_of(key, "open"), -inf)
+            resolved_at = self.election.delivered.get(key_of(key, "resolved"), -inf)
+            if opened_at > max(resolved_at, time.monotonic() - STEADY):
+                return True
+        return super()._is_held(message)
 
     def _is_mutual(self, incident: Incident) -> bool:
         """In a pool of two, each takes a cut for the other's failure. Only one reaches the receiver."""
@@ -93,7 +110,7 @@ class WebhookOutbox(Outbox):
             if message not in self._undelivered():
                 continue
             if message.is_held and not self._was_opened(message):
-                self._remove(message)  # it began and ended during announced maintenance
+                self._remove(message)  # it began and ended while it was held
             elif await self._post(partial(self._send, self._current(message)), [message]):
                 for key in (_key(message), *_shared_keys(message.incident)):
                     self.election.note(key, time.monotonic())
@@ -146,8 +163,7 @@ class WebhookOutbox(Outbox):
 
     def _was_opened(self, message: Waiting) -> bool:
         earliest = self._delivered_at(message, _OVER)
-        # After a restart of the pool, each agent counts from its own start.
-        if message.incident.is_witnessed and message.incident.kind is not Kind.MISSING:
+        if message.incident.is_witnessed and message.incident.kind not in _WITHOUT_COMMON_START:
             earliest = max(earliest, message.started_at - START_SLACK)
         if (resolved_at := self._delivered_at(message, "resolved")) < message.started_at:
             earliest = max(earliest, resolved_at)

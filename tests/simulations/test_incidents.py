@@ -86,8 +86,9 @@ def test_no_rule_is_broken_without_a_planted_bug(fault):
     assert violations(fault) == []
 
 
-def test_an_agent_that_misses_a_return_does_not_repeat_the_flapping():
-    assert judge(faults.run(draw(271, list(Kind), 1))) == []
+@pytest.mark.parametrize("seed", [119, 271], ids=["reboot during a cut", "missed return of a flap"])
+def test_an_agent_that_saw_only_a_part_repeats_nothing(seed):
+    assert judge(faults.run(draw(seed, list(Kind), 1))) == []
 
 
 def in_turn(monkeypatch, pause):

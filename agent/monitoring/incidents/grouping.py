@@ -60,6 +60,8 @@ MAX_SETTLING = 20.0
 """Seconds that a failure waits at most, while others follow or members are in doubt."""
 FLAP_SETTLING = 60.0
 """Seconds after which the failure of a flapping member is an incident of its own."""
+HEARSAY_SETTLING = 50.0
+"""Seconds after an unwitnessed failure by which the rest of its partition is known too."""
 RESUME_TIMEOUT = 60.0
 """Seconds after its start by which an agent knows all members that the pool still lists."""
 
@@ -362,6 +364,10 @@ class Grouping:
         times = [failure.learned_at for failure in failures]
         if self._partitions.is_outnumbered(schedule):  # the roll call has named the rest already
             return min(times) + SETTLING
+        changes = [failure.change for failure in failures]
+        if self.is_undecided and all(c.is_old_failure and not is_presumed(c) for c in changes):
+            # A newcomer sees no suspects. It learns of their failures at the next state exchange.
+            times = [max(*times, min(change.at for change in changes) + HEARSAY_SETTLING)]
         if self._roll_call.is_running or (self.is_undecided and self._has_doubts()):
             return min(times) + MAX_SETTLING
         return min(max(times) + SETTLING, min(times) + MAX_SETTLING)

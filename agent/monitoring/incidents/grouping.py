@@ -264,7 +264,7 @@ class Grouping:
         last = self._cluster.last_changes()
         for name in entry.left_behind:
             if name not in listed and self._cluster.state_of(name) is State.FAILED:
-                self._lasting[name] = _Failure(last[name], self._updated_at)
+                self._lasting[name] = _Failure(last[name], last[name].at)
 
     def _release_unlisted(self, now: float) -> None:
         """End the incidents of members that went while this agent was not looking."""
@@ -347,7 +347,7 @@ class Grouping:
             failures = [
                 f for f in failures if f.stage is _Stage.WAITING or _has_own_cause(f.change)
             ]
-        failures.sort(key=lambda failure: failure.change.at)
+        failures.sort(key=lambda failure: (failure.change.at, failure.change.number))
         self._open_failed(self._open_partition(self._open_datacenters(failures), schedule.now))
 
     def _settle_flapping(self, schedule: Schedule) -> None:

@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
     from agent.monitoring.incidents.ledger import Ledger
+    from agent.pools.pool import Pool
     from gossip.swim.evidence import Change
 
 __all__ = ["MAX_SEPARATE", "RUNNING", "OpenEntries", "groups", "is_presumed"]
@@ -59,7 +60,7 @@ class OpenEntries:
 
     def __init__(
         self,
-        pool: str,
+        pool: Pool,
         datacenter: str,
         ledger: Ledger,
         wall_time: Callable[[float], float],
@@ -69,11 +70,12 @@ class OpenEntries:
         self.ledger = ledger
         self.wall_time = wall_time
         self.changed = changed
-        self._pool = pool
+        self._pool = pool.name
+        self._cluster = pool.cluster
         self._open = [
             entry
             for entry in ledger.entries.values()
-            if entry.pool == pool and entry.end is None and entry.kind is not Kind.LEADERLESS
+            if entry.pool == pool.name and entry.end is None and entry.kind is not Kind.LEADERLESS
         ]
 
     def of(self, *kinds: Kind) -> list[Entry]:
@@ -161,7 +163,12 @@ class OpenEntries:
         entry.ending = max(entry.gone.values(), key=list(Ending).index, default=Ending.RETURNED)
         if 2 * len(entry.gone) > len(entry.members):
             entry.side = []  # the far side was really down, so the incident was about that one
+        # Some may have failed again, or wait in another entry. They must not be called returned.
+        failed = {name for name in entry.members if self._cluster.state_of(name) is State.FAILED}
+        if len(failed | entry.down) < len(entry.members):
+            entry.down |= failed
         entry.left_behind = sorted(entry.down)
+        entry.evidence = [change for change in entry.evidence if change.member not in entry.down]
         for name in entry.left_behind:
             del entry.members[name]
         for other in self._open:
@@ -177,7 +184,8 @@ class OpenEntries:
             if entry.kind is not Kind.FAILED or entry.pool != larger.pool or entry.is_covered:
                 continue
             overlaps = (entry.end or inf) >= larger.start - 0.01
-            if overlaps and entry.members.keys() <= larger.members.keys():
+            is_within = entry.members.keys() <= larger.members.keys() and entry.down <= larger.down
+            if overlaps and is_within:
                 entry.is_covered = True
                 larger.start = min(larger.start, entry.start)
                 self.ledger.put(entry)

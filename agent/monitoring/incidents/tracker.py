@@ -86,7 +86,7 @@ class Tracker:
         agent.events.on_event = ledger.mark
         datacenter = agent.config.datacenter
         for pool in agent.pools:
-            entries = OpenEntries(pool.name, datacenter, ledger, self.wall_time, self._changed)
+            entries = OpenEntries(pool, datacenter, ledger, self.wall_time, self._changed)
             roll_call = RollCall(pool.cluster, self._tasks, self._wake.set)
             lan = self._groupings[0] if self._groupings else None
             self._groupings.append(Grouping(pool, entries, roll_call, lan, now))

@@ -136,7 +136,10 @@ def _failed(entry: Entry, names: list[str]) -> _Texts:
     elif entry.end is None and 0 < len(entry.down) < len(names):
         text += f"; still down: {some_names(sorted(entry.down))}"
     if not entry.evidence:
-        return _Texts(text, "Only the evidence about other members of this entry was kept.")
+        news = _outcome(entry, names) if entry.ending else f"{text}."
+        return _Texts(
+            text, "Only the evidence about other members of this entry was kept.", news=news
+        )
     change = next((c for c in entry.evidence if c.member in entry.down), entry.evidence[0])
     reason, step = tell(change, wan=entry.pool == "wan", successor=entry.subject)
     cause = brief_cause(change, successor=entry.subject)
@@ -155,6 +158,7 @@ def _failed(entry: Entry, names: list[str]) -> _Texts:
     if entry.end is None:
         return _Texts(text, reason, step, news)
     news = _outcome(entry, names) + _looking_back(names, cause, is_restart=bool(unseen))
+    news += _left_behind(entry)
     step = f"If this was not planned, read the log of {change.member} for the cause."
     return _Texts(text, reason, step, news)
 
@@ -262,7 +266,7 @@ def _after(entry: Entry) -> str:
 def _left_behind(entry: Entry) -> str:
     if not entry.left_behind:
         return ""
-    return f" {some_names(entry.left_behind)} did not return with the others."
+    return f" {_with_verb(entry.left_behind, 'was', 'were')} still down then."
 
 
 def _sentence(clause: str) -> str:

@@ -156,3 +156,16 @@ TestGrouping.settings = settings(
     stateful_step_count=MACHINES.stateful_step_count // 3,
     phases=[Phase.generate],
 )
+
+
+def test_a_flapping_member_that_stays_down_does_not_return_with_its_partition():
+    machine = GroupingMachine()
+    machine.first_start()
+    try:
+        machine.flap("f")
+        machine.fail(NAMES, Tcp.UNREACHABLE)
+        machine.wait(5)
+        machine.come_back("abcde")
+        machine.each_end_has_a_true_reason()
+    finally:
+        machine.teardown()

@@ -122,6 +122,7 @@ class TestAgent:
         body: bytes | None = None,
         headers: Mapping[str, str] | None = None,
         host: str = "127.0.0.1",
+        seconds: float = 10,
     ) -> Answer:
         """Send one request on a new connection, exactly as given."""
         own = join_host_port(host, self.port)
@@ -130,7 +131,9 @@ class TestAgent:
             lines.setdefault("Content-Length", str(len(body)))
         head = "".join(f"{key}: {value}\r\n" for key, value in lines.items())
         request = f"{method} {target} HTTP/1.1\r\n{head}\r\n".encode() + (body or b"")
-        return parse_answer(await raw_exchange(self.port, request, host=host), method)
+        return parse_answer(
+            await raw_exchange(self.port, request, seconds=seconds, host=host), method
+        )
 
     async def get(self, target: str, **headers: str) -> Answer:
         return await self.ask("GET", target, headers=headers)

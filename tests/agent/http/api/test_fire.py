@@ -36,8 +36,8 @@ async def trio(**settings):
         yield a, b, c
 
 
-async def fire(agent, target, body=b"", status=200):
-    answer = await agent.put(f"/v1/event/fire/{target}", body)
+async def fire(agent, target, body=b"", status=200, seconds=10):
+    answer = await agent.ask("PUT", f"/v1/event/fire/{target}", body=body, seconds=seconds)
     assert answer.status == status, answer.text
     return answer.json
 

@@ -54,9 +54,10 @@ async def test_a_thousand_members_are_selected_and_have_one_receipt_each():
         others.join(*names[:999], tags=WEB)
         others.join(*names[999:], tags=WEB | {"app": "db"})
         target = f"deploy?member-tag=app=web&receipts=handled&wait=1m&id={ID}"
-        answer = await fire(agent, target, b"v2")
+        # Matching takes seconds on a busy machine. Sitting out the whole wait still fails.
+        answer = await fire(agent, target, b"v2", seconds=50)
         others.join("late", tags=WEB)
-        retry = await fire(agent, target, b"v2")
+        retry = await fire(agent, target, b"v2", seconds=50)
 
         assert matches(fired_filters(agent), [*names, "one", "late"]) == dict.fromkeys(
             [*names[:999], "one"], 1

@@ -17,7 +17,17 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[1]
 ENVIRONMENT = ROOT / ".venv-lowest"
-LEFT_OUT = {"aiosmtpd", "matplotlib", "mypy", "numpy", "py-consul", "pyyaml", "ruff", "uvicorn"}
+LEFT_OUT = {
+    "aiosmtpd",
+    "gunicorn",
+    "matplotlib",
+    "mypy",
+    "numpy",
+    "py-consul",
+    "pyyaml",
+    "ruff",
+    "uvicorn",
+}
 """Packages that the selected tests do not need."""
 TESTS = (
     "tests/gossip/driver/test_cluster.py",

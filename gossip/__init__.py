@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from gossip.api.keys import KeyManager, KeyResult, RotationStep
     from gossip.api.queries import QueryReplies
     from gossip.api.subscriptions import Subscription
+    from gossip.api.workers import Workers
     from gossip.config import Config
     from gossip.consul_events import FiredEvent, read_event
     from gossip.errors import (
@@ -69,7 +70,7 @@ if TYPE_CHECKING:
     from gossip.serf.coordinates import Coordinate, distance
     from gossip.serf.event_log.receipts import Receipts
     from gossip.swim.evidence import Change
-    from gossip.sync import SyncCluster, SyncSubscription
+    from gossip.sync import SyncCluster, SyncReplies, SyncSubscription
     from gossip.wire.query_outcome import QueryOutcome, QueryState
     from gossip.wire.receipt import Receipt, ReceiptState
 
@@ -123,10 +124,12 @@ __all__ = [
     "RotationStep",
     "Subscription",
     "SyncCluster",
+    "SyncReplies",
     "SyncSubscription",
     "TooLargeError",
     "UserEvent",
     "WireError",
+    "Workers",
     "__version__",
     "distance",
     "read_event",
@@ -136,6 +139,7 @@ __version__ = "0.5.0"
 
 _HOMES = {
     "gossip.aio": {"Cluster"},
+    "gossip.api.workers": {"Workers"},
     "gossip.config": {"Config"},
     "gossip.consul_events": {"FiredEvent", "read_event"},
     "gossip.errors": {
@@ -166,12 +170,12 @@ _HOMES = {
     "gossip.wire.query_outcome": {"QueryOutcome", "QueryState"},
     "gossip.wire.receipt": {"Receipt", "ReceiptState"},
     "gossip.swim.evidence": {"Change"},
-    "gossip.sync": {"SyncCluster", "SyncSubscription"},
+    "gossip.sync": {"SyncCluster", "SyncReplies", "SyncSubscription"},
 }
 """The module that defines each name. All other names are in ``gossip.events``."""
 
 
-def __getattr__(name: str) -> Any:
+def _load(name: str) -> Any:
     if name not in __all__:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     home = next((module for module, names in _HOMES.items() if name in names), "gossip.events")
@@ -184,6 +188,10 @@ def __getattr__(name: str) -> Any:
         message = f"gossip.{name} needs fcntl. Linux is supported; on Windows, use WSL 2"
         raise ImportError(message) from error
     return value
+
+
+if not TYPE_CHECKING:  # a type checker that sees this function accepts every misspelt name
+    __getattr__ = _load
 
 
 def __dir__() -> list[str]:

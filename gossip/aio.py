@@ -18,14 +18,15 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Self
 
 from gossip.api.admission import Admission
-from gossip.api.answering import Answering
+from gossip.api.answering import MAX_ANSWERING, Answering
 from gossip.api.asking import Asking
 from gossip.api.event_feed import EventFeed
 from gossip.api.firing import Firing
 from gossip.api.insight import PoolInsight
 from gossip.api.member_data import DATA_QUERY, DATA_TAG, MemberData, without_digest
+from gossip.api.owner_calls import ask_owner
 from gossip.api.publishing import Publisher
-from gossip.api.queries import QueryHandlers, QueryReplies
+from gossip.api.queries import HANDLER_THREADS, QueryHandlers, QueryReplies
 from gossip.api.reports import MAX_ASKED, MAX_ASKERS, Reports
 from gossip.api.retry import Joiner
 from gossip.api.subscriptions import Subscription
@@ -33,6 +34,7 @@ from gossip.arguments import (
     checked_names,
     checked_patterns,
     checked_payload,
+    checked_seconds,
     checked_tags,
     checked_text,
 )
@@ -43,8 +45,8 @@ from gossip.driver.keyring_file import KeyringFile
 from gossip.driver.notices import NoticeLog
 from gossip.driver.own_address import OwnAddress
 from gossip.driver.snapshot_file import SnapshotWriter
-from gossip.errors import GossipError, LimitError, RecordError, config_error
-from gossip.events import EventsMissed, MemberFailed, MemberStatus, QueryReceived, UserEvent
+from gossip.errors import AskError, ConfigError, GossipError, LimitError, RecordError, config_error
+from gossip.events import EventsMissed, Member, MemberFailed, MemberStatus, QueryReceived, UserEvent
 from gossip.recording.recorder import Recorder
 from gossip.serf.incoming_queries import INTERNAL_PREFIX, NOTIFY_QUERY
 from gossip.serf.leave import Lifecycle
@@ -62,6 +64,7 @@ if TYPE_CHECKING:
     from gossip.api.handlers.functions import EventHandlers
     from gossip.api.keys import KeyManager
     from gossip.api.queries import QueryHandler
+    from gossip.api.workers import WorkerLife, Workers
     from gossip.consul_events import FiredEvent
     from gossip.events import Admit, Event, OldFailure
     from gossip.serf.event_log.log import EventLog
@@ -84,7 +87,7 @@ class Cluster(PoolInsight):
                 print(event)
 
     Leaving the block closes the sockets without notice, so other members see a failure. Call
-    `leave` first to leave gracefully.
+    `leave` first to leave gracefully. With `workers`, that happens by itself.
 
     Args:
         config: the pool's settings.
@@ -97,6 +100,10 @@ class Cluster(PoolInsight):
             `on_event` keep their places in a folder beside it, whose name adds ``.cursors``.
         keyring_file: file that stores the keys, as in Serf and Consul. An existing file overrides
             the configured keys; a missing one is created from them. None keeps keys in memory only.
+        workers: makes this one of a service's worker processes. `start` then takes a free port and
+            joins the other workers, and `close` leaves.
+        handler_threads: how many plain handlers of `on_query` may run at a time, up to 256. The
+            calls that handlers make have as many again, so that they cannot wait for each other.
         rng: random choices; None seeds one from the system.
         feed: for the agent, whose feed hides events and gives receipts. None makes a plain one.
     """
@@ -109,11 +116,15 @@ class Cluster(PoolInsight):
         snapshot: Path | str | None = None,
         event_log: Path | str | None = None,
         keyring_file: Path | str | None = None,
+        workers: Workers | None = None,
+        handler_threads: int = HANDLER_THREADS,
         rng: random.Random | None = None,
         feed: EventFeed | None = None,
     ) -> None:
         if not isinstance(config, Config):
             raise TypeError(f"config is {type(config).__name__}, not a gossip.Config")
+        if not 1 <= index(handler_threads) <= MAX_ANSWERING:
+            raise ConfigError(f"handler_threads {handler_threads} is not from 1 to {MAX_ANSWERING}")
         if DATA_TAG in config.tags:
             config = config.replace(tags=without_digest(config.tags))
         super().__init__(config, feed or EventFeed(judges=self._receipt))
@@ -142,6 +153,7 @@ class Cluster(PoolInsight):
         )
         self.joiner = Joiner(self._usable, self._driver.wake)
         """Carries out `join` and `retry_join`. The agent configures it directly."""
+        self._worker = None if workers is None else self._new_worker(workers)
         self.firing = Firing(
             self._usable, lambda: self._machine, self._driver.wake, self._reserve_time, self._stored
         )
@@ -149,7 +161,12 @@ class Cluster(PoolInsight):
         self.on_address_lost: Callable[[str], None] | None = None
         """Set before `start`: gets the reason if our address is gone and no other can be chosen."""
         self.query_handlers = QueryHandlers(
-            self.respond, self._usable, self._driver.wake, self._clock, self._stats
+            self.respond,
+            self._usable,
+            self._driver.wake,
+            self._clock,
+            self._stats,
+            threads=handler_threads,
         )
         """Carries out `on_query`. The agent adds its programs to it."""
         self.query_handlers.is_subscribed = lambda _name: any(
@@ -190,6 +207,8 @@ class Cluster(PoolInsight):
     async def start(self) -> None:
         """Bind the sockets and form a pool of one. A cluster can be started only once.
 
+        With `workers`, it also joins their pool. Register the handlers before.
+
         Raises:
             OSError: the address cannot be bound.
             ConfigError: an address, a tag, the snapshot or the keyring file is not usable.
@@ -201,13 +220,23 @@ class Cluster(PoolInsight):
             raise GossipError("the cluster has been started already")
         self._loop = asyncio.get_running_loop()
         self._ended = asyncio.get_running_loop().create_future()
+        await self._open()
+        if self._worker is not None:
+            try:
+                await self._worker.join()
+            except BaseException:
+                await self.close()
+                raise
+
+    async def _open(self) -> None:
+        """Load the files, bind the sockets and run the node."""
         machine = self._machine = machine_of(self.config.name)
-        machine.on_kill(self.close)
+        machine.on_kill(self._stop)
         try:
             keyring = await self._keyring()
             event_log = await self._load_files(machine)  # before anything is sent or received
             await self._load_cursors()
-            port = await self._driver.bind(machine, normal_ip(self.config.bind), self.config.port)
+            port = await self._bind(machine)
             if self._closed:
                 raise GossipError("the cluster was closed while it started")
             self._own_address = OwnAddress(
@@ -236,7 +265,7 @@ class Cluster(PoolInsight):
                 save_keys=save_keys,
             )
         except BaseException:
-            await self.close()
+            await self._stop()
             raise
         self._history.resume(self._node)
         self.feed.open(event_log)
@@ -251,13 +280,31 @@ class Cluster(PoolInsight):
             self._own_address.follow(self._node)
 
     async def close(self) -> None:
-        """Stop at once; every task has ended when this returns. Idempotent.
+        """Stop; every task has ended when this returns. With `workers`, leave first. Idempotent.
 
-        Only a running handler of `on_event` gets time to end: 5 s, after which it is cancelled.
+        Running handlers of calls and events get 5 s to end, and are then cancelled. New calls are
+        refused meanwhile, in a way that tells their callers that no handler ran.
         """
+        try:
+            if self._context is not None and not self._closed:
+                await self._drain()
+        finally:
+            await self._stop()
+
+    async def _drain(self) -> None:
+        """Finish the running calls while their handlers can still use the cluster."""
+        if self._worker is not None:
+            await self._worker.leave(self.leave)
+        if self._event_handlers is not None:
+            self._event_handlers.stop()  # so that their time runs meanwhile
+        await self._answering.drain()
+
+    async def _stop(self) -> None:
         self._closed = True
         if self._event_handlers is not None:
             self._event_handlers.stop()
+        if self._worker is not None:
+            await self._worker.close()
         self._own_address.close()
         await self._driver.close()
         await self.joiner.close()
@@ -387,13 +434,6 @@ class Cluster(PoolInsight):
             await ended.get()
         return {name: None if ping.answered else ping.failure for name, ping in pings.items()}
 
-    def gone_for(self, name: str) -> float:
-        """Return seconds since a member failed, left or began to leave; 0 if alive or unknown."""
-        member = self.node.members.get(name)
-        if member is None or member.status is MemberStatus.ALIVE:
-            return 0.0
-        return max(self._clock() - self.node.driver_time(member.gone_at), 0.0)
-
     async def force_leave(self, name: str, *, prune: bool = False) -> MemberStatus:
         """Declare that a failed member left; with `prune` it is forgotten.
 
@@ -466,7 +506,7 @@ class Cluster(PoolInsight):
             LimitError: as for `fire`, or 256 events wait for receipts; nothing was sent.
             GossipError: the cluster is closed.
         """
-        if not 0 < timeout < inf:
+        if checked_seconds("timeout", timeout) == inf:
             raise ValueError(f"timeout {timeout} is not a positive number of seconds")
         with self.firing.receipt_slot():
             sent = await self.firing.send(name, payload, coalesce=coalesce, large=large)
@@ -595,7 +635,7 @@ class Cluster(PoolInsight):
 
     async def ask(
         self,
-        name: str,
+        name: str | Member,
         query: str,
         payload: bytes = b"",
         *,
@@ -604,7 +644,7 @@ class Cluster(PoolInsight):
         """Call one member's `on_query` handler over TCP, at most once, and return its answer.
 
         Args:
-            name: the member, which may be this one.
+            name: the member or its name. It may be this one.
             query: selects the handler. If it returns None, the answer is empty.
             payload: up to 1 MiB, like the answer.
             timeout: seconds for the whole call. A coroutine handler is cancelled when they end.
@@ -613,10 +653,43 @@ class Cluster(PoolInsight):
             AskError: there is no answer. The subclass says why, and whether the handler ran.
             GossipError: the query name is reserved, or the cluster is closed.
         """
-        self._usable()
-        if checked_text("query name", query).startswith(INTERNAL_PREFIX):
-            raise GossipError(f"queries {INTERNAL_PREFIX}... belong to the protocol, {query!r} too")
-        return await self._asking.ask(name, query, payload, timeout)
+        self._begin_call(query)
+        try:
+            return await self._asking.ask(_name_of(name), query, payload, timeout)
+        except AskError:
+            self._stats["asks_failed"] += 1
+            raise
+
+    async def ask_owner(
+        self,
+        key: str | bytes,
+        query: str,
+        payload: bytes = b"",
+        *,
+        tags: Mapping[str, str] | None = None,
+        timeout: float = 10.0,  # noqa: ASYNC109 - as in `ask`
+    ) -> bytes:
+        """`ask` the `owner` of a key among the members with these tags.
+
+        While the owner is unavailable or has no such handler, the call is tried again within
+        `timeout`, at whichever member owns the key by then. If the owner's process is known to be
+        gone, its successor is asked at once. A handler runs at most once for the whole call.
+
+        Raises:
+            AskError: as for `ask`. `MemberUnavailableError` also says that there is no owner.
+            GossipError: the query name is reserved, or the cluster is closed.
+        """
+
+        async def ask(name: str, seconds: float) -> bytes:
+            return await self._asking.ask(name, query, payload, seconds)
+
+        checked_seconds("timeout", timeout)
+        self._begin_call(query)
+        try:
+            return await ask_owner(self, key, tags, ask, seconds=timeout, stats=self._stats)
+        except AskError:
+            self._stats["asks_failed"] += 1
+            raise
 
     def handles_query(self, name: str) -> bool:
         """Whether `on_query` was given a handler for queries of that name."""
@@ -650,7 +723,7 @@ class Cluster(PoolInsight):
         self._usable()
         self._data.set_data(data, self.local_member().tags)
 
-    async def data_of(self, name: str, *, timeout: float = 10.0) -> bytes:  # noqa: ASYNC109 - as in `ask`
+    async def data_of(self, name: str | Member, *, timeout: float = 10.0) -> bytes:  # noqa: ASYNC109 - as in `ask`
         """Return what a member gave to `set_data`, or ``b""`` if it has no data.
 
         The result is at least as new as the member's tags in `members`. It is fetched from the
@@ -662,7 +735,7 @@ class Cluster(PoolInsight):
             GossipError: the cluster is closed.
         """
         self._usable()
-        return await self._data.data_of(name, timeout)
+        return await self._data.data_of(_name_of(name), timeout)
 
     def set_reconnect_timeout(self, seconds: float) -> None:
         """Change how long failed members are kept.
@@ -720,13 +793,30 @@ class Cluster(PoolInsight):
             raise GossipError("the cluster may be used only on the event loop that started it")
         return node
 
+    def _new_worker(self, workers: Workers) -> WorkerLife:
+        from gossip.api.workers import WorkerLife  # noqa: PLC0415 - agents never need it
+
+        return WorkerLife(workers, self, self.joiner, self.force_leave)
+
+    async def _bind(self, machine: Machine) -> int:
+        if self._worker is None:
+            return await self._driver.bind(machine, normal_ip(self.config.bind), self.config.port)
+        self.config = self.config.replace(port=await self._worker.bind(self._driver, machine))
+        return self.config.port
+
+    def _begin_call(self, query: str) -> None:
+        self._usable()
+        if checked_text("query name", query).startswith(INTERNAL_PREFIX):
+            raise GossipError(f"queries {INTERNAL_PREFIX}... belong to the protocol, {query!r} too")
+        self._stats["asks_made"] += 1
+
     def _handlers(self) -> EventHandlers:
         """Return the part behind `on_event`. A member without handlers never loads it."""
         from gossip.api.handlers.functions import EventHandlers  # noqa: PLC0415
 
         if self._event_handlers is None:
             self._event_handlers = EventHandlers(
-                self, self._cursors_path, lambda: self._left is not None
+                self, self._cursors_path, lambda: self._left is not None, self._stats
             )
             self.reports.sources.append(self._event_handlers.report)
         return self._event_handlers
@@ -836,9 +926,13 @@ class Cluster(PoolInsight):
         if node.lifecycle is Lifecycle.LEFT and self._left and not self._left.done():
             self._left.set_result(None)
         if node.lifecycle is Lifecycle.LOST_NAME and self._closing is None:
-            self._closing = asyncio.create_task(self.close())
+            self._closing = asyncio.create_task(self._stop())
         self._history.note_contact(node)
         self.joiner.note_members()
         if self._snapshot is not None:
             self._snapshot.snapshot.set_epoch(self._machine.wall() - self._clock())
             self._snapshot.schedule_write()
+
+
+def _name_of(member: str | Member) -> str:
+    return member.name if isinstance(member, Member) else member

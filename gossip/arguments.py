@@ -11,7 +11,14 @@ from reprlib import repr  # noqa: A004 - cut where it is long: a megabyte helps 
 
 from gossip.errors import LimitError
 
-__all__ = ["checked_names", "checked_patterns", "checked_payload", "checked_tags", "checked_text"]
+__all__ = [
+    "checked_names",
+    "checked_patterns",
+    "checked_payload",
+    "checked_seconds",
+    "checked_tags",
+    "checked_text",
+]
 
 
 def checked_text(what: str, value: object) -> str:
@@ -41,6 +48,22 @@ def checked_payload(what: str, value: object) -> bytes:
     if isinstance(value, bytearray | memoryview):
         return bytes(value)
     raise TypeError(f"{what} is {_kind(value)}, not bytes")
+
+
+def checked_seconds(what: str, value: float) -> float:
+    """Return `value` if it is a positive number.
+
+    Raises:
+        TypeError: it is not a number. None is not, because these calls never wait for ever.
+        ValueError: it is not positive.
+    """
+    try:
+        is_positive = value > 0
+    except TypeError:
+        raise TypeError(f"{what} is {_kind(value)}, not a number of seconds") from None
+    if not is_positive:
+        raise ValueError(f"{what} {value} is not a positive number of seconds")
+    return value
 
 
 def checked_names(what: str, values: object) -> list[str]:

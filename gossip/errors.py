@@ -90,6 +90,9 @@ class AskError(GossipError):
 class MemberUnavailableError(AskError):
     """The member is unknown, has failed or left, or cannot be reached. The handler did not run."""
 
+    is_gone = False
+    """Its process is known to be ending or to have ended, whatever the member list says."""
+
 
 class AskUnsupportedError(AskError):
     """The member takes no calls: it is an agent, also of Serf or Consul, or older than 0.4.0."""
@@ -112,7 +115,7 @@ class TooLargeError(AskError):
 
 
 class AskTimeoutError(AskError, TimeoutError):
-    """No answer came in time. The handler may have run."""
+    """No answer came in time. The handler may have run, or may still be running."""
 
 
 class AnswerLostError(AskError):

@@ -18,27 +18,49 @@ import asyncio
 import atexit
 import concurrent.futures
 import contextlib
+import inspect
 import os
+import sys
 import threading
-from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, cast, overload
+from functools import wraps
+from typing import (
+    TYPE_CHECKING,
+    Any,
+    Concatenate,
+    Generic,
+    ParamSpec,
+    Self,
+    TypeVar,
+    cast,
+    overload,
+)
 
 from gossip.aio import Cluster
+from gossip.api.queries import HANDLER_THREADS
 from gossip.errors import GossipError
+from gossip.events import QueryReply
+from gossip.system.threads import DaemonThreads
 
 if TYPE_CHECKING:
     from collections.abc import (
         Awaitable,
         Callable,
+        Collection,
         Coroutine,
         Iterable,
         Iterator,
         Mapping,
         Sequence,
     )
+    from enum import Enum
     from pathlib import Path
     from types import TracebackType
 
+    from _typeshed import DataclassInstance
+
+    from gossip.api.queries import QueryHandler
     from gossip.api.subscriptions import Subscription
+    from gossip.api.workers import Workers
     from gossip.config import Config
     from gossip.consul_events import FiredEvent
     from gossip.events import (
@@ -46,33 +68,64 @@ if TYPE_CHECKING:
         Event,
         EventsMissed,
         Gap,
-        Member,
-        MemberStatus,
         OptInEvent,
-        QueryReceived,
-        QueryReply,
         UserEvent,
     )
-    from gossip.serf.event_log.receipts import Receipts
-    from gossip.swim.evidence import Change, Suspected
-    from gossip.swim.evidence import Path as ProbePath
-    from gossip.telemetry import Telemetry
+    from gossip.serf.coordinates import Coordinate
+    from gossip.swim.evidence import Change
+    from gossip.wire.query_outcome import QueryOutcome
 
-__all__ = ["SyncCluster", "SyncSubscription"]
+__all__ = ["SyncCluster", "SyncReplies", "SyncSubscription"]
 
+LOOP_THREADS = 8
+"""Threads in which the event loop looks up names and reads files."""
+
+_P = ParamSpec("_P")
 _T = TypeVar("_T")
+# Without a bound this would match coroutines too, and mypy would make `Any` of their results.
+_Plain = TypeVar("_Plain", bound="float | Collection[object] | Enum | DataclassInstance | None")
 _Item = TypeVar("_Item")
 _Kind = TypeVar("_Kind", bound="Event | OptInEvent")
+
+
+class SyncReplies(list[QueryReply]):
+    """The replies to a query. `outcomes` is as in `gossip.QueryReplies`."""
+
+    outcomes: dict[str, QueryOutcome]
+
+
+def _waiting(
+    method: Callable[Concatenate[Cluster, _P], Awaitable[_T]],
+) -> Callable[Concatenate[SyncCluster, _P], _T]:
+    """Turn a coroutine method of `Cluster` into one that waits, with the same arguments and help."""
+
+    @wraps(method)
+    def wait(self: SyncCluster, /, *args: _P.args, **kwargs: _P.kwargs) -> _T:
+        return self.call(lambda cluster: method(cluster, *args, **kwargs))
+
+    return wait
+
+
+def _reading(
+    method: Callable[Concatenate[Cluster, _P], _T],
+) -> Callable[Concatenate[SyncCluster, _P], _T]:
+    """The same for a plain method, which still works after `close`."""
+
+    @wraps(method)
+    def read(self: SyncCluster, /, *args: _P.args, **kwargs: _P.kwargs) -> _T:
+        return self._get(lambda cluster: method(cluster, *args, **kwargs))
+
+    return read
 
 
 class SyncCluster:
     """One member of a gossip pool, used from threads.
 
     Use ``with``, or call `start` and `close`. The cluster also closes at program exit. Other
-    members see a failure unless `leave` is called first.
+    members see a failure unless `leave` is called first, or `workers` is given.
 
     It does not survive a fork. Servers that fork their workers (gunicorn, uWSGI, Celery) start one
-    in each worker, with a name and a port of its own.
+    in each worker, with a name of its own and `workers`.
 
     Args:
         config: the pool's settings.
@@ -80,6 +133,8 @@ class SyncCluster:
         snapshot: as for `gossip.Cluster`.
         event_log: as for `gossip.Cluster`.
         keyring_file: as for `gossip.Cluster`.
+        workers: as for `gossip.Cluster`.
+        handler_threads: as for `gossip.Cluster`.
     """
 
     def __init__(
@@ -90,10 +145,19 @@ class SyncCluster:
         snapshot: Path | str | None = None,
         event_log: Path | str | None = None,
         keyring_file: Path | str | None = None,
+        workers: Workers | None = None,
+        handler_threads: int = HANDLER_THREADS,
     ) -> None:
         self._cluster = Cluster(
-            config, admit=admit, snapshot=snapshot, event_log=event_log, keyring_file=keyring_file
+            config,
+            admit=admit,
+            snapshot=snapshot,
+            event_log=event_log,
+            keyring_file=keyring_file,
+            workers=workers,
+            handler_threads=handler_threads,
         )
+        self._is_worker = workers is not None
         self._lock = threading.Lock()  # prevents submitting work after the stop request
         self._loop: asyncio.AbstractEventLoop | None = None
         self._thread: threading.Thread | None = None
@@ -121,6 +185,8 @@ class SyncCluster:
     def start(self) -> None:
         """Bind the sockets and form a pool of one. A cluster can be started only once.
 
+        With `workers`, it also joins their pool. Register the handlers before.
+
         Raises:
             OSError: the address cannot be bound.
             ConfigError: an address, a tag, the snapshot or the keyring file is not usable.
@@ -135,7 +201,8 @@ class SyncCluster:
             self._process = os.getpid()
             started: concurrent.futures.Future[None] = concurrent.futures.Future()
             self._thread = threading.Thread(
-                target=lambda: asyncio.run(self._serve(started)),
+                target=self._run,
+                args=(started,),
                 name=f"gossip {self._cluster.config.name}",
                 daemon=True,
             )
@@ -145,27 +212,63 @@ class SyncCluster:
         except BaseException:  # Ctrl-C too
             self.close()
             raise
-        atexit.register(self.close)
+        self._close_at_exit()
 
-    async def _serve(self, started: concurrent.futures.Future[None]) -> None:
-        """Run the cluster until `close`."""
+    def _close_at_exit(self) -> None:
+        atexit.register(self.close)
+        if self._is_worker and "multiprocessing" in sys.modules:
+            from multiprocessing import parent_process, util  # noqa: PLC0415 - only if it is in use
+
+            if parent_process() is not None:  # a forked child ends without running `atexit`
+                util.Finalize(None, self.close, exitpriority=0)
+
+    def _run(self, started: concurrent.futures.Future[None]) -> None:
+        """The cluster's thread."""
+        runner = asyncio.Runner()
         try:
-            async with self._cluster:
-                with self._lock:
-                    if self._closed:
-                        raise GossipError("the cluster was closed while it started")
-                    self._loop = asyncio.get_running_loop()
-                started.set_result(None)
-                await self._stop.wait()
+            runner.get_loop().set_default_executor(DaemonThreads(LOOP_THREADS, "gossip-loop"))
+            runner.run(self._serve(started))
         except BaseException as error:
             if started.done():
                 raise
             started.set_exception(error)
+        finally:
+            # This starts a thread, which Python 3.12 refuses during its exit.
+            with contextlib.suppress(RuntimeError):
+                runner.close()
+
+    async def _serve(self, started: concurrent.futures.Future[None]) -> None:
+        """Run the cluster until `close`."""
+        with self._lock:
+            if self._closed:
+                raise GossipError("the cluster was closed while it started")
+            # Already now: a worker's handlers can run, and use this cluster, while it still joins.
+            self._loop = asyncio.get_running_loop()
+        try:
+            async with self._cluster:
+                if self.closed:
+                    raise GossipError("the cluster was closed while it started")
+                started.set_result(None)
+                await self._stop.wait()
+        finally:
+            with self._lock:
+                self._loop = None
 
     def close(self) -> None:
-        """Stop now and abort other threads' calls. Idempotent; does nothing in a forked child."""
+        """Stop as `gossip.Cluster.close` does, and then abort other threads' calls.
+
+        Idempotent; does nothing in a forked child.
+        """
         if self._process not in {None, os.getpid()}:
             return
+        try:
+            # Before the thread is told to end, so that running handlers can still use the cluster.
+            with contextlib.suppress(GossipError):  # it does not run, or this is its own thread
+                self.call(lambda cluster: cluster.close())
+        finally:
+            self._end_thread()
+
+    def _end_thread(self) -> None:
         with self._lock:
             self._closed = True
             loop, self._loop = self._loop, None
@@ -178,15 +281,29 @@ class SyncCluster:
     @property
     def closed(self) -> bool:
         """Whether the cluster was closed or lost a name conflict."""
-        return self._closed or (self._loop is not None and self._cluster.closed.done())
+        try:
+            return self._closed or self._cluster.closed.done()
+        except GossipError:  # it has not started yet
+            return False
 
     # Calls
 
-    def call(self, work: Callable[[Cluster], Awaitable[_T]], *, timeout: float | None = None) -> _T:
+    @overload
+    def call(
+        self, work: Callable[[Cluster], Awaitable[_T]], *, timeout: float | None = None
+    ) -> _T: ...
+
+    @overload
+    def call(
+        self, work: Callable[[Cluster], _Plain], *, timeout: float | None = None
+    ) -> _Plain: ...
+
+    def call(self, work: Callable[[Cluster], Any], *, timeout: float | None = None) -> Any:
         """Run any `gossip.Cluster` operation, such as ``lambda c: c.keys.list()``.
 
         Args:
-            work: called and awaited on the cluster's thread. Its exceptions propagate.
+            work: called on the cluster's thread. Its result is awaited if it can be, and its
+                exceptions propagate.
             timeout: seconds to wait at most; then the work is cancelled.
 
         Raises:
@@ -195,9 +312,10 @@ class SyncCluster:
                 cluster's own thread.
         """
 
-        async def bounded() -> _T:
+        async def bounded() -> Any:
             async with asyncio.timeout(timeout):
-                return await work(self._cluster)
+                result = work(self._cluster)
+                return await result if inspect.isawaitable(result) else result
 
         future = self._submit(bounded())
         try:
@@ -247,9 +365,19 @@ class SyncCluster:
 
     # Operations
 
-    def join(self, addresses: Sequence[str], *, ignore_old_events: bool = True) -> int:
-        """Join the pool of any of these nodes; see `gossip.Cluster.join`."""
-        return self.call(lambda c: c.join(addresses, ignore_old_events=ignore_old_events))
+    join = _waiting(Cluster.join)
+    force_leave = _waiting(Cluster.force_leave)
+    fire = _waiting(Cluster.fire)
+    deliver = _waiting(Cluster.deliver)
+    respond = _waiting(Cluster.respond)
+    ask = _waiting(Cluster.ask)
+    ask_owner = _waiting(Cluster.ask_owner)
+    ping = _waiting(Cluster.ping)
+    set_tags = _waiting(Cluster.set_tags)
+    set_data = _waiting(Cluster.set_data)
+    data_of = _waiting(Cluster.data_of)
+    record = _waiting(Cluster.record)
+    set_reconnect_timeout = _reading(Cluster.set_reconnect_timeout)
 
     def retry_join(
         self,
@@ -264,12 +392,13 @@ class SyncCluster:
         Raises:
             TimeoutError: none answered within `timeout` seconds.
         """
-        return self.call(
-            lambda c: c.retry_join(
+
+        async def join(cluster: Cluster) -> int:
+            return await cluster.retry_join(
                 addresses, ignore_old_events=ignore_old_events, max_pause=max_pause
-            ),
-            timeout=timeout,
-        )
+            )
+
+        return self.call(join, timeout=timeout)
 
     def leave(self) -> None:
         """Leave gracefully. Call `close` afterwards. Does nothing on a closed cluster."""
@@ -278,33 +407,6 @@ class SyncCluster:
         except GossipError:
             if not self._closed:
                 raise
-
-    def force_leave(self, name: str, *, prune: bool = False) -> MemberStatus:
-        """Declare that a failed member left; see `gossip.Cluster.force_leave`."""
-        return self.call(lambda c: c.force_leave(name, prune=prune))
-
-    def fire(
-        self, name: str, payload: bytes = b"", *, coalesce: bool = True, large: bool = False
-    ) -> int:
-        """Fire a user event to every member, coalescing by default; see `gossip.Cluster.fire`."""
-        return self.call(lambda c: c.fire(name, payload, coalesce=coalesce, large=large))
-
-    def deliver(
-        self,
-        name: str,
-        payload: bytes = b"",
-        timeout: float = 10.0,
-        *,
-        coalesce: bool = False,
-        large: bool = False,
-        handled: bool = False,
-    ) -> Receipts:
-        """Fire an event and wait for its receipts; see `gossip.Cluster.deliver`."""
-        return self.call(
-            lambda c: c.deliver(
-                name, payload, timeout, coalesce=coalesce, large=large, handled=handled
-            )
-        )
 
     def query(
         self,
@@ -316,10 +418,11 @@ class SyncCluster:
         request_ack: bool = False,
         relay_factor: int = 0,
         timeout: float | None = None,
-    ) -> list[QueryReply]:
+        outcomes: bool = False,
+    ) -> SyncReplies:
         """Ask the members and return all replies at the deadline; see `gossip.Cluster.query`."""
 
-        async def ask(cluster: Cluster) -> list[QueryReply]:
+        async def ask(cluster: Cluster) -> SyncReplies:
             async with cluster.query(
                 name,
                 payload,
@@ -328,37 +431,34 @@ class SyncCluster:
                 request_ack=request_ack,
                 relay_factor=relay_factor,
                 timeout=timeout,
+                outcomes=outcomes,
             ) as replies:
-                return [reply async for reply in replies]
+                result = SyncReplies([reply async for reply in replies])
+            result.outcomes = replies.outcomes
+            return result
 
         return self.call(ask)
 
-    def on_query(self, name: str, handler: Callable[[QueryReceived], bytes | None]) -> None:
+    def on_query(self, name: str, handler: QueryHandler) -> None:
         """Register a handler that returns the answer to a query, or None to send no answer.
 
-        The handler runs in a worker thread and may use this cluster.
+        A plain function runs in a worker thread and may use this cluster. A coroutine function runs
+        on the cluster's own thread and may not.
         """
         self._cluster.on_query(name, handler)
 
-    def ask(self, name: str, query: str, payload: bytes = b"", *, timeout: float = 10.0) -> bytes:
-        """Call one member's handler and return its answer; see `gossip.Cluster.ask`."""
-        return self.call(lambda c: c.ask(name, query, payload, timeout=timeout))
+    def handles_query(self, name: str) -> bool:
+        """Whether `on_query` was given a handler for queries of that name."""
+        return self._cluster.handles_query(name)
 
-    def set_tags(self, tags: Mapping[str, str]) -> None:
-        """Change our tags; see `gossip.Cluster.set_tags`."""
-        self.call(lambda c: c.set_tags(tags))
+    @property
+    def takes_calls(self) -> bool:
+        """Set before `start`: whether other members may `ask` this one."""
+        return self._cluster.takes_calls
 
-    def set_data(self, data: bytes) -> None:
-        """Publish up to 64 KiB that belong to this member; see `gossip.Cluster.set_data`."""
-        self.call(lambda c: c.set_data(data))
-
-    def data_of(self, name: str, *, timeout: float = 10.0) -> bytes:
-        """Return a member's data; see `gossip.Cluster.data_of`."""
-        return self.call(lambda c: c.data_of(name, timeout=timeout))
-
-    def record(self, *, payloads: bool = False, anonymous: bool = False) -> bytes:
-        """Return the flight recorder's file; see `gossip.Cluster.record`."""
-        return self.call(lambda c: c.record(payloads=payloads, anonymous=anonymous))
+    @takes_calls.setter
+    def takes_calls(self, value: bool) -> None:
+        self._cluster.takes_calls = value
 
     # State
 
@@ -372,43 +472,65 @@ class SyncCluster:
         """The advertised IP address and port."""
         return self._get(lambda c: c.local_address)
 
-    def members(self) -> list[Member]:
-        """Return all known members, including those that failed or left."""
-        return self._get(lambda c: c.members())
+    @property
+    def coordinate(self) -> Coordinate | None:
+        """Our network coordinate; None when `Config.coordinates` is off."""
+        return self._get(lambda c: c.coordinate)
 
-    def member(self, name: str) -> Member | None:
-        """Return the member with this name, or None."""
-        return self._get(lambda c: c.member(name))
+    @property
+    def members_version(self) -> int:
+        """A number that grows with every change of `members`."""
+        return self._get(lambda c: c.members_version)
 
-    def owner(self, key: str | bytes, *, tags: Mapping[str, str] | None = None) -> Member | None:
-        """Return the live member that owns a key, or None; see `gossip.Cluster.owner`."""
-        return self._get(lambda c: c.owner(key, tags=tags))
+    @property
+    def changes_version(self) -> int:
+        """The number of the newest change."""
+        return self._get(lambda c: c.changes_version)
 
-    def owners(
-        self, key: str | bytes, count: int, *, tags: Mapping[str, str] | None = None
-    ) -> list[Member]:
-        """Return a key's owner and its successors; see `gossip.Cluster.owners`."""
-        return self._get(lambda c: c.owners(key, count, tags=tags))
+    @property
+    def first_event_time(self) -> int:
+        """The Lamport time from which this member accepts events."""
+        return self._get(lambda c: c.first_event_time)
 
-    def changes(self, since: int = 0) -> list[Change]:
-        """Return the status changes with their evidence; see `gossip.Cluster.changes`."""
-        return self._get(lambda c: c.changes(since))
+    members = _reading(Cluster.members)
+    member = _reading(Cluster.member)
+    local_member = _reading(Cluster.local_member)
+    owner = _reading(Cluster.owner)
+    owners = _reading(Cluster.owners)
+    coordinate_of = _reading(Cluster.coordinate_of)
+    coordinates = _reading(Cluster.coordinates)
+    changes = _reading(Cluster.changes)
+    paths = _reading(Cluster.paths)
+    suspects = _reading(Cluster.suspects)
+    telemetry = _reading(Cluster.telemetry)
+    stats = _reading(Cluster.stats)
+    members_changed = _waiting(Cluster.members_changed)
+    changed = _waiting(Cluster.changed)
 
-    def paths(self) -> dict[str, ProbePath]:
-        """Return how each member answered our last probe."""
-        return self._get(lambda c: c.paths())
+    # Evidence and limits
 
-    def suspects(self) -> dict[str, Suspected]:
-        """Return the members under suspicion by name."""
-        return self._get(lambda c: c.suspects())
+    state_of = _reading(Cluster.state_of)
+    path_to = _reading(Cluster.path_to)
+    changes_of = _reading(Cluster.changes_of)
+    gone_for = _reading(Cluster.gone_for)
+    stalls = _reading(Cluster.stalls)
+    failed_incarnation = _reading(Cluster.failed_incarnation)
+    case_of = _reading(Cluster.case_of)
+    accused_by = _reading(Cluster.accused_by)
+    troubled_accusers = _reading(Cluster.troubled_accusers)
+    address_claim = _reading(Cluster.address_claim)
+    count = _reading(Cluster.count)
+    view_digest = _reading(Cluster.view_digest)
+    suspicion_timeout = _reading(Cluster.suspicion_timeout)
+    query_timeout = _reading(Cluster.query_timeout)
+    missing_events = _reading(Cluster.missing_events)
+    gossip_keys = _reading(Cluster.gossip_keys)
 
-    def telemetry(self) -> Telemetry:
-        """Return counters, gauges and samples for metrics."""
-        return self._get(lambda c: c.telemetry())
+    def last_changes(self) -> Mapping[str, Change]:
+        """Return each listed member's last change. It is a copy, since the loop goes on."""
+        return self._get(lambda c: dict(c.last_changes()))
 
-    def stats(self) -> dict[str, str]:
-        """Statistics and counters; see `gossip.Cluster.stats`."""
-        return self._get(lambda c: c.stats())
+    # Events
 
     @overload
     def subscribe(self, *, limit: int = ..., kinds: None = None) -> SyncSubscription[Event]: ...
@@ -458,7 +580,7 @@ class SyncCluster:
         A plain function runs in a worker thread and may use this cluster.
         """
 
-        async def register(cluster: Cluster) -> None:
+        def register(cluster: Cluster) -> None:
             cluster.on_event(name, handler, **options)
 
         options: dict[str, Any] = {"on_missed": on_missed, "latest": latest}
@@ -528,9 +650,5 @@ class SyncSubscription(Generic[_Item]):
 
     def close(self) -> None:
         """End the iteration after the queued events."""
-
-        async def end(_cluster: Cluster) -> None:
-            self._events.close()
-
         with contextlib.suppress(GossipError):  # closed with its cluster
-            self._cluster.call(end)
+            self._cluster.call(lambda _cluster: self._events.close())

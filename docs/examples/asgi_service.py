@@ -13,7 +13,6 @@ that must have one owner needs a lock: see docs/leader-election.md.
 
 import asyncio
 import base64
-import errno
 import json
 import os
 import re
@@ -24,11 +23,21 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
-from gossip import AskError, Cluster, Config, EventsMissed, MemberStatus, QueryReceived, UserEvent
+from gossip import (
+    AskError,
+    Cluster,
+    Config,
+    EventsMissed,
+    MemberStatus,
+    QueryReceived,
+    UserEvent,
+    Workers,
+)
 
 BIND = os.environ.get("POOL_BIND", "127.0.0.1")
 SEED_PORT = int(os.environ.get("POOL_SEED_PORT", "7950"))
-SEEDS = os.environ.get("POOL_SEEDS", f"{BIND}:{SEED_PORT}").split(",")
+PORTS = range(SEED_PORT, SEED_PORT + 32)
+SEEDS = os.environ.get("POOL_SEEDS", "").split(",")
 KEY_FILE = os.environ.get("POOL_KEY_FILE")
 KEYS = (base64.b64decode(Path(KEY_FILE).read_text()),) if KEY_FILE else ()
 
@@ -59,11 +68,11 @@ class Shard:
             if len(self.items) > MAX_ITEMS:
                 del self.items[next(iter(self.items))]
         expires_at, value = self.items.get(key, (now, None))
-        return json.dumps(value if now < expires_at else None).encode()
+        item = {"owner": self.cluster.config.name, "value": value if now < expires_at else None}
+        return json.dumps(item).encode()
 
     async def maintain(self) -> None:
-        """Join the pool. Then keep dropping the keys that have moved, and publishing the rest."""
-        await self.cluster.retry_join(SEEDS)  # the cluster goes on trying the seeds afterwards
+        """Keep dropping the keys that have moved, and publishing the rest."""
         while True:
             me = self.cluster.local_member()
             if moved := [key for key in self.items if self.cluster.owner(key, tags=ROLE) != me]:
@@ -87,23 +96,14 @@ class Shard:
 @asynccontextmanager
 async def running_member(name: str) -> AsyncIterator[Cluster]:
     """Run a member and its shard. With Starlette or FastAPI, enter this in your ``lifespan``."""
-    config = Config.lan(name, bind=BIND, port=SEED_PORT, keys=KEYS, label="items", tags=ROLE)
-    try:
-        await (cluster := Cluster(config)).start()
-    except OSError as error:
-        if error.errno != errno.EADDRINUSE:
-            raise
-        await (cluster := Cluster(config.replace(port=0))).start()  # another worker is the seed
-    try:
-        async with asyncio.TaskGroup() as group:
-            shard = Shard(cluster)
-            tasks = [group.create_task(shard.follow_drops()), group.create_task(shard.maintain())]
-            yield cluster
-            for task in tasks:
-                task.cancel()
-        await cluster.leave()  # the keys move at once, instead of after a failure is detected
-    finally:
-        await cluster.close()
+    config = Config.lan(name, bind=BIND, keys=KEYS, label="items", tags=ROLE, tombstone_timeout=300)
+    cluster = Cluster(config, workers=Workers(PORTS, SEEDS))
+    shard = Shard(cluster)  # before the start, because calls arrive as soon as it has joined
+    async with cluster, asyncio.TaskGroup() as group:
+        tasks = [group.create_task(shard.follow_drops()), group.create_task(shard.maintain())]
+        yield cluster
+        for task in tasks:
+            task.cancel()
 
 
 async def answer(cluster: Cluster, scope: Message, receive: Receive) -> tuple[int, Message]:
@@ -122,11 +122,9 @@ async def answer(cluster: Cluster, scope: Message, receive: Receive) -> tuple[in
         body, more = body + message.get("body", b""), message.get("more_body", False)
         if len(body) > MAX_BODY or message["type"] == "http.disconnect":
             return 400, {"error": f"the body is incomplete or longer than {MAX_BODY} bytes"}
-    if (owner := cluster.owner(item[1], tags=ROLE)) is None:
-        return 503, {"error": "no worker is alive"}
     request = [item[1], body.decode(errors="replace") if scope["method"] == "PUT" else None]
-    value = await cluster.ask(owner.name, "item", json.dumps(request).encode(), timeout=2)
-    return 200, {"owner": owner.name, "value": json.loads(value)}
+    found = await cluster.ask_owner(item[1], "item", json.dumps(request).encode(), tags=ROLE)
+    return 200, json.loads(found)
 
 
 async def app(scope: Message, receive: Receive, send: Callable[[Message], Awaitable[None]]) -> None:
@@ -148,7 +146,7 @@ async def app(scope: Message, receive: Receive, send: Callable[[Message], Awaita
         cluster = scope["state"]["cluster"]
         try:
             status, fields = await answer(cluster, scope, receive)
-        except AskError as error:  # for example, the owner has died and is not yet declared failed
+        except AskError as error:  # for example, the owner died during the call
             status, fields = 503, {"error": str(error)}
         body = json.dumps({"worker": cluster.config.name, **fields}).encode()
         headers = [(b"content-type", b"application/json"), (b"content-length", b"%d" % len(body))]

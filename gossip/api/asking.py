@@ -7,12 +7,15 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections import defaultdict
 from contextlib import suppress
 from contextvars import copy_context
+from copy import copy
 from math import ceil
 from typing import TYPE_CHECKING
 
-from gossip.arguments import checked_payload, checked_text
+from gossip.api.running import MAX_DEPTH, call_depth
+from gossip.arguments import checked_payload, checked_seconds, checked_text
 from gossip.driver.channel import IDLE_TIMEOUT, MAX_CHANNELS, Channel
 from gossip.errors import (
     AnswerLostError,
@@ -28,8 +31,10 @@ from gossip.errors import (
     WireError,
 )
 from gossip.events import MemberStatus
+from gossip.system.dialing import PortClosedError
 from gossip.system.tasks import Tasks
-from gossip.wire.ask import AskAnswer, AskRequest, AskState
+from gossip.wire.ask import IS_CLOSING, IS_EXPIRED, AskAnswer, AskRequest, AskState
+from gossip.wire.frames import HEAD_SIZE, frame_size
 from gossip.wire.limits import ASK_PAYLOAD_MAX, NAME_MAX, RECORD_MAX, U32_MAX
 from gossip.wire.messages import Ack, ErrorReply, Ping, UserMessage
 from gossip.wire.serf import decode_serf
@@ -55,7 +60,9 @@ logger = logging.getLogger(__name__)
 MAX_ASKING = 1024
 """Open calls to all members. More are refused."""
 MAX_SENT = 64
-"""Calls to one member that have been sent. Others wait for their turn."""
+"""Calls of one depth to one member that have been sent. Others wait for their turn."""
+_INTERNAL = -1
+"""Stands for the depth of the library's own calls, which must not wait for slow handlers."""
 
 _ERRORS: dict[AskState, tuple[type[AskError], str]] = {
     AskState.NO_HANDLER: (NoHandlerError, "has no handler for {query!r}"),
@@ -71,6 +78,8 @@ class _Line:
 
     Attributes:
         error: why it could not be opened.
+        pinged_at: when the ping that opens it was sent.
+        slots: limit the sent calls, by depth.
         calls: how many calls use it or wait for it.
         sent: the calls that wait for an answer. None says that the request will not run.
     """
@@ -81,7 +90,8 @@ class _Line:
         self.channel: Channel | None = None
         self.error: GossipError | None = None
         self.settled = asyncio.Event()
-        self.slots = asyncio.Semaphore(MAX_SENT)
+        self.pinged_at = 0.0
+        self.slots = defaultdict[int, asyncio.Semaphore](lambda: asyncio.Semaphore(MAX_SENT))
         self.calls = self.number = 0
         self.sent: dict[int, asyncio.Future[AskAnswer | GossipError | None]] = {}
 
@@ -120,6 +130,7 @@ class Asking:
         self._stats = stats
         self._tasks = Tasks(logger)
         self._lines: dict[str, _Line] = {}  # those that take new calls; the last used is last
+        self._retired: dict[_Line, None] = {}  # those that only finish their calls
         self._pacing = asyncio.Lock()
         self._calls = 0
         self._closed = False
@@ -152,12 +163,16 @@ class Asking:
             return answer.payload
         if answer is None or self._closed:
             raise GossipError("the cluster is closed")
+        if answer.payload == IS_CLOSING:
+            raise _gone(f"member {name!r} is closing")
         kind, text = _ERRORS[answer.state]
-        raise kind(f"member {name!r} {text.format(query=query, timeout=timeout)}")
+        raise kind(f"member {name!r} {text.format(query=query, timeout=round(timeout, 3))}")
 
     def member_failed(self, name: str) -> None:
         """End the calls to a member, which would otherwise wait for their timeouts."""
-        if line := self._lines.pop(name, None):
+        if name in self._lines:
+            self._retire(self._lines[name])
+        for line in [line for line in self._retired if line.name == name]:
             kind = AnswerLostError if line.settled.is_set() else MemberUnavailableError
             line.end(kind(f"member {name!r} failed during the call"))
 
@@ -172,13 +187,14 @@ class Asking:
 
     def _request(self, query: str, payload: bytes, timeout: float) -> AskRequest:
         payload = checked_payload("payload", payload)
-        if not 0 < timeout <= U32_MAX // 1000:
-            raise ValueError(f"timeout {timeout} is not above 0 and at most {U32_MAX // 1000} s")
+        if checked_seconds("timeout", timeout) > U32_MAX // 1000:
+            raise ValueError(f"timeout {timeout} exceeds the limit of {U32_MAX // 1000} s")
         if len(payload) > ASK_PAYLOAD_MAX:
             raise TooLargeError(f"{len(payload)} bytes exceed the limit of {ASK_PAYLOAD_MAX}")
         if len(query.encode("utf-8", "surrogateescape")) > NAME_MAX:
             raise TooLargeError(f"the query name exceeds the limit of {NAME_MAX} bytes")
-        return AskRequest(b"", 0, self._config.name, query, ceil(timeout * 1000), payload)
+        timeout_ms = ceil(timeout * 1000)
+        return AskRequest(b"", 0, self._config.name, query, timeout_ms, payload, None, call_depth())
 
     def _line_to(self, name: str) -> _Line:
         member = self._member(name)
@@ -206,7 +222,10 @@ class Asking:
         """Give a line no new calls, and close it after its last one."""
         if self._lines.get(line.name) is line:
             del self._lines[line.name]
-        if not line.calls:
+        if line.calls:
+            self._retired[line] = None
+        else:
+            self._retired.pop(line, None)
             line.end(None)
 
     def _end(self, line: _Line, error: GossipError | None) -> None:
@@ -220,15 +239,30 @@ class Asking:
             await line.settled.wait()
             result: AskAnswer | GossipError | None = line.error
             if line.channel is not None:
-                async with line.slots:
+                async with self._slots_for(line, request):
                     result = await self._send(line, line.channel, request, deadline)
         finally:
             line.calls -= 1
             if self._lines.get(line.name) is not line or len(self._lines) > self._max_channels:
                 self._retire(line)
         if isinstance(result, GossipError):
-            raise type(result)(*result.args)  # several calls share it
-        return result
+            raise copy(result)  # several calls share it
+        if result is None or result.state is AskState.ANSWERED:
+            return result
+        is_expired = result.payload == IS_EXPIRED
+        if is_expired or result.state is AskState.TIMED_OUT:
+            # We still wait, so the two clocks have drifted apart. A new channel aligns them.
+            self._retire(line)
+        return None if is_expired else result
+
+    def _slots_for(self, line: _Line, request: AskRequest) -> asyncio.Semaphore:
+        if request.name in self._answering.internal:
+            return line.slots[_INTERNAL]
+        slots = line.slots[request.depth]
+        if request.depth == MAX_DEPTH and slots.locked():
+            self._stats["asks_over_limit"] += 1
+            raise BusyError(f"{MAX_SENT} deeply nested calls to member {line.name!r} are open")
+        return slots
 
     async def _send(
         self, line: _Line, channel: Channel, request: AskRequest, deadline: float
@@ -242,7 +276,9 @@ class Asking:
                 return None
             line.number = number = line.number + 1
             request.session, request.number = channel.session, number
-            request.timeout_ms = max(ceil((deadline - loop.time()) * 1000), 0)
+            now = loop.time()
+            request.timeout_ms = max(ceil((deadline - now) * 1000), 0)
+            request.sent_ms = int((now - line.pinged_at) * 1000)
             channel.write(request)
         received, line.sent[number] = channel.received, loop.create_future()
         try:
@@ -267,6 +303,8 @@ class Asking:
             self._end(line, None)
         except AskError as error:
             self._end(line, error)
+        except PortClosedError as error:
+            self._end(line, _gone(f"no connection to member {line.name!r}: {error}"))
         except (EOFError, OSError, WireError) as error:
             if isinstance(error, WireError):
                 self._stats[f"streams_refused_{error.layer}"] += 1
@@ -279,11 +317,14 @@ class Asking:
         try:
             nonce = self._nonce()
             ping = Ping(0, line.name, channel=nonce).encode()
+            line.pinged_at = asyncio.get_running_loop().time()
             writer.write(self._codec.encode(ping, dialer=True, may_compress=False))
             message = await self._first_answer(reader)
             match decode_serf(message.payload) if isinstance(message, UserMessage) else message:
                 case AskAnswer(session, 0, AskState.ANSWERED) if session.startswith(nonce):
                     return Channel(reader, writer, self._codec, session, self._pacing)
+                case AskAnswer(state=AskState.BUSY, payload=reason) if reason == IS_CLOSING:
+                    raise _gone(f"member {line.name!r} is closing")
                 case AskAnswer(state=AskState.BUSY):
                     raise BusyError(f"member {line.name!r} has too many callers")
                 case Ack():
@@ -299,11 +340,12 @@ class Asking:
 
     async def _first_answer(self, reader: asyncio.StreamReader) -> Message:
         """Read the answer to the ping. It is no frame if the member takes no calls."""
-        answer, size = StreamReader(self._codec, dialer=True), 0
+        answer = StreamReader(self._codec, dialer=True)
+        received = b""
         with suppress(ConnectionResetError):
-            while size < RECORD_MAX and (data := await reader.read(RECORD_MAX)):
+            while data := await reader.read(_rest_of_answer(received)):
                 answer.feed(data)
-                size += len(data)
+                received += data
                 while answer.busy:
                     if (message := answer.read()) is not None:
                         return message
@@ -315,3 +357,19 @@ class Asking:
             self._retire(line)
         else:
             channel.later(IDLE_TIMEOUT, self._close_if_idle, line, channel, line.number)
+
+
+def _rest_of_answer(received: bytes) -> int:
+    """Return how many bytes to read. `AskState.CLOSING` may follow, and must stay for the channel."""
+    if len(received) < HEAD_SIZE:
+        return HEAD_SIZE - len(received)
+    size = RECORD_MAX
+    with suppress(WireError):
+        size = min(frame_size(received[:HEAD_SIZE]), RECORD_MAX)
+    return size - len(received)
+
+
+def _gone(message: str) -> MemberUnavailableError:
+    error = MemberUnavailableError(message)
+    error.is_gone = True
+    return error

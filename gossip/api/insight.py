@@ -152,6 +152,13 @@ class PoolInsight(PoolView):
         """Return a member's state. Unlike its status, this may be suspect."""
         return self.node.journal.state(name)
 
+    def gone_for(self, name: str) -> float:
+        """Return seconds since a member failed, left or began to leave; 0 if alive or unknown."""
+        member = self.node.members.get(name)
+        if member is None or member.status is MemberStatus.ALIVE:
+            return 0.0
+        return max(self._clock() - self.node.driver_time(member.gone_at), 0.0)
+
     def changes_of(self, name: str) -> list[Change]:
         """Return the kept changes of one member, oldest first."""
         return self.node.journal.of(name)

@@ -12,7 +12,7 @@ from hashlib import blake2b
 from typing import TYPE_CHECKING
 from weakref import WeakValueDictionary
 
-from gossip.arguments import checked_payload, checked_text
+from gossip.arguments import checked_payload, checked_seconds, checked_text
 from gossip.errors import (
     AskTimeoutError,
     ConfigError,
@@ -101,8 +101,7 @@ class MemberData:
 
     async def data_of(self, name: str, timeout: float) -> bytes:  # noqa: ASYNC109 - the member gets it too
         """Return a member's data; see `gossip.Cluster.data_of`."""
-        if not timeout > 0:
-            raise ValueError(f"timeout {timeout} is not a positive number of seconds")
+        checked_seconds("timeout", timeout)
         if (data := self._known(checked_text("member name", name))) is not None:
             return data
         try:  # one fetch at a time, so that callers who wait find its result in the cache

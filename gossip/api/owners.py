@@ -16,7 +16,7 @@ from hashlib import blake2b
 from typing import TYPE_CHECKING
 from zlib import crc32
 
-from gossip.arguments import checked_payload, checked_tags
+from gossip.arguments import checked_tags
 from gossip.events import MemberStatus
 
 if TYPE_CHECKING:
@@ -122,7 +122,9 @@ class Owners:
             selection.update(self._members)
         if isinstance(key, str):
             return selection.walk(crc32(key.encode("utf-8", "surrogateescape")), count)
-        return selection.walk(crc32(checked_payload("a key that is not str", key)), count)
+        if not isinstance(key, bytes | bytearray | memoryview):
+            raise TypeError(f"key is {type(key).__name__}, not str or bytes")
+        return selection.walk(crc32(bytes(key)), count)
 
     def _select(self, tags: dict[str, str]) -> _Selection:
         if len(self._selections) >= MAX_SELECTIONS:

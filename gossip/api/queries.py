@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-import inspect
 import logging
 from collections import deque
-from collections.abc import Awaitable
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Self, TypeAlias
+from typing import TYPE_CHECKING, Self, TypeAlias
 
+from gossip.api.running import Caller, NoThreadError, Run, is_cancelled
 from gossip.arguments import checked_text
 from gossip.errors import GossipError, LimitError
 from gossip.events import QueryAck, QueryAnswer, QueryReceived, QueryReply
@@ -20,12 +18,12 @@ from gossip.wire.query_outcome import QueryOutcome, QueryState
 
 if TYPE_CHECKING:
     from collections import Counter
-    from collections.abc import AsyncIterator, Callable
+    from collections.abc import AsyncIterator, Awaitable, Callable
     from types import TracebackType
 
     from gossip.serf.node import Node
 
-__all__ = ["QueryHandler", "QueryHandlers", "QueryReplies", "QueryRun", "unsent"]
+__all__ = ["HANDLER_THREADS", "QueryHandler", "QueryHandlers", "QueryReplies", "QueryRun", "unsent"]
 
 logger = logging.getLogger(__name__)
 
@@ -34,7 +32,7 @@ MAX_BUFFERED_BYTES = 4 * 1024 * 1024
 MAX_HANDLING = 64
 """Queries being handled at a time; further ones are not answered, and counted."""
 HANDLER_THREADS = 4
-"""Threads for handlers that are plain functions."""
+"""The default number of threads for handlers that are plain functions."""
 SLOW_SHARE = 0.25
 """Share of a query's time after which its sender is told that a handler is still running."""
 
@@ -139,6 +137,7 @@ class QueryHandlers:
     runs in a thread, and a late result is discarded.
 
     Attributes:
+        caller: runs them, also for calls.
         internal: the handlers of internal queries that the core passes on, by name.
         others: further handlers. Each starts a run for a query, or returns None if it is not its.
         is_subscribed: whether a subscriber may answer queries with a given name.
@@ -151,7 +150,10 @@ class QueryHandlers:
         wake: Callable[[], None],
         clock: Callable[[], float],
         stats: Counter[str],
+        *,
+        threads: int = HANDLER_THREADS,
     ) -> None:
+        self.caller = Caller(threads, "gossip-query", clock)
         self.internal: dict[str, QueryHandler] = {}
         self.others: list[Callable[[QueryReceived], QueryRun | None]] = []
         self.is_subscribed: Callable[[str], bool] = lambda _name: False
@@ -163,9 +165,6 @@ class QueryHandlers:
         self._handlers: dict[str, QueryHandler] = {}
         self._tasks = Tasks(logger)
         self._running = 0
-        self._threads: ThreadPoolExecutor | None = None
-        self._free_threads = asyncio.Semaphore(HANDLER_THREADS)
-        self._in_threads: set[asyncio.Future[Any]] = set()
 
     def register(self, name: str, handler: QueryHandler) -> None:
         """Register the handler for a query name, replacing any earlier one.
@@ -198,16 +197,7 @@ class QueryHandlers:
     async def close(self) -> None:
         """Stop handling; threads that still run are left to end by themselves."""
         await self._tasks.cancel()
-        for run in self._in_threads:
-            run.cancel()
-        if self._threads is not None:
-            self._threads.shutdown(wait=False, cancel_futures=True)
-
-    def _thread_ended(self, run: asyncio.Future[Any]) -> None:
-        self._in_threads.remove(run)
-        self._free_threads.release()
-        if not run.cancelled():
-            run.exception()  # or asyncio would log that of a late run
+        self.caller.close()
 
     def _handled(self, _task: object) -> None:
         self._running -= 1
@@ -229,21 +219,28 @@ class QueryHandlers:
         answer = None
         try:
             async with limit:
-                answer = await self.call(handler, query)
+                answer = await self.caller.call(handler, query, Run(deadline=query.deadline))
             if answer is None:
                 return QueryOutcome(QueryState.NO_ANSWER)
             await self._respond(query, answer)
+        except NoThreadError:
+            self._stats["queries_unhandled"] += 1
+            return QueryOutcome(QueryState.BUSY)
         except GossipError as error:
             logger.warning("query %r is not answered: %s", query.name, error)
             if answer is not None:
                 return unsent(error)
-        except Exception as error:  # application errors must not stop the cluster
+        except (Exception, asyncio.CancelledError) as error:  # must not stop the cluster
+            if is_cancelled(error):
+                raise
             if isinstance(error, TimeoutError) and limit.expired():
+                self._stats["handlers_timed_out"] += 1
                 logger.warning("query %r is not answered: its handler is too slow", query.name)
                 return QueryOutcome(QueryState.TIMED_OUT)
             logger.exception("query %r is not answered: its handler failed", query.name)
         else:
             return QueryOutcome(QueryState.ANSWERED)
+        self._stats["handlers_failed"] += 1
         return QueryOutcome(QueryState.FAILED)
 
     async def _report(self, query: QueryReceived, runs: list[QueryRun]) -> None:
@@ -270,24 +267,6 @@ class QueryHandlers:
         with suppress(GossipError):  # the cluster is closing
             self._usable().report_query(query.ltime, query.id, outcome.flags, self._clock())
             self._wake()
-
-    async def call(self, handler: QueryHandler, query: QueryReceived) -> bytes | None:
-        """Return a handler's result. A plain function runs in a thread."""
-        answer: bytes | Awaitable[bytes | None] | None
-        if inspect.iscoroutinefunction(handler):
-            answer = handler(query)
-        else:
-            # Wait here: the executor's queue would keep the payloads of cancelled runs.
-            await self._free_threads.acquire()
-            if self._threads is None:
-                self._threads = ThreadPoolExecutor(HANDLER_THREADS, "gossip-query")
-            run = asyncio.get_running_loop().run_in_executor(self._threads, handler, query)
-            self._in_threads.add(run)
-            run.add_done_callback(self._thread_ended)
-            await asyncio.wait([run])  # a cancellation does not free the thread
-            answer = run.result()
-        # A plain function can return an awaitable too.
-        return await answer if isinstance(answer, Awaitable) else answer
 
 
 def unsent(error: GossipError) -> QueryOutcome:

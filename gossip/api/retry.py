@@ -61,12 +61,14 @@ class Joiner:
 
     Attributes:
         log: receives the lines about seeds.
+        default_ports: set before `start`, the ports of a seed that names none. By default, ours.
         is_wanting: returns whether the program misses a member that the seeds may lead to. They
             are then tried as often as by a lone member.
     """
 
     def __init__(self, usable: Callable[[], Node], wake: Callable[[], None]) -> None:
         self.log = logger
+        self.default_ports: Sequence[int] = ()
         self.is_wanting: Callable[[], bool] = lambda: False
         self._usable = usable
         self._wake = wake
@@ -88,7 +90,7 @@ class Joiner:
         self._node, self._history, self._clock = node, history, machine.clock
         self._new_dice = machine.dice
         self._port = node.config.port or node.config.advertise_port or DEFAULT_PORT
-        self._resolver = Resolver(self._port)
+        self._resolver = Resolver(*self.default_ports or [self._port])
         self._is_running = True
 
     async def close(self) -> None:
@@ -207,6 +209,10 @@ class Joiner:
             self._calls.remove(call)
             self._paced_calls -= paced
             self._update_seeds()
+
+    def skip_old_events(self) -> None:
+        """As a newcomer, skip the pool's old events even if a member dials first."""
+        self._node.skip_old_events(self._is_newcomer(), self._clock())
 
     def keep(self, seeds: Iterable[str]) -> None:
         """Stay joined to these seeds instead of the earlier ones."""

@@ -282,6 +282,10 @@ class Node:
             self._departure = Departure(self, self._left)
             self._departure.begin(self.enter(now))
 
+    def repeat_farewell(self, ports: Sequence[int], _now: float) -> None:
+        """See `gossip.swim.membership.Membership.repeat_farewell`."""
+        self.membership.repeat_farewell(ports)
+
     def force_leave(
         self,
         name: str,

@@ -259,6 +259,17 @@ class Membership(Outbox):
         self.prober.stop()
         self.handle_dead(Dead(self.own.incarnation, self.config.name, self.config.name), None, now)
 
+    def repeat_farewell(self, ports: Sequence[int]) -> None:
+        """If we have said farewell, say it again: to the members, and to these ports of our host.
+
+        A node that joins during a leave can learn of us after the first farewell has passed it by.
+        """
+        if self.leaving:
+            message = Dead(self.own.incarnation, self.config.name, self.config.name).encode()
+            self.send_to_all(message)
+            for port in ports:
+                self.send_packet([message], (self.own.info.address[0], port))
+
     # Sending
 
     def send(

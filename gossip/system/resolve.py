@@ -54,10 +54,13 @@ class Lookup(NamedTuple):
 
 
 class Resolver:
-    """Looks up seeds side by side. Callers that ask for the same seed share one lookup."""
+    """Looks up seeds side by side. Callers that ask for the same seed share one lookup.
 
-    def __init__(self, default_port: int) -> None:
-        self._default_port = default_port
+    A seed without a port stands for each of `default_ports`.
+    """
+
+    def __init__(self, *default_ports: int) -> None:
+        self._default_ports = default_ports
         self._running: dict[str, asyncio.Task[Lookup]] = {}
         self._slots = asyncio.Semaphore(MAX_LOOKUPS)
 
@@ -76,9 +79,14 @@ class Resolver:
 
     async def _look_up(self, seed: str) -> Lookup:
         try:
-            is_name = not _is_ip(parse_seed(seed, self._default_port)[1])
+            _, host, given_port = parse_seed(seed, 0)
+            ports = [given_port] if given_port else self._default_ports
+            is_name = not _is_ip(host)
             async with self._slots if is_name else nullcontext(), asyncio.timeout(LOOKUP_TIMEOUT):
-                return Lookup(await resolve(seed, self._default_port))
+                found = await resolve(seed, ports[0])
+            if len(ports) > 1:  # the first ports first, since a join tries only so many
+                found = [(ip, port) for port in ports for ip, _ in found]
+            return Lookup(found)
         except ConfigError as error:
             reason = str(error)
         except OSError as error:

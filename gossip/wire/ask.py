@@ -24,10 +24,21 @@ from gossip.wire.codec import FieldError, decode_text, pack_large, unpack
 from gossip.wire.limits import ASK_PAYLOAD_MAX, NAME_MAX, SESSION_MAX, U32_MAX, U64_MAX
 from gossip.wire.messages import field_error
 
-__all__ = ["FOR_REPORTS", "AskAnswer", "AskRequest", "AskState", "decode_ask"]
+__all__ = [
+    "FOR_REPORTS",
+    "IS_CLOSING",
+    "IS_EXPIRED",
+    "AskAnswer",
+    "AskRequest",
+    "AskState",
+    "decode_ask",
+]
 
 FOR_REPORTS: Final = b"reports:"
 """Begins the nonce of a channel for `gossip.api.reports`. Members that take no calls accept it too."""
+IS_CLOSING: Final = b"closing"
+IS_EXPIRED: Final = b"expired"
+"""Reasons in the payload of `AskState.BUSY`. 0.4.0 would take a new state to mean that the handler ran."""
 _TYPE: Final = b"\x42"
 _REQUEST, _ANSWER = 0, 1
 _LAYER: Final = "ask"
@@ -48,7 +59,12 @@ class AskState(IntEnum):
 
 @dataclass(slots=True)
 class AskRequest:
-    """Asks for one run of the handler for `name`, which may take `timeout_ms`."""
+    """Asks for one run of the handler for `name`, which may take `timeout_ms`.
+
+    Attributes:
+        sent_ms: when it was sent, counted from the caller's ping. It is None from 0.4.0.
+        depth: how many handlers wait for it; see `gossip.api.running`. It is sent with `sent_ms`.
+    """
 
     session: bytes
     number: int
@@ -56,11 +72,14 @@ class AskRequest:
     name: str
     timeout_ms: int
     payload: bytes
+    sent_ms: int | None = None
+    depth: int = 0
 
     def encode(self) -> bytes:
         """Write the message with its Serf type byte."""
         head = [_REQUEST, self.session, self.number, self.source, self.name]
-        return _TYPE + pack_large([*head, self.timeout_ms, self.payload])
+        tail = () if self.sent_ms is None else (self.sent_ms, self.depth)
+        return _TYPE + pack_large([*head, self.timeout_ms, self.payload, *tail])
 
 
 @dataclass(slots=True)
@@ -90,13 +109,16 @@ def decode_ask(body: bytes) -> AskRequest | AskAnswer:
         match unpack(body, _LAYER)[0]:
             case [
                 0, bytes(session), int(number), bytes(source), bytes(name), int(timeout),
-                bytes(payload), *_,
+                bytes(payload), *tail,
             ] if (
                 _fits(session, number, payload)
                 and max(len(source), len(name)) <= NAME_MAX
                 and 0 <= timeout <= U32_MAX
             ):  # fmt: skip
                 names = decode_text(source, b"Source"), decode_text(name, b"Name")
+                match tail:
+                    case [int(sent), int(depth), *_] if sent >= 0 and depth >= 0:
+                        return AskRequest(session, number, *names, timeout, payload, sent, depth)
                 return AskRequest(session, number, *names, timeout, payload)
             case [1, bytes(session), int(number), int(state), bytes(payload), *_]:
                 if _fits(session, number, payload):

@@ -203,6 +203,8 @@ def _ask(message: AskRequest | AskAnswer) -> dict[str, Any]:
     if isinstance(message, AskRequest):
         name = "askRequest"
         body |= {"From": message.source, "Name": message.name, "TimeoutMs": message.timeout_ms}
+        if message.sent_ms is not None:
+            body |= {"SentMs": message.sent_ms, "Depth": message.depth}
     else:
         name, body["State"] = "askAnswer", message.state.name.lower()
     return {"serf_name": name, "body": body | {"Payload": message.payload.hex()}}

@@ -411,7 +411,7 @@ def _frames() -> list[bytes]:
 
 def _asks() -> list[bytes]:
     return [
-        AskRequest(RUN, 1, "ann", "resize", 5000, b"image").encode(),
+        AskRequest(RUN, 1, "ann", "resize", 5000, b"image", 20, 1).encode(),
         AskAnswer(RUN, 1, AskState.ANSWERED, b"smaller").encode(),
         AskAnswer(RUN, 0, AskState.CLOSING).encode(),
     ]

@@ -25,7 +25,7 @@ class Cache:
         self.service = importlib.util.module_from_spec(spec)
         spec.loader.exec_module(self.service)
         self.service.BIND = "0.0.0.0"
-        self.service.SEEDS = [f"{name}:{self.service.SEED_PORT}" for name in MACHINES]
+        self.service.SEEDS = MACHINES
         self.pool, self.workers, self.lives = pool, {}, count()
         for machine in MACHINES:
             pool.spawn(machine, partial(self.run, machine))

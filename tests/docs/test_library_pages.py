@@ -40,7 +40,11 @@ print("three members", flush=True)
 time.sleep(600)
 """
     with Ports() as ports:
-        command = [sys.executable, "-c", example.replace("17950", str(ports.take())) + worker]
+        command = [
+            sys.executable,
+            "-c",
+            example.replace("17950", str(ports.take_range(32)[0])) + worker,
+        ]
         workers = [Process(name, command, log=tmp_path / name) for name in "abc"]
         async with workers[0], workers[1], workers[2]:
             await eventually(

@@ -130,6 +130,21 @@ Config.lan("one", prot=7946)
 Config.wan("one", port="7946")
 Config.local("one", probe_interval=None)
 Config.lan("one").replace(nam="two")
+
+from gossip import AskEror
+from gossip import QueryReceived, SyncCluster
+
+
+async def answer(query: QueryReceived) -> bytes:
+    return b""
+
+
+def serve(cluster: SyncCluster) -> None:
+    cluster.on_query("q", answer)
+    assert_type(cluster.ask(cluster.local_member(), "q"), bytes)
+    assert_type(cluster.call(lambda c: c.rejoining), bool)
+    assert_type(cluster.call(lambda c: c.join([])), int)
+    cluster.ask_owner("key", "q", tag={})
 """
 
 
@@ -152,4 +167,6 @@ def test_a_type_checker_finds_the_mistakes_of_a_program(tmp_path: Path) -> None:
         ('Config.wan("one", port="7946")', "arg-type"),
         ('Config.local("one", probe_interval=None)', "arg-type"),
         ('Config.lan("one").replace(nam="two")', "call-arg"),
+        ("from gossip import AskEror", "attr-defined"),
+        ('    cluster.ask_owner("key", "q", tag={})', "call-arg"),
     ], done.stdout + done.stderr

@@ -142,6 +142,7 @@ pull_messages = st.one_of(
 
 ask_messages = st.one_of(
     st.builds(AskRequest, payloads, u64, names, texts, u32, payloads),
+    st.builds(AskRequest, payloads, u64, names, texts, u32, payloads, u64, u32),
     st.builds(AskAnswer, payloads, u64, st.sampled_from(AskState), payloads),
 )
 

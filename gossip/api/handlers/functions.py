@@ -8,10 +8,8 @@ the receipts apply those rules instead.
 from __future__ import annotations
 
 import asyncio
-import inspect
 import logging
 from collections import Counter
-from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from hashlib import blake2b
 from traceback import format_exception_only
@@ -23,6 +21,7 @@ from gossip.api.handlers.ids import KnownIds
 from gossip.api.handlers.journal import RunJournal
 from gossip.api.handlers.outcomes import FAILED, HANDLED, RECEIVED, RUNNING, failure
 from gossip.api.handlers.runner import HandlerOptions, Runner
+from gossip.api.running import Caller, ExitError, Run, is_cancelled
 from gossip.arguments import checked_text
 from gossip.consul_events import (
     EVENT_PREFIX,
@@ -75,8 +74,13 @@ class EventHandlers:
     """The application's handlers, by event name. `folder` stores their progress, if it is given."""
 
     def __init__(
-        self, cluster: PoolView, folder: Path | None, is_leaving: Callable[[], bool]
+        self,
+        cluster: PoolView,
+        folder: Path | None,
+        is_leaving: Callable[[], bool],
+        stats: Counter[str],
     ) -> None:
+        self._stats = stats
         self._cluster = cluster
         self._is_leaving = is_leaving
         self._files = ProgressFiles(folder.parent, folder.name) if folder else ProgressFiles(None)
@@ -99,7 +103,7 @@ class EventHandlers:
             handler.replace(given, services)
         else:
             node = self._cluster.config.name
-            self._handlers[given.name] = _Handler(given, services, node, self._ids)
+            self._handlers[given.name] = _Handler(given, services, node, self._ids, self._stats)
 
     async def open(self) -> None:
         """Load the progress files of the previous start."""
@@ -186,15 +190,22 @@ class _Handler:
     """The handler for one name. It has a runner and a reader once it has started."""
 
     def __init__(
-        self, given: Registration, services: list[Service], node: str, ids: KnownIds
+        self,
+        given: Registration,
+        services: list[Service],
+        node: str,
+        ids: KnownIds,
+        stats: Counter[str],
     ) -> None:
         self.given, self.services = given, services
         self.runner: Runner | None = None
         self.reader: EventReader | None = None
-        self.call: asyncio.Task[None] | None = None
+        self.call: asyncio.Task[object] | None = None
         self._node = node
         self._ids = ids
-        self._thread = ThreadPoolExecutor(1, "gossip-event")  # it starts at first use
+        self._stats = stats
+        # A thread of its own: it holds up no other handler, and may keep an SQLite connection.
+        self._caller = Caller(1, "gossip-event")
         self._damaged: UserEvent | None = None
 
     def replace(self, given: Registration, services: list[Service]) -> None:
@@ -203,7 +214,7 @@ class _Handler:
             self.runner.change(given.options)
 
     def close(self) -> None:
-        self._thread.shutdown(wait=False, cancel_futures=True)
+        self._caller.close()
         if self.runner is not None and self.reader is not None:
             self.runner.holdup.close()
             self.reader.close()
@@ -252,35 +263,19 @@ class _Handler:
 
     async def _call(self, function: Callable[[Any], object], argument: object) -> Receipt:
         # In a task of its own, a function cannot change the reader's context or cancel the reader.
-        self.call = asyncio.create_task(self._run(function, argument))
+        self.call = asyncio.create_task(self._caller.call(function, argument, Run()))
         try:
             await self.call
         except (Exception, asyncio.CancelledError) as error:
-            task = asyncio.current_task()
-            if isinstance(error, asyncio.CancelledError) and task and task.cancelling():
+            if is_cancelled(error):
                 raise
+            self._stats["handlers_failed"] += 1
             log.exception("event handler failed event=%s", Value(self.given.name))
+            raised = error.__cause__ if isinstance(error, ExitError) else error
             # The text may hold secrets, and a receipt goes to any member that asks.
-            text = "".join(format_exception_only(error)) if self.given.send_error else ""
-            return failure(text or type(error).__name__)
+            text = "".join(format_exception_only(raised)) if self.given.send_error else ""
+            return failure(text or type(raised).__name__)
         return HANDLED
-
-    async def _run(self, function: Callable[[Any], object], argument: object) -> None:
-        result: object
-        if inspect.iscoroutinefunction(function):
-            result = function(argument)
-        else:
-            loop = asyncio.get_running_loop()
-            result = await loop.run_in_executor(self._thread, _in_thread, function, argument)
-        if inspect.isawaitable(result):  # a plain function can return one too
-            await result
-
-
-def _in_thread(function: Callable[[Any], object], argument: object) -> object:
-    try:
-        return function(argument)
-    except StopIteration as error:  # a future cannot carry it, and would never end
-        raise RuntimeError("the handler raised StopIteration") from error
 
 
 def _identity(name: str) -> str:

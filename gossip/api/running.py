@@ -1,0 +1,188 @@
+"""Runs the application's handlers, for queries, calls and events alike.
+
+Two rules hold for every run:
+
+* Whatever the handler raises reaches the caller as an `Exception`. asyncio would stop its loop at a
+  `SystemExit`, and a future that is given a `StopIteration` never ends.
+* A run never waits for something that its own callers hold. The application's calls have *depth* 0,
+  the calls that their handlers make have depth 1, and so on. Each depth has its own threads here and
+  its own slots in `gossip.api.asking`. With shared ones, `put` could take all threads of two members
+  while it waits for the other one's `copy`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import threading
+import time
+from collections import defaultdict
+from collections.abc import Awaitable
+from contextvars import ContextVar
+from dataclasses import dataclass
+from math import inf
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from gossip.system.threads import DaemonThreads
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+__all__ = [
+    "CURRENT_RUN",
+    "MAX_DEPTH",
+    "Caller",
+    "ExitError",
+    "NoThreadError",
+    "Run",
+    "call_depth",
+    "is_cancelled",
+]
+
+MAX_DEPTH = 3
+"""Deeper calls count as this deep. They share their threads and slots, so they never wait for one."""
+
+
+class ExitError(Exception):
+    """A handler raised something that is no `Exception`, such as `SystemExit`. That is the cause."""
+
+
+class NoThreadError(Exception):
+    """A plain handler did not run, because it got no thread in time."""
+
+
+@dataclass(slots=True, eq=False)
+class Run:
+    """One run of a handler, which must not begin after `deadline`."""
+
+    depth: int = 0
+    deadline: float = inf
+    has_begun: bool = False
+    has_ended: bool = False
+
+
+CURRENT_RUN: ContextVar[Run | None] = ContextVar("gossip_run", default=None)
+"""The run that the current task or thread works for. A `SyncCluster` passes it on to its loop."""
+
+
+def call_depth() -> int:
+    """Return the depth of a call that is made now."""
+    run = CURRENT_RUN.get()
+    if run is None or run.has_ended:  # a task that outlives its handler holds nothing
+        return 0
+    return min(run.depth + 1, MAX_DEPTH)
+
+
+def is_cancelled(error: BaseException) -> bool:
+    """Whether the current task was cancelled. A handler may also raise that error by itself."""
+    task = asyncio.current_task()
+    return isinstance(error, asyncio.CancelledError) and task is not None and task.cancelling() > 0
+
+
+class _Outcome(NamedTuple):
+    result: object = None
+    error: Exception | None = None
+
+
+class Caller:
+    """Calls handlers: a coroutine function on the loop, and a plain one in a thread.
+
+    Args:
+        threads: how many plain handlers of one depth may run at a time.
+        name: names the threads.
+        clock: the time of the deadlines.
+    """
+
+    def __init__(
+        self, threads: int, name: str, clock: Callable[[], float] = time.monotonic
+    ) -> None:
+        self._clock = clock
+        self._threads = DaemonThreads(threads * (MAX_DEPTH + 1), name)
+        self._free = defaultdict[int, asyncio.Semaphore](lambda: asyncio.Semaphore(threads))
+        self._in_threads: dict[asyncio.Future[_Outcome], Run] = {}
+
+    async def call(self, handler: Callable[[Any], object], argument: object, run: Run) -> Any:
+        """Return a handler's result. Each run needs a task of its own.
+
+        Raises:
+            NoThreadError: the handler did not run.
+            Exception: the handler raised it.
+            asyncio.CancelledError: the task was cancelled, or a coroutine raised this by itself.
+        """
+        CURRENT_RUN.set(run)
+        try:
+            if inspect.iscoroutinefunction(handler):
+                run.has_begun = True
+                return await handler(argument)
+            result = await self._call_plain(handler, argument, run)
+            # A plain function can return an awaitable too.
+            return await result if isinstance(result, Awaitable) else result
+        except (Exception, asyncio.CancelledError, GeneratorExit):
+            raise
+        except BaseException as error:
+            is_main = threading.current_thread() is threading.main_thread()
+            if isinstance(error, KeyboardInterrupt) and is_main:
+                raise  # Ctrl-C is meant for the program, whatever runs at that moment
+            raise _as_exception(error) from error
+        finally:
+            run.has_ended = True
+
+    def close(self) -> None:
+        """Leave the threads that still run to end by themselves."""
+        for job in self._in_threads:
+            job.cancel()
+        self._threads.shutdown()
+
+    async def _call_plain(
+        self, handler: Callable[[Any], object], argument: object, run: Run
+    ) -> object:
+        free = self._free[run.depth]
+        if run.depth == MAX_DEPTH and free.locked():
+            raise NoThreadError("all threads are busy")
+        await free.acquire()  # the executor's queue would keep the payloads of cancelled runs
+        try:
+            job = self._submit(handler, argument, run)
+        except NoThreadError:
+            free.release()
+            raise
+        await asyncio.wait([job])  # a cancellation does not free the thread
+        result, error = job.result()
+        if error is not None:
+            raise error
+        return result
+
+    def _submit(
+        self, handler: Callable[[Any], object], argument: object, run: Run
+    ) -> asyncio.Future[_Outcome]:
+        if self._clock() > run.deadline:  # after a stall, a free thread can overtake the timeout
+            raise NoThreadError("no thread was free in time")
+        loop = asyncio.get_running_loop()
+        try:
+            job = loop.run_in_executor(self._threads, _in_thread, handler, argument, run)
+        except RuntimeError as error:
+            raise NoThreadError(str(error)) from error
+        run.has_begun = True
+        self._in_threads[job] = run
+        job.add_done_callback(self._thread_ended)
+        return job
+
+    def _thread_ended(self, job: asyncio.Future[_Outcome]) -> None:
+        self._free[self._in_threads.pop(job).depth].release()
+
+
+def _in_thread(handler: Callable[[Any], object], argument: object, run: Run) -> _Outcome:
+    CURRENT_RUN.set(run)
+    try:
+        return _Outcome(handler(argument))
+    except BaseException as error:  # noqa: BLE001 - passed to the caller
+        return _Outcome(error=_as_exception(error))
+
+
+def _as_exception(error: BaseException) -> Exception:
+    """Return an exception that coroutines and futures pass on like any other."""
+    if isinstance(error, Exception) and not isinstance(error, StopIteration):
+        return error
+    kind = RuntimeError if isinstance(error, StopIteration) else ExitError  # as a coroutine does
+    wrapped = kind(f"the handler raised {type(error).__name__}")
+    wrapped.__cause__ = error
+    return wrapped

@@ -1,0 +1,150 @@
+"""Plain handlers on real threads: whatever they do, the member goes on."""
+
+import asyncio
+import subprocess
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+
+import pytest
+
+import gossip
+from gossip import Config, QueryReceived, QueryState, SyncCluster
+from gossip.api import answering
+from simulations.local.wait import eventually
+from tests.support.driver import address
+
+
+def member(name, **options):
+    return SyncCluster(Config.lan(name, bind="127.0.0.1", port=0, suspicion_mult=60), **options)
+
+
+@pytest.fixture
+def pair():
+    with member("a", handler_threads=1) as a, member("b", handler_threads=1) as b:
+        a.join([address(b)])
+        b.join([address(a)])
+        yield a, b
+
+
+@pytest.mark.parametrize(
+    "error", [StopIteration, SystemExit, KeyboardInterrupt, GeneratorExit, asyncio.CancelledError]
+)
+def test_whatever_a_handler_raises_fails_only_that_run(pair, error):
+    a, b = pair
+
+    def fail(_):
+        raise error
+
+    b.on_query("fail", fail)
+    b.on_event("fail", fail)
+    b.on_query("ping", lambda _: b"pong")
+
+    with pytest.raises(gossip.HandlerFailedError):
+        a.ask("b", "fail", timeout=60)
+    assert a.deliver("fail", timeout=60, handled=True).members["b"].state == "failed"
+    assert a.ask(a.member("b"), "ping", timeout=60) == b"pong"
+
+
+def test_handlers_that_hold_all_threads_can_call_each_other(pair):
+    a, b = pair
+    both = threading.Barrier(2, timeout=60)
+
+    def put(me, other, _query):
+        both.wait()
+        return me.ask(other, "copy", timeout=60)
+
+    for me, other in ((a, "b"), (b, "a")):
+        me.on_query("put", partial(put, me, other))
+        me.on_query("copy", lambda _: b"ok")
+
+    with ThreadPoolExecutor(16) as callers:
+        answers = callers.map(lambda name: a.ask(name, "put", timeout=60), "ab" * 8)
+
+    assert list(answers) == [b"ok"] * 16
+
+
+def test_a_deeply_nested_call_never_waits_for_a_thread(pair):
+    a, _ = pair
+
+    def descend(_query):
+        try:
+            return b"." + a.ask("a", "descend", timeout=60)
+        except gossip.BusyError:
+            return b"busy"
+
+    a.on_query("descend", descend)
+
+    assert a.ask("a", "descend", timeout=60) == b"...busy"
+
+
+def test_the_number_of_threads_is_a_setting():
+    together = threading.Barrier(12, timeout=60)
+    with member("a", handler_threads=12) as a, ThreadPoolExecutor(12) as callers:
+        a.on_query("meet", lambda _: bytes([together.wait()]))
+
+        assert len(set(callers.map(lambda _: a.ask("a", "meet", timeout=60), range(12)))) == 12
+
+
+async def test_a_call_that_got_no_thread_before_the_close_did_not_run(pair, monkeypatch):
+    monkeypatch.setattr(answering, "DRAIN_TIMEOUT", 0)
+    a, b = pair
+    gate = threading.Event()
+    b.on_query("hang", lambda _: gate.wait(60))
+    calls = (asyncio.to_thread(a.ask, "b", "hang", timeout=60) for _ in range(2))
+    errors = asyncio.gather(*calls, return_exceptions=True)
+    await eventually(lambda: b.stats().get("asks_received") == "2", within=30)
+
+    b.close()
+    gate.set()
+
+    assert set(map(type, await errors)) == {gossip.AnswerLostError, gossip.MemberUnavailableError}
+
+
+def test_a_sync_cluster_responds_and_gives_outcomes(pair):
+    a, b = pair
+    b.on_query("load", lambda _: 1 / 0)
+    queries = a.subscribe(kinds=(QueryReceived,))
+    with ThreadPoolExecutor(1) as thread:
+        asking = thread.submit(a.query, "load", outcomes=True, timeout=5)
+        a.respond(queries.get(60), b"low")
+
+    assert asking.result() == [gossip.QueryAnswer("a", b"low")]
+    assert asking.result().outcomes["b"].state is QueryState.FAILED
+    assert a.call(lambda c: c.state_of("b")) is a.state_of("b")
+
+
+AFTER_MAIN = """
+import atexit, threading
+from gossip import Config, SyncCluster
+
+a = SyncCluster(Config.lan("a", bind="127.0.0.1", port=0))
+a.on_query("ping", lambda _: b"pong")
+a.on_query("hang", lambda _: threading.Event().wait())
+a.on_event("flush", lambda _: None)
+a.start()
+
+def use():
+    print(a.ask("a", "ping", timeout=60), a.deliver("flush", timeout=60, handled=True).complete)
+
+def serve():
+    threading.main_thread().join()
+    print(a.join([f"localhost:{a.local_address[1]}"]))
+    try:
+        a.ask("a", "hang", timeout=0.2)
+    except TimeoutError:
+        use()
+
+atexit.register(use)
+threading.Thread(target=serve).start()
+"""
+
+
+def test_handlers_outlive_the_main_thread_and_do_not_hold_up_the_exit():
+    done = subprocess.run(
+        [sys.executable, "-c", AFTER_MAIN], capture_output=True, text=True, timeout=100, check=True
+    )
+
+    assert done.stdout.splitlines() == ["1", "b'pong' True", "b'pong' True"], done.stderr
+    assert "Traceback" not in done.stderr

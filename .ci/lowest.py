@@ -26,6 +26,7 @@ LEFT_OUT = {
     "py-consul",
     "pyyaml",
     "ruff",
+    "setuptools",
     "uvicorn",
 }
 """Packages that the selected tests do not need."""

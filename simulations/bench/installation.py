@@ -10,8 +10,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 from unittest import mock
 
+import gossip
 from simulations.bench.participant import RELEASE
-from simulations.peers.release import PACKAGES, release_command
+from simulations.peers.release import release_command
 
 if TYPE_CHECKING:
     import argparse
@@ -57,6 +58,7 @@ def installed(options: argparse.Namespace) -> Iterator[Sequence[str]]:
         command = release_command(options.release, Path(release)) if compared else ()
         # As pip does. An agent that compiles a module at first use takes more time and memory.
         os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
-        for folder in (Path(release), *(ROOT / package for package in PACKAGES)):
+        library = Path(gossip.__file__).parent  # in a wheel, it is not beside the others
+        for folder in (Path(release), library, ROOT / "agent", ROOT / "simulations"):
             compileall.compile_dir(folder, quiet=2)
         yield command

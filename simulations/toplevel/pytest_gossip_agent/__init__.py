@@ -15,7 +15,7 @@ import sys
 from functools import cache
 from importlib import import_module
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
-from importlib.util import find_spec
+from importlib.util import find_spec, spec_from_file_location
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -32,7 +32,13 @@ PREFIX = "gossip_agent_"
 """The alias prefix for a shadowed package."""
 _FOLDER = Path(__file__).resolve().parents[1]
 ROOT = _FOLDER.parents[1] if _FOLDER.parts[-2:] == ("simulations", "toplevel") else _FOLDER
-"""The folder with our packages: ``site-packages``, or the source of an editable install."""
+"""``site-packages``, or the source of an editable install."""
+
+
+def _folder_of(package: str) -> Path:
+    """Return where our `package` is. A wheel has two of them in a private folder; see setup.py."""
+    private = ROOT / "gossip-agent-packages" / package
+    return private if private.is_dir() else ROOT / package
 
 
 @cache
@@ -44,7 +50,7 @@ def hidden(package: str) -> bool:
     module = sys.modules.get(package)
     spec = find_spec(package) if module is None else module.__spec__
     folders = (spec.submodule_search_locations if spec else None) or []
-    if ROOT / package not in [Path(folder).resolve() for folder in folders]:
+    if _folder_of(package) not in [Path(folder).resolve() for folder in folders]:
         return True
     return package != "gossip" and hidden("gossip")
 
@@ -85,7 +91,7 @@ class _Finder:
         if inside:
             spec = PathFinder.find_spec(name, path)
         else:
-            spec = PathFinder.find_spec(package, [str(ROOT)])
+            spec = spec_from_file_location(package, _folder_of(package) / "__init__.py")
         if spec is None or spec.origin is None:
             return spec
         found = ModuleSpec(name, _Loader(name, spec.origin), origin=spec.origin)

@@ -1,0 +1,33 @@
+"""The one step of the build that pyproject.toml cannot express.
+
+Many projects have a package called ``agent`` or ``simulations``, and pip lets one distribution
+overwrite the files of another. A wheel therefore holds these two packages in a private folder.
+A ``.pth`` file adds it to the path, for ``python -m`` and for type checkers.
+An editable install does not run this step.
+"""
+
+from pathlib import Path
+
+from setuptools import setup
+from setuptools.command.install_lib import install_lib
+
+PRIVATE = "gossip-agent-packages"
+"""The packages of simulations/toplevel/ repeat this name, because each must work alone."""
+PATH_FILE = "zz-gossip-agent.pth"
+"""These files are read in alphabetical order. Type checkers should see other projects first."""
+
+
+class InstallPrivately(install_lib):
+    """Arranges the files of a wheel."""
+
+    def run(self) -> None:
+        """Move the packages only after the build: build/ may hold those of an earlier release."""
+        super().run()
+        site = Path(self.install_dir)
+        (site / PRIVATE).mkdir()
+        for package in ("agent", "simulations"):
+            (site / package).rename(site / PRIVATE / package)
+        (site / PATH_FILE).write_text(f"import gossip_agent_path\n{PRIVATE}\n")
+
+
+setup(cmdclass={"install_lib": InstallPrivately})

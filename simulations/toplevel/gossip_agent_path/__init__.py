@@ -1,0 +1,84 @@
+"""Let a project's own ``agent`` or ``simulations`` take precedence over ours.
+
+A wheel keeps ours in a private folder near the end of `sys.path`; see setup.py. That position is not
+enough. Python would still prefer ours to an editable project that is found by an import hook, to
+a later entry of the path, and to a package without an ``__init__.py``.
+
+Our ``.pth`` file imports this module at every start of Python. So at its top it imports only what is
+already loaded, which excludes `typing` and `__future__`.
+
+PYTEST_DONT_REWRITE: without this word, pytest warns that the module was imported before it started.
+"""
+
+import sys
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from importlib.machinery import ModuleSpec
+
+__all__: list[str] = []
+
+PRIVATE = "gossip-agent-packages"
+
+
+class _PrivateFolder:
+    """The path entry finder of the private folder. It has no say about any other entry."""
+
+    def __init__(self, entry: str) -> None:
+        if not _is_private(entry):
+            raise ImportError("not our folder")  # Python then tries the next path hook
+        self._folder = entry
+        self._asking: set[str] = set()
+
+    def find_spec(self, name: str, _target: object = None) -> "ModuleSpec | None":
+        """Return our package of this name, unless it would hide another project's code."""
+        if name not in {"agent", "simulations"} or name in self._asking:
+            return None
+        from importlib.machinery import FileFinder, SourceFileLoader  # noqa: PLC0415 - see above
+
+        self._asking.add(name)  # another finder may search the path, and so call us again
+        try:
+            others = _others(name)
+        finally:
+            self._asking.discard(name)
+        if any(_would_hide(f"{self._folder}/{name}", other) for other in others):
+            return None
+        return FileFinder(self._folder, (SourceFileLoader, [".py"])).find_spec(name)
+
+
+def _is_private(entry: object) -> bool:
+    return str(entry).endswith(PRIVATE)
+
+
+def _others(name: str) -> "list[ModuleSpec]":
+    """Return what Python would find under this name if we were not installed."""
+    from importlib.machinery import PathFinder  # noqa: PLC0415 - see above
+
+    found = [PathFinder.find_spec(name, [entry for entry in sys.path if not _is_private(entry)])]
+    if PathFinder in sys.meta_path:
+        # Python has already asked the earlier finders.
+        later = sys.meta_path[sys.meta_path.index(PathFinder) + 1 :]
+        found += [finder.find_spec(name, None) for finder in later if hasattr(finder, "find_spec")]
+    return [spec for spec in found if spec is not None]
+
+
+def _would_hide(ours: str, other: "ModuleSpec") -> bool:
+    """Return whether the package in the folder `ours` would hide code of `other`.
+
+    A folder without an ``__init__.py`` may hold only plans or an agent's data, and must not disable
+    ``python -m``. Our packages search such folders too, so only modules of the same name clash.
+    """
+    if other.loader is not None:
+        return True
+    from pathlib import Path  # noqa: PLC0415 - see above
+
+    names = {path.stem for path in Path(ours).iterdir()}
+    return any(
+        any(Path(folder).glob(pattern))
+        for folder in other.submodule_search_locations or ()
+        for name in names
+        for pattern in (f"{name}.py", f"{name}/**/*.py")
+    )
+
+
+sys.path_hooks.insert(0, _PrivateFolder)

@@ -1,0 +1,195 @@
+"""Our wheel, installed beside projects whose packages have the names of ours."""
+
+import fcntl
+import os
+import shutil
+import subprocess
+
+import pytest
+
+from agent.version import VERSION
+from tests import ROOT
+from tests.support.installed import Environment, build
+
+pytestmark = pytest.mark.slow
+
+OWN_MODULES = {
+    "agent/cli.py": "NAME = 'mine'\ndef main(): print(NAME)",
+    "simulations/local.py": "NAME = 'mine'",
+}
+OWN_PACKAGES = OWN_MODULES | {"agent/__init__.py": "", "simulations/__init__.py": ""}
+USE_OWN = "import agent.cli as a, simulations.local as s; assert a.NAME == s.NAME == 'mine'"
+USE_FIXTURE = """
+import pytest
+
+@pytest.mark.gossip_cluster(nodes=1)
+def test_virtual(gossip_cluster):
+    assert gossip_cluster.names
+
+@pytest.mark.gossip_cluster(kind="processes", nodes=1)
+def test_processes(gossip_cluster):
+    assert gossip_cluster.names
+"""
+
+
+def write(folder, files):
+    for name, text in files.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(text)
+
+
+def project(folder, files, kind="wheel", where=".", name="mine"):
+    write(folder / name / where, files)
+    (folder / name / "pyproject.toml").write_text(
+        f"project = {{name = '{name}', version = '0.1'}}\n"
+        f"tool.setuptools.packages.find.where = ['{where}']\n"
+    )
+    return build(kind, folder / name)
+
+
+def build_our_wheel(folder):
+    """Build it from the sdist, so that a file that is missing there fails the tests too."""
+    source = folder / "source"
+    ignored = shutil.ignore_patterns("__pycache__")
+    for package in ("agent", "gossip", "simulations"):
+        shutil.copytree(ROOT / package, source / package, ignore=ignored)
+    for name in ("pyproject.toml", "setup.py", "README.md", "LICENSE"):
+        shutil.copy(ROOT / name, source)
+    subprocess.run(["tar", "-xf", build("sdist", source), "-C", folder], check=True)
+    unpacked = folder / f"gossip_agent-{VERSION}"
+    write(unpacked, {"build/lib/agent/stale.py": ""})  # as `pip install .` of 0.4.0 leaves it
+    return build("wheel", unpacked)
+
+
+@pytest.fixture(scope="session")
+def wheel(tmp_path_factory):
+    """Built once for all workers."""
+    shared = tmp_path_factory.getbasetemp()
+    if "PYTEST_XDIST_WORKER" in os.environ:
+        shared = shared.parent
+    path = shared / f"gossip_agent-{VERSION}-py3-none-any.whl"
+    with (shared / "wheel.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not path.exists():
+            build_our_wheel(tmp_path_factory.mktemp("wheel")).rename(path)
+    return path
+
+
+@pytest.fixture
+def env(tmp_path):
+    return Environment(tmp_path)
+
+
+def assert_commands_work(env):
+    assert VERSION in env.run("gossip", "version")
+    assert "usage: gossip simulate" in env.run("gossip", "simulate", "agents", "--help")
+
+
+def assert_modules_run(env):
+    assert VERSION in env.run("python", "-m", "agent", "version")
+    assert "usage:" in env.run("python", "-m", "simulations", "agents", "--help")
+
+
+def assert_fixture_works(env, first="", **variables):
+    write(env.cwd, {"test_it.py": first + USE_FIXTURE})
+    assert "2 passed" in env.run("python", "-m", "pytest", "-Werror", **variables)
+
+
+def test_a_project_installed_after_us_works_and_can_be_removed(env, wheel, tmp_path):
+    env.install(wheel)
+    env.install(project(tmp_path, OWN_PACKAGES))
+
+    assert_commands_work(env)
+    assert_fixture_works(env, first=USE_OWN)
+
+    env.uninstall("mine")
+
+    assert_commands_work(env)
+    assert_modules_run(env)
+    assert_fixture_works(env)
+
+
+def test_a_project_installed_before_us_works_and_survives_our_removal(env, wheel, tmp_path):
+    env.unpack(project(tmp_path, OWN_PACKAGES))
+    before = set(env.site.iterdir())
+
+    env.install(wheel)
+
+    env.run("python", "-c", USE_OWN)
+    assert VERSION in env.run("gossip", "version")
+
+    env.uninstall("gossip-agent")
+
+    env.run("python", "-c", USE_OWN)
+    left = set(env.site.iterdir()) - before
+    assert not [
+        path for path in left if path.is_file() or any(path.iterdir())
+    ]  # pip keeps a folder
+
+
+@pytest.mark.parametrize(
+    ("where", "files"),
+    [("src", OWN_PACKAGES), (".", OWN_PACKAGES), (".", OWN_MODULES)],
+    ids=["src", "flat", "flat-without-init"],
+)
+def test_an_editable_project_keeps_its_packages(env, wheel, tmp_path, where, files):
+    env.unpack(wheel, project(tmp_path, files, "editable", where))
+
+    env.run("python", "-c", USE_OWN)
+    assert VERSION in env.run("python", "-c", "import gossip_agent_main as m; m.main()", "version")
+
+
+def test_we_give_way_only_to_code_that_we_would_hide(env, wheel):
+    env.unpack(wheel)
+    write(env.cwd, {"agent/config/a.json": "", "agent/mine.py": "", "simulations/plans/a.toml": ""})
+    write(env.cwd / "later", OWN_PACKAGES)
+    searches_again = "sys.meta_path.append(sys.meta_path[-1])"
+
+    assert_modules_run(env)
+    env.run("python", "-c", f"import sys; {searches_again}; import agent.mine, agent.version")
+    env.run("python", "-c", f"import sys; sys.path.append('later'); {USE_OWN}")
+
+
+def test_an_upgrade_leaves_only_names_of_our_own(env, wheel, tmp_path):
+    env.install(project(tmp_path, OWN_PACKAGES, name="gossip-agent"))  # the layout of 0.4.0
+    env.run("python", "-c", USE_OWN)
+
+    env.install(wheel)
+
+    assert VERSION in env.run("python", "-m", "agent", "version")
+    assert {path.name for path in env.site.iterdir() if "gossip" not in path.name} == {
+        "borrowed.pth"
+    }
+
+
+def test_a_start_of_python_loads_only_one_more_module(env, wheel):
+    program = "import sys; print(*sys.modules)"
+    before = env.run("python", "-c", program).split()
+
+    env.unpack(wheel)
+
+    assert set(env.run("python", "-c", program).split()) == {*before, "gossip_agent_path"}
+
+
+def test_a_type_checker_finds_the_simulations(env, wheel):
+    env.unpack(wheel)
+    program = "from simulations.local.python import LAUNCHER; reveal_type(LAUNCHER)"
+
+    assert 'str"' in env.run("python", "-m", "mypy", "--strict", "-c", program)
+
+
+def test_the_command_and_the_fixture_need_no_pth_file(env, wheel, tmp_path):
+    target = tmp_path / "target"
+
+    env.install("--target", target, wheel)
+
+    assert VERSION in env.run(target / "bin" / "gossip", "version", PYTHONPATH=str(target))
+    assert_fixture_works(env, PYTHONPATH=str(target))
+
+
+def test_a_project_with_another_gossip_can_still_run_its_tests(env, wheel):
+    env.unpack(wheel)
+    write(env.site, {"gossip/__init__.py": "NAME = 'mine'"})  # as PyPI's gossip overwrites it
+    write(env.cwd, {"test_it.py": "def test_it(): from gossip import NAME"})
+
+    assert "1 passed" in env.run("python", "-m", "pytest", "-Werror")

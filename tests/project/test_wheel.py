@@ -122,9 +122,8 @@ def test_a_project_installed_before_us_works_and_survives_our_removal(env, wheel
 
     env.run("python", "-c", USE_OWN)
     left = set(env.site.iterdir()) - before
-    assert not [
-        path for path in left if path.is_file() or any(path.iterdir())
-    ]  # pip keeps a folder
+    # pip keeps an empty folder.
+    assert not [path for path in left if path.is_file() or any(path.iterdir())]
 
 
 @pytest.mark.parametrize(

@@ -231,6 +231,9 @@ class Answering:
         deadline = run.deadline + SEND_TIMEOUT
         try:
             answer = await self._run(request, run)
+            if channel.has_room(len(answer.payload)):  # the usual case, which needs no timer
+                channel.write(answer)
+                return
             async with asyncio.timeout(deadline - self._clock()), channel.turn:
                 await channel.room(len(answer.payload))
                 channel.write(answer)

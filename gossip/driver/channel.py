@@ -60,6 +60,12 @@ class Channel:
         self.turn = asyncio.Lock()
         """Held around `room` and `write`, so that at most one large frame is buffered."""
 
+    def has_room(self, size: int) -> bool:
+        """Whether `size` bytes may be written at once, without `turn` and `room`."""
+        if size > STREAM_SLICE or self.turn.locked() or self._writer.is_closing():
+            return False
+        return not self._writer.transport.get_write_buffer_size()
+
     async def room(self, size: int = 0) -> None:
         """Wait until the peer has taken most of what was written, and `size` bytes may follow.
 

@@ -22,7 +22,6 @@ from simulations.bench.figure import Goal, Group, Quantity, Samples
 from simulations.bench.lab import Lab, to_stderr
 from simulations.bench.options import parse_comparison
 from simulations.bench.report import Report
-from simulations.campaign.plan import Plan
 from simulations.cluster.cluster import LocalCluster
 from simulations.cluster.observe import Observer
 from simulations.cluster.pool import Pool
@@ -33,6 +32,7 @@ from simulations.local.process import Process
 from simulations.local.python import python_module
 from simulations.local.usage import cpu_seconds, memory
 from simulations.local.wait import eventually
+from simulations.plans.plan import Plan
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable

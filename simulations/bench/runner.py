@@ -11,9 +11,9 @@ import sys
 from typing import TYPE_CHECKING, Any
 
 from simulations.bench.figure import Goal
-from simulations.campaign.plan import Plan, PlanError
 from simulations.cluster.experiment import run_processes
 from simulations.cluster.results.live import live_table
+from simulations.plans.plan import Plan, PlanError
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

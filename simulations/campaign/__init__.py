@@ -1,4 +1,4 @@
-"""Fault plans, the checkers of invariants, and campaigns that run both over many seeds.
+"""The checkers of our protocol's invariants, and campaigns that run random plans under them.
 
 It must not know real processes or reports.
 """

@@ -6,11 +6,11 @@ from dataclasses import replace
 from random import Random
 from typing import TYPE_CHECKING
 
-from simulations.campaign.plan import Step
+from simulations.plans.plan import Step
 from simulations.world.handlers import HANDLED_EVENT
 
 if TYPE_CHECKING:
-    from simulations.campaign.plan import Plan
+    from simulations.plans.plan import Plan
 
 __all__ = ["with_bursts"]
 

@@ -12,8 +12,8 @@ from gossip.swim.claims import ID_TAG
 from gossip.swim.members import Status
 from simulations.campaign.bounds import Bounds
 from simulations.campaign.failed import FailedMembers
-from simulations.campaign.plan import Step
 from simulations.campaign.whole import BecomesWhole
+from simulations.plans.plan import Step
 from simulations.world.watch import Checker
 from simulations.world.world import NotReachedError
 

@@ -17,10 +17,10 @@ from simulations.campaign.bursts import with_bursts
 from simulations.campaign.calm import Accuracy, Calm
 from simulations.campaign.checkers import CHECKERS
 from simulations.campaign.faults import Faults
-from simulations.campaign.maker import MEAN_GAP, Maker
 from simulations.campaign.moves import with_moves
-from simulations.campaign.plan import Plan, Step
 from simulations.campaign.strangers import reuse_steps
+from simulations.plans.maker import MEAN_GAP, Maker
+from simulations.plans.plan import Plan, Step
 from simulations.world.trace import Trace
 from simulations.world.watch import Watch
 from simulations.world.world import World

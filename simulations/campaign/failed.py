@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from gossip.events import MemberFailed, MemberStatus, OldFailure
-from simulations.campaign.plan import Step
+from simulations.plans.plan import Step
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -1,4 +1,4 @@
-"""Run the actions of a `simulations.campaign.plan` in a simulated world."""
+"""Run the actions of a `simulations.plans.plan` in a simulated world."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING
 from gossip.errors import ConfigError, GossipError, LimitError
 from gossip.wire.keyring import Keyring
 from gossip.wire.messages import Dead, Ping
-from simulations.campaign.active import CUTS, ActiveFaults, Fault, shortfall
-from simulations.campaign.plan import PlanError, select
 from simulations.campaign.poison import Poisoner
 from simulations.campaign.seeds import SeedName, is_newcomer
 from simulations.campaign.strangers import reuse_address
+from simulations.plans.active import CUTS, ActiveFaults, Fault, shortfall
+from simulations.plans.plan import PlanError, select
 from simulations.world.disk import Disk
 
 if TYPE_CHECKING:
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
     from gossip.swim.members import NodeInfo
     from gossip.wire.address import Address
-    from simulations.campaign.plan import Plan, Step
+    from simulations.plans.plan import Plan, Step
     from simulations.world.host import Host
     from simulations.world.world import World
 

@@ -7,10 +7,10 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from gossip.swim.claims import ID_TAG
-from simulations.campaign.plan import Step
+from simulations.plans.plan import Step
 
 if TYPE_CHECKING:
-    from simulations.campaign.plan import Plan
+    from simulations.plans.plan import Plan
 
 __all__ = ["NODE_ID", "with_moves"]
 

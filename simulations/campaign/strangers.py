@@ -5,7 +5,7 @@ from __future__ import annotations
 from random import Random
 from typing import TYPE_CHECKING, Any
 
-from simulations.campaign.plan import Step
+from simulations.plans.plan import Step
 
 if TYPE_CHECKING:
     from gossip.wire.keyring import Keyring

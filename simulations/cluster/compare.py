@@ -13,9 +13,9 @@ from simulations.cluster.virtual import run_virtual
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from simulations.campaign.plan import Plan
     from simulations.cluster.results.live import Row
     from simulations.cluster.results.record import Record
+    from simulations.plans.plan import Plan
 
 __all__ = ["compare_with_virtual"]
 

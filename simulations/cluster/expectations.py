@@ -13,10 +13,10 @@ from simulations.local.agent import ALIVE, FAILED, LEFT
 from simulations.local.program import Program
 
 if TYPE_CHECKING:
-    from simulations.campaign.plan import Plan, Step
     from simulations.cluster.observe import Observer
     from simulations.cluster.pool import Host, Pool
     from simulations.cluster.results.record import Record
+    from simulations.plans.plan import Plan, Step
 
 __all__ = ["Expectations"]
 

@@ -10,7 +10,6 @@ import signal
 from statistics import fmean
 from typing import TYPE_CHECKING
 
-from simulations.campaign.plan import PlanError
 from simulations.cluster.expectations import Expectations
 from simulations.cluster.faults import RealFaults, check, needs_machines, needs_mounts, needs_relay
 from simulations.cluster.network.machines import TUN, Router, private_mounts
@@ -23,12 +22,13 @@ from simulations.cluster.results.record import ONE_WAY, Record
 from simulations.local.ports import Ports
 from simulations.local.scratch import ScratchFolder
 from simulations.local.wait import eventually
+from simulations.plans.plan import PlanError
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Mapping
     from pathlib import Path
 
-    from simulations.campaign.plan import Plan, Step
+    from simulations.plans.plan import Plan, Step
 
 __all__ = ["Interrupted", "router_for", "run_processes"]
 

@@ -16,23 +16,23 @@ import socket
 from typing import TYPE_CHECKING, Final
 from urllib.parse import quote
 
-from simulations.campaign.active import Fault, shortfall
 from simulations.campaign.faults import stranger_packet
-from simulations.campaign.plan import PlanError
 from simulations.cluster.network.network import BY_RULES, BY_THE_RELAY
 from simulations.cluster.pool import check_settings
 from simulations.cluster.programs import check_executables
 from simulations.cluster.servers import check_servers
+from simulations.plans.active import Fault, shortfall
+from simulations.plans.plan import PlanError
 from simulations.world.disk import damaged
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Sequence
 
-    from simulations.campaign.plan import Plan, Step
     from simulations.cluster.network.network import Network
     from simulations.cluster.observe import Observer
     from simulations.cluster.pool import Host, Pool
     from simulations.cluster.results.record import Record
+    from simulations.plans.plan import Plan, Step
 
 __all__ = ["RealFaults", "check", "needs_machines", "needs_mounts", "needs_relay"]
 

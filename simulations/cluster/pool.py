@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Any, Final
 
 from gossip.wire.address import join_host_port
 from simulations.campaign.faults import FIRST_KEY
-from simulations.campaign.plan import PlanError, select
 from simulations.campaign.seeds import SEEDS
 from simulations.cluster.logs import Logs
 from simulations.cluster.network.machines import mount_memory
@@ -21,17 +20,18 @@ from simulations.cluster.servers import Servers
 from simulations.local.agent import DEFAULT_COMMAND, HOST, LocalAgent
 from simulations.local.program import Program
 from simulations.local.usage import cpu_seconds
+from simulations.plans.plan import PlanError, select
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
     from pathlib import Path
     from random import Random
 
-    from simulations.campaign.plan import Plan
     from simulations.cluster.network.machines import Machine, Router
     from simulations.cluster.observe import Observer
     from simulations.cluster.results.outcomes import ProgramRun
     from simulations.local.ports import Ports
+    from simulations.plans.plan import Plan
 
 __all__ = ["Host", "Pool", "check_settings"]
 

@@ -10,15 +10,15 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from simulations.campaign.plan import PlanError
-from simulations.campaign.plan_steps import step_place
 from simulations.cluster.results.outcomes import ProgramRun
+from simulations.plans.plan import PlanError
+from simulations.plans.steps import step_place
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from simulations.campaign.plan import Plan
     from simulations.local.program import Program
+    from simulations.plans.plan import Plan
 
 __all__ = ["NodeProgram", "check_executables", "search_path"]
 

@@ -6,19 +6,19 @@ import contextlib
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from simulations.campaign.plan import PlanError
 from simulations.local.wait import eventually
 from simulations.peers.find import PeerMissingError, find_peer
+from simulations.plans.plan import PlanError
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
     from pathlib import Path
 
-    from simulations.campaign.plan import Plan
     from simulations.cluster.logs import Logs
     from simulations.local.agent import LocalAgent
     from simulations.local.ports import Ports
     from simulations.peers.etcd import EtcdCluster, Place
+    from simulations.plans.plan import Plan
 
 __all__ = ["Servers", "check_servers"]
 

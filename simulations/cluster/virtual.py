@@ -22,7 +22,7 @@ from simulations.world.world import NotReachedError, World
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-    from simulations.campaign.plan import Plan, Step
+    from simulations.plans.plan import Plan, Step
     from simulations.world.host import Host
 
 __all__ = ["run_virtual"]

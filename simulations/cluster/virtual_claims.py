@@ -6,15 +6,15 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from gossip.events import UserEvent
-from simulations.campaign.plan import select
 from simulations.cluster.results.outcomes import Claim, Verdict
 from simulations.local.agent import ALIVE, FAILED, LEFT
+from simulations.plans.plan import select
 
 if TYPE_CHECKING:
     from random import Random
 
-    from simulations.campaign.plan import Step
     from simulations.cluster.results.record import Record
+    from simulations.plans.plan import Step
     from simulations.world.world import World
 
 __all__ = ["VirtualClaims"]

@@ -23,8 +23,6 @@ from simulations.campaign.campaign import (
     uncovered,
 )
 from simulations.campaign.checkers.deliveries import FIGURES
-from simulations.campaign.plan_file import save_plan
-from simulations.campaign.shorten import Shortening
 from simulations.commands.chaos import (
     SMALLEST,
     repeat_command,
@@ -43,6 +41,8 @@ from simulations.commands.terminal import (
     say_json,
 )
 from simulations.local.workers import in_processes
+from simulations.plans.file import save_plan
+from simulations.plans.shrink import Shortening
 from simulations.reports.tables import text_table
 
 if TYPE_CHECKING:

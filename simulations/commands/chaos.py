@@ -9,20 +9,20 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
 
-from simulations.campaign.chaos import START_TIME
-from simulations.campaign.plan import PlanError
-from simulations.campaign.plan_effects import faults_of, with_faults
-from simulations.campaign.plan_file import save_plan
-from simulations.campaign.shorten import Shortening
+from simulations.plans.chaos import START_TIME
+from simulations.plans.effects import faults_of, with_faults
+from simulations.plans.file import save_plan
+from simulations.plans.plan import PlanError
+from simulations.plans.shrink import Shortening
 from simulations.reports.junit import Case
 from simulations.reports.text import markdown, printable
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
-    from simulations.campaign.chaos import DrawnFault
-    from simulations.campaign.plan import Plan
     from simulations.cluster.results.record import Record
+    from simulations.plans.chaos import DrawnFault
+    from simulations.plans.plan import Plan
     from simulations.reports.document import Document
 
 __all__ = ["SMALLEST", "Search", "repeat_command", "shortening_progress", "shortening_result"]

@@ -13,8 +13,6 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from simulations.campaign.plan import NoEffectError, Plan, PlanError
-from simulations.campaign.plan_effects import check_effects
 from simulations.cluster.compare import compare_with_virtual
 from simulations.cluster.experiment import Interrupted, router_for, run_processes
 from simulations.cluster.results.cases import cases_of, pool_case
@@ -34,6 +32,8 @@ from simulations.commands.terminal import (
 )
 from simulations.local.program import earlier_log
 from simulations.local.scratch import ScratchFolder
+from simulations.plans.effects import check_effects
+from simulations.plans.plan import NoEffectError, Plan, PlanError
 from simulations.reports.document import discard
 from simulations.reports.junit import Case, write_junit
 from simulations.reports.text import printable

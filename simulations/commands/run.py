@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING
 
 from simulations.campaign.campaign import Result, run_plan
 from simulations.campaign.faults import refuse_commands
-from simulations.campaign.plan_effects import faults_of, with_faults
 from simulations.cluster.results.cases import cases_of
 from simulations.cluster.results.live import case_lines, record_lines
 from simulations.cluster.results.record import Record
@@ -32,6 +31,7 @@ from simulations.commands.terminal import (
     say_report,
     writable,
 )
+from simulations.plans.effects import faults_of, with_faults
 from simulations.reports.junit import Case, Excerpt
 from simulations.reports.text import printable
 
@@ -39,8 +39,8 @@ if TYPE_CHECKING:
     import argparse
     from collections.abc import Callable
 
-    from simulations.campaign.plan import Plan
     from simulations.commands.terminal import Subparsers
+    from simulations.plans.plan import Plan
 
 __all__ = ["add_to"]
 

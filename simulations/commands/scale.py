@@ -5,7 +5,6 @@ from __future__ import annotations
 import sys
 from typing import TYPE_CHECKING
 
-from simulations.campaign.plan import MAX_NODES
 from simulations.commands.terminal import (
     add_command,
     between,
@@ -13,6 +12,7 @@ from simulations.commands.terminal import (
     say,
     say_json,
 )
+from simulations.plans.plan import MAX_NODES
 from simulations.scenarios.support.scale import measure
 
 if TYPE_CHECKING:

@@ -25,8 +25,8 @@ if TYPE_CHECKING:
     import argparse
     from collections.abc import Sequence
 
-    from simulations.campaign.plan import Plan
     from simulations.commands.terminal import Subparsers
+    from simulations.plans.plan import Plan
     from simulations.reports.document import Document
     from simulations.reports.report import Part
 

@@ -10,7 +10,7 @@ from math import inf, nan
 from tempfile import TemporaryFile
 from typing import TYPE_CHECKING, TypeAlias
 
-from simulations.campaign.plan import ACTIONS
+from simulations.plans.plan import ACTIONS
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence

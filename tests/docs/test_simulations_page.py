@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from simulations.__main__ import main
-from simulations.campaign.plan import ACTIONS
+from simulations.plans.plan import ACTIONS
 from tests.support.pages import blocks, page, section
 from tests.support.prerequisites import require_machines, require_program
 

@@ -29,7 +29,7 @@ FLOORS = {
     ],
     "simulations": [
         "world local fuzz replay",
-        "virtual reports peers campaign",
+        "virtual reports peers plans campaign",
         "scenarios cluster model",
         "fixture consistency restarts incidents",
         "bench commands pytest_plugin __main__ toplevel",

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from simulations.campaign.plan import Plan, Step
 from simulations.cluster.faults import RealFaults
 from simulations.cluster.network.network import Network
 from simulations.cluster.observe import Observer
@@ -18,6 +17,7 @@ from simulations.cluster.pool import Host, Pool
 from simulations.cluster.results.record import Record
 from simulations.local.agent import LocalAgent
 from simulations.local.ports import Ports
+from simulations.plans.plan import Plan, Step
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

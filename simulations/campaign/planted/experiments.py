@@ -8,7 +8,7 @@ from random import Random
 from simulations.campaign.checkers import CHECKERS
 from simulations.campaign.faults import Faults
 from simulations.campaign.moves import NODE_ID
-from simulations.campaign.plan import Plan, Step
+from simulations.plans.plan import Plan, Step
 from simulations.world.network import Rejection
 from simulations.world.watch import Watch
 from simulations.world.world import World

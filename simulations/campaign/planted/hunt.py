@@ -11,7 +11,7 @@ from simulations.campaign.campaign import run_plan
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from simulations.campaign.plan import Plan
+    from simulations.plans.plan import Plan
 
 __all__ = ["MAX_SEEDS", "Planted", "hunt", "planted"]
 

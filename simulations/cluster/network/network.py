@@ -12,20 +12,20 @@ from collections import Counter
 from dataclasses import asdict, replace
 from typing import TYPE_CHECKING
 
-from simulations.campaign.active import CUTS, ActiveFaults
 from simulations.cluster.network.machines import RELAY_DEVICE
 from simulations.cluster.network.nftables import Among, Rule, packet_counts, replace_rules
 from simulations.local.process import Process
 from simulations.local.python import python_module
 from simulations.local.wait import eventually
+from simulations.plans.active import CUTS, ActiveFaults
 from simulations.world.network import Weather
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
     from pathlib import Path
 
-    from simulations.campaign.active import Fault
     from simulations.cluster.network.machines import Router
+    from simulations.plans.active import Fault
 
 __all__ = ["BY_RULES", "BY_THE_RELAY", "Network"]
 

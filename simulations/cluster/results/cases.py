@@ -17,9 +17,9 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
     from pathlib import Path
 
-    from simulations.campaign.plan import Plan, Step
     from simulations.cluster.results.outcomes import ProgramRun, Verdict
     from simulations.cluster.results.record import Record
+    from simulations.plans.plan import Plan, Step
 
 __all__ = ["cases_of", "expected", "has_failed", "pool_case", "summary"]
 

@@ -12,8 +12,8 @@ from simulations.cluster.results.record import ONE_WAY, figures
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from simulations.campaign.plan import Plan
     from simulations.cluster.results.record import Record
+    from simulations.plans.plan import Plan
 
 __all__ = ["COMPARED", "TOLERANCE", "WITHIN", "Comparison"]
 

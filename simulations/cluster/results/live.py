@@ -19,9 +19,9 @@ from simulations.reports.text import printable
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
-    from simulations.campaign.plan import Plan
     from simulations.cluster.results.comparison import Comparison
     from simulations.cluster.results.record import Record
+    from simulations.plans.plan import Plan
     from simulations.reports.junit import Case
 
 __all__ = ["Row", "case_lines", "comparison_lines", "live_table", "record_lines"]

@@ -13,8 +13,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
     from pathlib import Path
 
-    from simulations.campaign.plan import Step
     from simulations.cluster.results.outcomes import ProgramRun, Verdict
+    from simulations.plans.plan import Step
 
 __all__ = ["ONE_WAY", "Deed", "Fired", "Record", "figures"]
 

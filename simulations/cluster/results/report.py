@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from simulations.campaign.plan import ACTIONS
 from simulations.cluster.results.cases import cases_of, expected, summary
 from simulations.cluster.results.comparison import WITHIN
 from simulations.cluster.results.record import ONE_WAY, figures
 from simulations.cluster.results.shares import compared_plots, record_plots
 from simulations.cluster.results.story import lanes
+from simulations.plans.plan import ACTIONS
 from simulations.reports import plots
 from simulations.reports.document import Document
 from simulations.reports.tables import markdown_table
@@ -20,9 +20,9 @@ from simulations.reports.units import number, unit_of
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from simulations.campaign.plan import Plan
     from simulations.cluster.results.comparison import Comparison
     from simulations.cluster.results.record import Deed, Record
+    from simulations.plans.plan import Plan
     from simulations.reports.junit import Case
     from simulations.reports.scenario import Plot
 

@@ -13,8 +13,8 @@ from simulations.reports.units import unit_of
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
-    from simulations.campaign.plan import Plan
     from simulations.cluster.results.record import Record
+    from simulations.plans.plan import Plan
 
 __all__ = ["compared_plots", "record_plots"]
 

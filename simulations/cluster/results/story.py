@@ -13,9 +13,9 @@ from simulations.reports.text import shortened
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
-    from simulations.campaign.plan import Step
     from simulations.cluster.results.outcomes import ProgramRun, Verdict
     from simulations.cluster.results.record import Deed, Record
+    from simulations.plans.plan import Step
 
 __all__ = ["lanes", "steps"]
 

@@ -9,8 +9,8 @@ import pytest
 
 from simulations.__main__ import main
 from simulations.campaign.faults import Faults
-from simulations.campaign.plan import Plan
 from simulations.cluster.virtual import run_virtual
+from simulations.plans.plan import Plan
 from simulations.world.world import World
 
 NODE = "node-001"

@@ -6,11 +6,11 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from simulations.campaign.plan import Plan, PlanError
 from simulations.cluster.faults import check
 from simulations.cluster.results.record import figures
 from simulations.cluster.virtual import run_virtual
 from simulations.local.agent import FAILED
+from simulations.plans.plan import Plan, PlanError
 from tests import ROOT
 
 if TYPE_CHECKING:

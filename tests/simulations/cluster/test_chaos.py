@@ -8,15 +8,15 @@ import sys
 import pytest
 
 from simulations.__main__ import main
-from simulations.campaign.chaos import KINDS, START_TIME, draw
-from simulations.campaign.plan import Plan, Step
-from simulations.campaign.plan_effects import check_effects, faults_of, with_faults
-from simulations.campaign.plan_file import save_plan
-from simulations.campaign.shorten import Shortening
 from simulations.cluster.results.record import Record
 from simulations.cluster.virtual import run_virtual
 from simulations.commands import cluster
 from simulations.commands.campaign import on_all_cores
+from simulations.plans.chaos import KINDS, START_TIME, draw
+from simulations.plans.effects import check_effects, faults_of, with_faults
+from simulations.plans.file import save_plan
+from simulations.plans.plan import Plan, Step
+from simulations.plans.shrink import Shortening
 from simulations.reports import plots
 from tests.support.pages import blocks, section
 

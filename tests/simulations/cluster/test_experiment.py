@@ -16,10 +16,10 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from simulations.__main__ import main
-from simulations.campaign.plan import Plan, PlanError
 from simulations.cluster.experiment import run_processes
 from simulations.cluster.network.machines import Router
 from simulations.local.wait import eventually
+from simulations.plans.plan import Plan, PlanError
 from tests import ROOT
 from tests.support.prerequisites import require_machines, require_tun
 

@@ -8,7 +8,6 @@ from xml.etree import ElementTree as ET
 import pytest
 
 from simulations.__main__ import main
-from simulations.campaign.plan import Plan, PlanError
 from simulations.cluster import experiment
 from simulations.cluster.experiment import run_processes
 from simulations.cluster.faults import _IMPOSSIBLE
@@ -17,6 +16,7 @@ from simulations.cluster.virtual import run_virtual
 from simulations.commands import cluster as commands
 from simulations.commands.terminal import PLAN_FORMAT
 from simulations.local.agent import LocalAgent
+from simulations.plans.plan import Plan, PlanError
 from simulations.reports import plots
 from tests.simulations.cluster.test_programs import sh
 from tests.simulations.cluster.test_verdicts import (

@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from simulations.campaign.plan import Plan, PlanError
 from simulations.cluster.experiment import run_processes
 from simulations.cluster.logs import Logs
 from simulations.local.agent import ALIVE
 from simulations.local.program import LOG_LIMIT, Program, earlier_log
 from simulations.local.wait import eventually
+from simulations.plans.plan import Plan, PlanError
 from tests.simulations.cluster.test_experiment import a_plan, descendants_of, scratch, started  # noqa: F401 - a fixture
 from tests.support.prerequisites import require, require_machines
 

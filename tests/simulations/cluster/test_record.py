@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 import pytest
 
 from simulations.__main__ import main
-from simulations.campaign.plan import Plan
 from simulations.cluster.experiment import Interrupted
 from simulations.cluster.results.comparison import Comparison
 from simulations.cluster.results.live import Row, comparison_lines, live_table, record_lines
@@ -21,6 +20,7 @@ from simulations.cluster.results.report import (
 from simulations.cluster.results.story import lanes
 from simulations.commands import cluster as commands
 from simulations.local.agent import ALIVE, FAILED
+from simulations.plans.plan import Plan
 from simulations.reports.scenario import Lines
 from simulations.world.world import NotReachedError
 

@@ -11,7 +11,6 @@ import pytest
 
 from simulations.__main__ import main
 from simulations.campaign.campaign import plan_of, run_plan
-from simulations.campaign.plan import Plan
 from simulations.cluster.experiment import Interrupted
 from simulations.cluster.results.outcomes import ProgramRun, Verdict
 from simulations.cluster.results.record import Record
@@ -20,6 +19,7 @@ from simulations.cluster.virtual import run_virtual
 from simulations.commands import cluster as commands
 from simulations.local.agent import ALIVE
 from simulations.local.program import earlier_log
+from simulations.plans.plan import Plan
 from simulations.reports import plots
 
 NASTY = "$\\oops{$ <script>*a* `b` ![c](views.png) ]]> \x1b[2J\x00\uffff"

@@ -8,7 +8,7 @@ import re
 from dataclasses import dataclass, field
 
 from gossip import JoinError
-from simulations.campaign.plan import PlanError
+from simulations.plans.plan import PlanError
 
 
 def fault(do, nodes="", **fields):

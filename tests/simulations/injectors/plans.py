@@ -11,8 +11,8 @@ from functools import partial
 from pathlib import Path
 
 from simulations.campaign.faults import Faults
-from simulations.campaign.plan import Plan
 from simulations.cluster.experiment import Interrupted, run_processes
+from simulations.plans.plan import Plan
 from simulations.world.world import World
 from tests import ROOT
 from tests.simulations.injectors import probe

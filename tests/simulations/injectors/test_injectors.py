@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from simulations.__main__ import main
-from simulations.campaign.plan import Plan
+from simulations.plans.plan import Plan
 from tests import ROOT
 from tests.simulations.injectors import fixtures, plans
 from tests.simulations.injectors.cases import CASES, REFUSED, cases_of

@@ -10,8 +10,8 @@ from dataclasses import dataclass, replace
 from random import Random
 from typing import TYPE_CHECKING, Final, TypeAlias
 
-from simulations.campaign.maker import MEAN_GAP, Maker
-from simulations.campaign.plan_steps import PlanError, Step, names_in, select, suggestion
+from simulations.plans.maker import MEAN_GAP, Maker
+from simulations.plans.steps import PlanError, Step, names_in, select, suggestion
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
     from pathlib import Path
 
-    from simulations.campaign.plan import Plan
+    from simulations.plans.plan import Plan
 
 __all__ = ["save_plan"]
 

@@ -7,8 +7,8 @@ import pytest
 
 from simulations.__main__ import main
 from simulations.campaign.campaign import plan_of
-from simulations.campaign.plan import NoEffectError, Plan, select
-from simulations.campaign.plan_effects import check_effects
+from simulations.plans.effects import check_effects
+from simulations.plans.plan import NoEffectError, Plan, select
 from tests import ROOT
 
 

@@ -15,12 +15,12 @@ from dataclasses import dataclass, replace
 from functools import reduce
 from typing import TYPE_CHECKING
 
-from simulations.campaign.plan_steps import names_in
+from simulations.plans.steps import names_in
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Sequence
 
-    from simulations.campaign.plan import Step
+    from simulations.plans.plan import Step
     from simulations.world.network import Weather
 
 __all__ = ["CUTS", "ActiveFaults", "Fault", "shortfall"]

@@ -10,7 +10,7 @@ import pytest
 
 from simulations.campaign.campaign import plan_of
 from simulations.campaign.faults import Faults
-from simulations.campaign.plan import ACTIONS, Plan, PlanError, Step, select
+from simulations.plans.plan import ACTIONS, Plan, PlanError, Step, select
 
 if TYPE_CHECKING:
     from pathlib import Path

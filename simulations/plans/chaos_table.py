@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from random import Random
 from typing import TYPE_CHECKING, Any
 
-from simulations.campaign.chaos import DEFAULT_KINDS, check_kinds
-from simulations.campaign.plan_steps import (
+from simulations.plans.chaos import DEFAULT_KINDS, check_kinds
+from simulations.plans.steps import (
     PlanError,
     as_table,
     check_selector,

@@ -27,7 +27,7 @@ faults last until ``heal`` or the end of the plan. A time is a number of seconds
 such as "1m30s".
 
 ``[[programs]]`` are commands that run beside the agents. They need real processes.
-``[chaos]`` adds random faults, which `simulations.campaign.plan_effects.faults_of` draws.
+``[chaos]`` adds random faults, which `simulations.plans.effects.faults_of` draws.
 """
 
 from __future__ import annotations
@@ -44,8 +44,8 @@ from typing import TYPE_CHECKING, Any, Final
 from gossip.config import Config
 from gossip.errors import ConfigError
 from gossip.system.texts import decode_text
-from simulations.campaign.plan_chaos import Chaos
-from simulations.campaign.plan_steps import (
+from simulations.plans.chaos_table import Chaos
+from simulations.plans.steps import (
     ACTIONS,
     MAX_SECONDS,
     SELECTORS,
@@ -73,7 +73,7 @@ if TYPE_CHECKING:
 __all__ = ["ACTIONS", "NoEffectError", "Plan", "PlanError", "PlannedProgram", "Step", "select"]
 
 MAX_NODES = 100_000
-_PLANS: Final = Path(__file__).parents[1] / "plans"
+_PLANS: Final = Path(__file__).parent
 _TIMED_SETTINGS: Final = frozenset(f.name for f in fields(Config) if f.type in {"float", float})
 _PROGRAM_NAME: Final = re.compile(r"(?!earlier$)[A-Za-z0-9_-]{1,64}")
 """It becomes part of the name of a log, whose older half ends in ``.earlier.log``."""

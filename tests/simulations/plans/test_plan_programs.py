@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from simulations.campaign.plan import Plan, PlanError
+from simulations.plans.plan import Plan, PlanError
 
 APP = {"name": "app", "command": ["true"]}
 EXPECT = {"at": 1, "do": "expect", "nodes": "all"}

@@ -12,14 +12,14 @@ from math import inf
 from random import Random
 from typing import TYPE_CHECKING, Final
 
-from simulations.campaign.chaos import START_TIME, draw
-from simulations.campaign.plan_steps import NoEffectError, names_in, select
+from simulations.plans.chaos import START_TIME, draw
+from simulations.plans.steps import NoEffectError, names_in, select
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from simulations.campaign.chaos import DrawnFault, Spared
-    from simulations.campaign.plan import Plan, Step
+    from simulations.plans.chaos import DrawnFault, Spared
+    from simulations.plans.plan import Plan, Step
 
 __all__ = ["check_effects", "faults_of", "with_faults"]
 
@@ -140,7 +140,7 @@ class _Nodes:
                 yield key, selector, self._select(selector, step.program)
 
     def _select(self, selector: str, program: str = "") -> _Selection:
-        """Resolve a selector as `simulations.campaign.plan_steps.select` will."""
+        """Resolve a selector as `simulations.plans.steps.select` will."""
         known = [name for name in self._runs if not program or name in self._places[program]]
         if names := set(names_in(selector)):
             return _Selection(names.intersection(known), names.intersection(known))

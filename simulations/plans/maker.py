@@ -1,4 +1,4 @@
-"""The generator of random steps, for campaigns and for `simulations.campaign.chaos`."""
+"""The generator of random steps, for campaigns and for `simulations.plans.chaos`."""
 
 # ruff: noqa: D102 - each method is named after its action
 
@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from simulations.campaign.plan_steps import Step
+from simulations.plans.steps import Step
 
 if TYPE_CHECKING:
     import random

@@ -69,6 +69,8 @@ def check(plan: Plan) -> None:
 
 def needs_machines(plan: Plan) -> str:
     """The first step that needs network namespaces or mounts, as text; empty when none does."""
+    if plan.network == "isolated":
+        return 'network = "isolated"'
     for number, step in enumerate(plan.steps):
         if step.do in _ON_THE_NETWORK or step.do == "disk_full" or step.machine or step.new_address:
             extra = " of a machine" * step.machine + " with new_address" * step.new_address

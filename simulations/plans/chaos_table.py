@@ -10,13 +10,13 @@ from simulations.plans.chaos import DEFAULT_KINDS, check_kinds
 from simulations.plans.steps import (
     PlanError,
     as_table,
+    check_keys,
     check_selector,
     check_type,
     names_in,
     parse_seconds,
     parse_selector,
     select,
-    suggestion,
 )
 
 if TYPE_CHECKING:
@@ -40,10 +40,7 @@ class Chaos:
     def parse(cls, data: object, seconds: float) -> Chaos:
         """Build it from a decoded table, for a plan that lasts `seconds`. Raises PlanError."""
         table = as_table(data, "chaos")
-        for key in table:
-            if key not in _KEYS:
-                hint = suggestion(key, _KEYS, f"chaos has {', '.join(_KEYS)}")
-                raise PlanError(f"chaos.{key} is unknown{hint}")
+        check_keys(table, _KEYS, "chaos", "chaos")
         faults = table.get("faults", list(DEFAULT_KINDS))
         check_type(faults, list, "chaos.faults")
         for number, kind in enumerate(faults):

@@ -22,7 +22,10 @@ def save_plan(plan: Plan, path: Path) -> None:
     if plan.has_commands:
         data["folder"] = os.path.relpath(plan.folder.resolve(), path.parent.resolve())
     tables = [(key, table) for key in ("programs", "steps") for table in data.pop(key, ())]
+    workload = data.pop("workload", None)
     lines = _pairs(data)
+    if workload:
+        lines += ["", "[workload]", *_pairs(workload)]
     for key, table in tables:
         lines += ["", f"[[{key}]]", *_pairs(table)]
     path.parent.mkdir(parents=True, exist_ok=True)

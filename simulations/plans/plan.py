@@ -54,6 +54,7 @@ from simulations.plans.steps import (
     Step,
     as_table,
     check_command,
+    check_keys,
     check_selector,
     check_step,
     check_type,
@@ -66,6 +67,7 @@ from simulations.plans.steps import (
     step_place,
     suggestion,
 )
+from simulations.plans.workload_table import Workload
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -73,6 +75,7 @@ if TYPE_CHECKING:
 __all__ = ["ACTIONS", "NoEffectError", "Plan", "PlanError", "PlannedProgram", "Step", "select"]
 
 MAX_NODES = 100_000
+NETWORKS: Final = ("auto", "isolated")
 _PLANS: Final = Path(__file__).parent
 _TIMED_SETTINGS: Final = frozenset(f.name for f in fields(Config) if f.type in {"float", float})
 _PROGRAM_NAME: Final = re.compile(r"(?!earlier$)[A-Za-z0-9_-]{1,64}")
@@ -118,7 +121,10 @@ class Plan:
     """How many of the first nodes are servers."""
     allow_no_effect: bool = False
     """A step may select nobody, as those of a random plan do."""
+    network: str = "auto"
+    """``isolated`` gives each node its own address. ``auto`` does so only if a fault needs it."""
     programs: tuple[PlannedProgram, ...] = ()
+    workload: Workload | None = None
     steps: tuple[Step, ...] = ()
     chaos: Chaos | None = None
     """Random faults. Runners take only plans in which these have been turned into steps."""
@@ -147,11 +153,29 @@ class Plan:
             if step.do == "fire" and size > config.user_event_size_limit:
                 most = config.user_event_size_limit
                 raise PlanError(f"{where}: name and payload have {size} bytes, the limit is {most}")
+        self._check_network()
         self._check_programs()
+        self._check_workload()
         self._check_names()
         self._check_program_steps()
         if self.chaos:
             self.chaos.check(self.names, self.seconds)
+
+    def _check_network(self) -> None:
+        if self.network not in NETWORKS:
+            hint = suggestion(self.network, NETWORKS, "it is auto or isolated")
+            raise PlanError(f"network {self.network!r} is unknown{hint}")
+
+    def _check_workload(self) -> None:
+        if (workload := self.workload) is None:
+            return
+        programs = [program.name for program in self.programs]
+        if workload.program and workload.program not in programs:
+            hint = suggestion(workload.program, programs)
+            raise PlanError(f"workload.program {workload.program!r} is unknown{hint}")
+        known = {*self.names, *self._joining}
+        if not known.issuperset(names_in(workload.nodes)) or not self.workload_nodes():
+            raise PlanError(f"workload.nodes {workload.nodes!r} must select among the plan's nodes")
 
     def _check_names(self) -> None:
         """Reject unknown node names, which would make a step silently do nothing."""
@@ -211,15 +235,22 @@ class Plan:
 
     @property
     def has_commands(self) -> bool:
-        """Whether the plan has programs, or steps with a command."""
-        return bool(self.programs) or any(step.command for step in self.steps)
+        """Whether the plan has programs, a workload, or steps with a command."""
+        return bool(self.programs or self.workload) or any(step.command for step in self.steps)
 
     def nodes_of(self, program: PlannedProgram) -> list[str]:
         """Return the names of the nodes on which a program runs. They are the same in each run."""
+        return self._select_once(program.nodes, program.name)
+
+    def workload_nodes(self) -> list[str]:
+        """Return the names of the nodes on which the workload's commands run."""
+        return self._select_once(self.workload.nodes, "workload") if self.workload else []
+
+    def _select_once(self, selector: str, seed: str) -> list[str]:
         names = self.names
-        if program.nodes == "all" or names_in(program.nodes):
+        if selector == "all" or names_in(selector):
             names += self._joining
-        return list(dict.fromkeys(select(program.nodes, names, (), Random(program.name))))
+        return list(dict.fromkeys(select(selector, names, (), Random(seed))))
 
     @property
     def names(self) -> list[str]:
@@ -290,7 +321,7 @@ class Plan:
         kinds: dict[str, type | tuple[type, ...]] = {
             "name": str, "nodes": int, "seconds": (int, float), "settings": dict,
             "encrypted": bool, "plain": int, "servers": int, "programs": list, "steps": list,
-            "allow_no_effect": bool, "chaos": dict, "folder": str,
+            "allow_no_effect": bool, "chaos": dict, "folder": str, "network": str, "workload": dict,
         }  # fmt: skip
         for key, value in table.items():
             check_type(value, kinds[key], key)
@@ -305,6 +336,8 @@ class Plan:
         programs = [
             _program(item, f"programs[{i}]") for i, item in enumerate(table.get("programs", []))
         ]
+        if "workload" in table:
+            table["workload"] = Workload.parse(table["workload"])
         if "chaos" in table:
             table["chaos"] = Chaos.parse(table["chaos"], table.get("seconds", cls.seconds))
         if "folder" in table and not os.path.isdir(folder := folder / table["folder"]):  # noqa: PTH112 - pathlib raises for a name that is too long
@@ -321,7 +354,10 @@ class Plan:
             "programs": [program.to_dict() for program in self.programs],
             "steps": [step.to_dict() for step in self.steps],
             "chaos": self.chaos.to_dict() if self.chaos else {},
+            "workload": self.workload.to_dict() if self.workload else {},
         }  # fmt: skip
+        if self.network != "auto":
+            plan["network"] = self.network
         return {k: v for k, v in plan.items() if v not in ({}, [], False)}
 
     def to_json(self) -> str:
@@ -331,11 +367,7 @@ class Plan:
 
 def _program(data: object, where: str) -> PlannedProgram:
     table = as_table(data, where)
-    known = [f.name for f in fields(PlannedProgram)]
-    for key in table:
-        if key not in known:
-            hint = suggestion(key, known, f"a program has {', '.join(known)}")
-            raise PlanError(f"{where}.{key} is unknown{hint}")
+    check_keys(table, [f.name for f in fields(PlannedProgram)], where, "a program")
     for key in ("name", "command"):
         if key not in table:
             raise PlanError(f"{where} has no {key}")

@@ -216,6 +216,20 @@ def check_type(value: object, kind: type | tuple[type, ...], where: str) -> None
         raise PlanError(f"{where} {value!r} is {type(value).__name__}, not {wanted}")
 
 
+def check_keys(table: Mapping[str, object], known: Sequence[str], where: str, what: str) -> None:
+    """Reject an unknown key of the table at `where`, which is `what`."""
+    for key in table:
+        if key not in known:
+            hint = suggestion(key, known, f"{what} has {', '.join(known)}")
+            raise PlanError(f"{where}.{key} is unknown{hint}")
+
+
+def check_range(value: float, least: float, most: float, where: str) -> None:
+    """Reject a number outside these limits."""
+    if not isfinite(value) or not least <= value <= most:
+        raise PlanError(f"{where} {value} is not between {least} and {most:g}")
+
+
 def suggestion(word: str, known: Iterable[str], otherwise: str = "") -> str:
     """Return the end of an error message: the closest known word, or else `otherwise`."""
     if near := get_close_matches(word.lower(), list(known), n=1):
@@ -319,9 +333,7 @@ def check_step(step: Step, where: str, seconds: float) -> None:
         ("jitter", 0, 3600.0), ("count", 1, 100_000), ("within", 0, MAX_SECONDS),
         ("throughout", 0, MAX_SECONDS), ("size", 0, LARGE_MAX), ("timeout", 0.001, MAX_SECONDS),
     ):  # fmt: skip
-        value = getattr(step, key)
-        if not isfinite(value) or not least <= value <= most:
-            raise PlanError(f"{where}.{key} {value} is not between {least} and {most:g}")
+        check_range(getattr(step, key), least, most, f"{where}.{key}")
     for key in SELECTORS:
         check_selector(getattr(step, key), f"{where}.{key}")
     if step.do == "join" and names_in(step.nodes) != step.names():

@@ -38,6 +38,8 @@ class Case:
         group: what was checked, such as a step or a program.
         name: the same, with the node. It does not depend on the result.
         message: unless it passed, one line that says which, where, when and why.
+        reason: why it failed, without nodes, times and counts. Shrinking keeps group and reason.
+        moments: the second and the node of each piece of evidence, such as a lost write.
     """
 
     group: str
@@ -46,6 +48,8 @@ class Case:
     message: str = ""
     excerpts: Sequence[Excerpt] = ()
     seconds: float = 0.0
+    reason: str = ""
+    moments: Sequence[tuple[float, str]] = ()
 
     @property
     def failed(self) -> bool:

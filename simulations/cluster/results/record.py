@@ -95,6 +95,8 @@ class Record:
         """Additional measurements, such as CPU time."""
         self.problems: list[str] = []
         """Steps that did not work, and why."""
+        self.warnings: list[str] = []
+        """Sentences for the summary, about things that weaken the verdict without failing the run."""
         self.failed_steps: dict[int, str] = {}
         """The first problem of each step that has one, by the step's index."""
         self.packets: dict[int, int] = {}

@@ -1,0 +1,1 @@
+"""The clients of a plan's ``[workload]``, their history and its checks."""

@@ -109,6 +109,8 @@ class Record:
         """Members that are not nodes of the plan, such as programs that embed the library."""
         self.logs: dict[tuple[str, str], Path] = {}
         """Log files by node and program. The agent's program is the empty string."""
+        self.files: list[str] = []
+        """The names of the other files and folders that the run saved beside its logs."""
         self.stopped = False
         """The run was stopped at its first failure, so the nodes had no time to settle."""
         self.epoch = 0.0
@@ -392,6 +394,8 @@ class Record:
             "detections": self.detections(),
             "facts": self.facts,
             "problems": self.problems,
+            "warnings": self.warnings,
+            "files": self.files,
             "expectations": self.expectations(),
             "programs": [asdict(run) for run in self.runs],
             "guests": sorted(self.guests),

@@ -20,7 +20,7 @@ def find_peer(name: str) -> str:
     Raises:
         PeerMissingError: no executable was found.
     """
-    variable = f"{name.upper()}_BIN"
+    variable = f"{name.upper()}_BIN".replace("-", "_")
     wanted = os.environ.get(variable, name)
     found = shutil.which(wanted)
     if found is None:

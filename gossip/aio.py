@@ -796,12 +796,12 @@ class Cluster(PoolInsight):
     def _new_worker(self, workers: Workers) -> WorkerLife:
         from gossip.api.workers import WorkerLife  # noqa: PLC0415 - agents never need it
 
-        return WorkerLife(workers, self, self.joiner, self.force_leave)
+        return WorkerLife(workers, self, self._driver, self.joiner, self.force_leave)
 
     async def _bind(self, machine: Machine) -> int:
         if self._worker is None:
             return await self._driver.bind(machine, normal_ip(self.config.bind), self.config.port)
-        self.config = self.config.replace(port=await self._worker.bind(self._driver, machine))
+        self.config = self.config.replace(port=await self._worker.bind(machine))
         return self.config.port
 
     def _begin_call(self, query: str) -> None:

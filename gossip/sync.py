@@ -20,7 +20,6 @@ import concurrent.futures
 import contextlib
 import inspect
 import os
-import sys
 import threading
 from functools import wraps
 from typing import (
@@ -39,6 +38,7 @@ from gossip.aio import Cluster
 from gossip.api.queries import HANDLER_THREADS
 from gossip.errors import GossipError
 from gossip.events import QueryReply
+from gossip.system.exits import at_child_exit
 from gossip.system.threads import DaemonThreads
 
 if TYPE_CHECKING:
@@ -212,22 +212,22 @@ class SyncCluster:
         except BaseException:  # Ctrl-C too
             self.close()
             raise
-        self._close_at_exit()
-
-    def _close_at_exit(self) -> None:
         atexit.register(self.close)
-        if self._is_worker and "multiprocessing" in sys.modules:
-            from multiprocessing import parent_process, util  # noqa: PLC0415 - only if it is in use
-
-            if parent_process() is not None:  # a forked child ends without running `atexit`
-                util.Finalize(None, self.close, exitpriority=0)
+        if self._is_worker:
+            at_child_exit(self.close)
 
     def _run(self, started: concurrent.futures.Future[None]) -> None:
         """The cluster's thread."""
         runner = asyncio.Runner()
         try:
-            runner.get_loop().set_default_executor(DaemonThreads(LOOP_THREADS, "gossip-loop"))
-            runner.run(self._serve(started))
+            loop = runner.get_loop()
+            loop.set_default_executor(DaemonThreads(LOOP_THREADS, "gossip-loop"))
+            serving = loop.create_task(self._serve(started))
+            while not serving.done():
+                # From a task that a handler has started. The handler gets it too, and fails.
+                with contextlib.suppress(SystemExit, KeyboardInterrupt):
+                    loop.run_until_complete(serving)
+            serving.result()
         except BaseException as error:
             if started.done():
                 raise

@@ -117,9 +117,11 @@ class Caller:
             result = await self._call_plain(handler, argument, run)
             # A plain function can return an awaitable too.
             return await result if isinstance(result, Awaitable) else result
-        except (Exception, asyncio.CancelledError, GeneratorExit):
+        except (Exception, asyncio.CancelledError):
             raise
         except BaseException as error:
+            if isinstance(error, GeneratorExit) and not _is_from_below(error):
+                raise  # this coroutine is being closed
             is_main = threading.current_thread() is threading.main_thread()
             if isinstance(error, KeyboardInterrupt) and is_main:
                 raise  # Ctrl-C is meant for the program, whatever runs at that moment
@@ -176,6 +178,11 @@ def _in_thread(handler: Callable[[Any], object], argument: object, run: Run) -> 
         return _Outcome(handler(argument))
     except BaseException as error:  # noqa: BLE001 - passed to the caller
         return _Outcome(error=_as_exception(error))
+
+
+def _is_from_below(error: BaseException) -> bool:
+    """Whether an error was raised in a function that the catching one has called."""
+    return error.__traceback__ is not None and error.__traceback__.tb_next is not None
 
 
 def _as_exception(error: BaseException) -> Exception:

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING
 from gossip.arguments import checked_names, checked_seconds
 from gossip.errors import ConfigError, GossipError, JoinError
 from gossip.events import MemberStatus
+from gossip.system.forks import NOT_INHERITED
 from gossip.system.log_values import Value
 from gossip.system.tasks import Tasks
 from gossip.wire.address import join_host_port, normal_ip, parse_seed
@@ -88,6 +89,7 @@ class WorkerLife:
         self,
         workers: Workers,
         view: PoolInsight,
+        driver: Driver,
         joiner: Joiner,
         force_leave: Callable[[str], Awaitable[object]],
     ) -> None:
@@ -97,25 +99,26 @@ class WorkerLife:
             raise ConfigError("advertise_port cannot be used with workers: each has another port")
         self._workers = workers
         self._view = view
+        self._driver = driver
         self._joiner = joiner
         self._force_leave = force_leave
         self._tasks = Tasks(logger)
         self._joining: dict[int, asyncio.Task[str]] = {}
         joiner.default_ports = workers.ports
 
-    async def bind(self, driver: Driver, machine: Machine) -> int:
+    async def bind(self, machine: Machine) -> int:
         """Listen on the first free port, and return it.
 
         Raises:
             OSError: all ports are taken, or the address cannot be bound.
         """
         self._machine = machine
-        self._wake = driver.wake
         self._ip = normal_ip(self._view.config.bind)
+        NOT_INHERITED.add(self._driver.descriptors)
         ports = self._workers.ports
         for port in ports:
             try:
-                return await driver.bind(machine, self._ip, port)
+                return await self._driver.bind(machine, self._ip, port)
             except OSError as error:
                 if error.errno != errno.EADDRINUSE:
                     raise
@@ -167,10 +170,11 @@ class WorkerLife:
                 return
             await asyncio.sleep(pause)
             self._view.node.repeat_farewell(self._other_ports(), self._machine.clock())
-            self._wake()
+            self._driver.wake()
 
     async def close(self) -> None:
         """Stop looking for siblings."""
+        NOT_INHERITED.discard(self._driver.descriptors)
         await self._tasks.cancel()
 
     @property

@@ -103,6 +103,11 @@ class Datagrams:
         """The bound port."""
         return self._port
 
+    @property
+    def descriptor(self) -> int:
+        """The socket's file descriptor, or -1 if it is closed or simulated."""
+        return -1 if self._socket is None else self._socket.fileno()
+
     async def open(self, machine: Machine, ip: str, port: int) -> None:
         """Bind to an address of a machine; port 0 lets the system choose.
 

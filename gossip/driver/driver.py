@@ -107,6 +107,12 @@ class Driver:
                 exchange.fail("the node is closing", self._clock())
         await self._tasks.cancel()
 
+    def descriptors(self) -> list[int]:
+        """Return the file descriptors by which others can tell that this node runs."""
+        if self._datagrams.descriptor < 0:
+            return []
+        return [self._datagrams.descriptor, *self.streams.descriptors()]
+
     def wake(self) -> None:
         """Schedule a turn.
 

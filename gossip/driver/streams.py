@@ -61,6 +61,7 @@ class Streams:
         self._zones = zones
         self._machine: Machine | None = None
         self._server: asyncio.Server | None = None
+        self._channels: set[asyncio.StreamWriter] = set()
         self._tasks = Tasks(logger)
         self._working = asyncio.Lock()
 
@@ -90,6 +91,12 @@ class Streams:
         if server is not None:
             server.close()
             await server.wait_closed()
+
+    def descriptors(self) -> list[int]:
+        """Return the file descriptors of the listening socket and of the callers' channels."""
+        listening = self._server.sockets if self._server else ()
+        channels = [w.get_extra_info("socket") for w in self._channels if not w.is_closing()]
+        return [sock.fileno() for sock in (*listening, *channels)]
 
     def dial(self, exchange: Exchange) -> None:
         """Open the connection of an exchange and run it."""
@@ -188,7 +195,11 @@ class Streams:
         is_for_reports = exchange.channel.startswith(FOR_REPORTS)
         serve = self.on_report_channel if is_for_reports else self.on_channel
         if exchange.channel and serve is not None:
-            await serve(exchange.channel, reader, writer)
+            self._channels.add(writer)
+            try:
+                await serve(exchange.channel, reader, writer)
+            finally:
+                self._channels.remove(writer)
         elif data := exchange.data_to_send():
             writer.write(data)
             async with asyncio.timeout(max(exchange.deadline - self._clock(), 0)):

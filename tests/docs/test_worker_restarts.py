@@ -83,10 +83,11 @@ class Server:
 def gunicorn(folder, ports, *options):
     guide = section("library", "A service under gunicorn")
     (recipe,) = blocks("python", section("library", "Several workers"))
-    (service,) = blocks("python", guide)
+    service, hooks = blocks("python", guide)
     (command,) = commands("gunicorn", guide)
     (folder / "recipe.py").write_text(recipe.replace("17950", str(ports.take_range(32)[0])))
     (folder / "service.py").write_text(service)
+    (folder / "gunicorn.conf.py").write_text(hooks)
     port = ports.take()
     return Server(folder, port, [*command, f"--bind=127.0.0.1:{port}", *options]).under_load()
 

@@ -47,6 +47,26 @@ def test_whatever_a_handler_raises_fails_only_that_run(pair, error):
     assert a.ask(a.member("b"), "ping", timeout=60) == b"pong"
 
 
+async def exit_in_a_task(_):
+    async def work():
+        sys.exit("no space left")
+
+    await asyncio.gather(work())
+
+
+async def exit_as_a_generator(_):
+    raise GeneratorExit
+
+
+@pytest.mark.parametrize("handler", [exit_in_a_task, exit_as_a_generator])
+def test_a_coroutine_that_exits_fails_only_that_run(pair, handler):
+    a, b = pair
+    b.on_event("fail", handler)
+
+    for _ in range(2):
+        assert a.deliver("fail", timeout=30, handled=True).members["b"].state == "failed"
+
+
 def test_handlers_that_hold_all_threads_can_call_each_other(pair):
     a, b = pair
     both = threading.Barrier(2, timeout=60)
@@ -148,3 +168,48 @@ def test_handlers_outlive_the_main_thread_and_do_not_hold_up_the_exit():
 
     assert done.stdout.splitlines() == ["1", "b'pong' True", "b'pong' True"], done.stderr
     assert "Traceback" not in done.stderr
+
+
+FORKS = """
+import multiprocessing, os, sys, threading
+from gossip import Config, MemberLeft, SyncCluster, Workers
+
+fork = multiprocessing.get_context("fork")
+ports = range(int(sys.argv[1]), int(sys.argv[1]) + 2)
+runs, go = fork.Event(), fork.Event()
+
+def worker(name):
+    cluster = SyncCluster(Config.lan(name, bind="127.0.0.1"), workers=Workers(ports))
+    cluster.on_query("name", lambda _: name.encode())
+    cluster.start()
+    return cluster
+
+def child():
+    runs.set()
+    go.wait()
+    cluster = worker("child")
+    def serve():
+        threading.main_thread().join()
+        print(cluster.ask("child", "name", timeout=60), flush=True)
+    threading.Thread(target=serve).start()
+
+first = worker("first")
+process = fork.Process(target=child)
+process.start()
+runs.wait()
+first.close()
+second = worker("second")
+print("port is free:", second.config.port == ports[0], flush=True)
+leaves = second.subscribe(kinds=(MemberLeft,))
+go.set()
+print(leaves.get(60).member.name, "left")
+"""
+
+
+@pytest.mark.slow
+def test_a_forked_child_keeps_no_port_and_leaves_after_its_last_thread(ports):
+    command = [sys.executable, "-c", FORKS, str(ports.take_range(2)[0])]
+
+    done = subprocess.run(command, capture_output=True, text=True, timeout=100, check=False)
+
+    assert done.stdout.splitlines() == ["port is free: True", "b'child'", "child left"], done.stderr

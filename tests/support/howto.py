@@ -67,6 +67,8 @@ before_long() {
     sleep 0.05
   done
 }
+# listens IP PORT: succeed if the port is open. Polling with a real client would cost far more CPU.
+listens() { here bash -c ": </dev/tcp/$1/$2" 2>/dev/null; }
 # at_least N ADDRESS FLAG...: succeed if the agent sees at least N members alive
 at_least() {
   local count
@@ -121,13 +123,15 @@ def _agent(line: str) -> list[str]:
     command = line.partition("#")[0].strip().removesuffix("&").strip()
     flags = dict(re.findall(r" -([a-z-]+)=(\S+)", command))
     host = flags.get("client", "127.0.0.1")
-    address = f"{f'[{host}]' if ':' in host else host}:{flags.get('http-port', '8500')}"
+    port = flags.get("http-port", "8500")
+    address = f"{f'[{host}]' if ':' in host else host}:{port}"
     others = [
         flag for flag in ("join", "retry-join", "join-wan", "retry-join-wan") if flag in flags
     ]
     wan = ["-wan"] if any(flag.endswith("-wan") for flag in others) else []
     lines = [
         f'{command} >>"$TMPDIR"/log 2>&1 &',
+        f"before_long 60 listens {host} {port}",
         shlex.join(["before_long", "60", "at_least", "2", address, *wan])
         if others
         else f"before_long 60 curl -g -o /dev/null http://{address}/v1/status/leader 2>/dev/null",

@@ -32,6 +32,17 @@ def ports():
         yield leased
 
 
+@pytest.fixture(scope="session", autouse=True)
+def children_start_quickly():
+    """Spare child processes two steps that no test needs. Each takes about a quarter of a second."""
+    with pytest.MonkeyPatch.context() as patch:
+        # Importing aiohttp parses the system's CA file twice. Tests bring their own authorities.
+        patch.setenv("SSL_CERT_FILE", os.devnull)
+        # This plugin imports all of Hypothesis at the end of every run.
+        patch.setenv("PYTEST_ADDOPTS", "-p no:hypothesispytest", prepend=" ")
+        yield
+
+
 @pytest.hookimpl(wrapper=True)
 def pytest_collection():
     """Nearly all that is made here stays, so looking for garbage would waste a sixth of the time."""

@@ -214,6 +214,7 @@ def our_agent(
     command: Sequence[str] = DEFAULT_COMMAND,
     arguments: Sequence[str] = (),
     watch: Callable[[float, bytes], None] | None = None,
+    fork: bool = False,
 ) -> LocalAgent:
     """Describe a gossip-agent on free ports, without starting it. A server bootstraps itself."""
     role = ["-server", "-bootstrap", f"-server-port={ports.take()}"] if server else []
@@ -226,4 +227,5 @@ def our_agent(
         folder=folder,
         arguments=[*role, *arguments],
         watch=watch,
+        fork=fork,
     )

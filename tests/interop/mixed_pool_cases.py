@@ -118,7 +118,7 @@ async def pool(start_serf, start_consul, old_release, ports, tmp_path):
     agents = [
         LocalAgent(
             name, command, http_port=ports.take(), gossip_port=ports.take(), host=f"127.0.0.{last}",
-            folder=tmp_path / name,
+            folder=tmp_path / name, fork=True,
             arguments=["-log-level=debug", f"-retry-join={join_host_port(*consul.gossip)}"],
         )
         for last, (name, command) in enumerate(commands.items(), 4)

@@ -37,7 +37,7 @@ async def agents(start_serf, ports, tmp_path):
     ours = [
         LocalAgent(
             name, DEFAULT_COMMAND, http_port=ports.take(), gossip_port=ports.take(),
-            folder=tmp_path / name, arguments=[handler(tmp_path, name)],
+            folder=tmp_path / name, arguments=[handler(tmp_path, name)], fork=True,
         )
         for name in ("web-1", "web-2", "web-3")
     ]  # fmt: skip

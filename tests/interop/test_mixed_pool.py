@@ -42,7 +42,7 @@ async def test_an_upgrade_repeats_no_handled_event(end, old_release, ports, tmp_
     def agent(name, command, http_port, gossip_port, *arguments):
         return LocalAgent(
             name, command, http_port=http_port, gossip_port=gossip_port, folder=tmp_path / name,
-            arguments=arguments,
+            arguments=arguments, fork=True,
         )  # fmt: skip
 
     peer = agent("peer", DEFAULT_COMMAND, ports.take(), ports.take())
@@ -104,7 +104,7 @@ async def test_all_datacenters_with_a_server_and_a_client_of_the_old_release(
         return LocalAgent(
             name, command, http_port=ports.take(), gossip_port=ports.take(), folder=tmp_path / name,
             wan_port=ports.take() if server else None,
-            arguments=[f"-datacenter={datacenter}", *role],
+            arguments=[f"-datacenter={datacenter}", *role], fork=True,
         )  # fmt: skip
 
     agents = east, client, west = (

@@ -27,7 +27,7 @@ async def test_events_receipts_and_queries_go_both_ways(release_0_3_0, ports, tm
     agents = old, new = [
         LocalAgent(
             name, command, http_port=ports.take(), gossip_port=ports.take(), folder=tmp_path / name,
-            arguments=[*handlers, only_new] if name == "new" else handlers,
+            arguments=[*handlers, only_new] if name == "new" else handlers, fork=True,
         )
         for name, command in (("old", release_0_3_0), ("new", DEFAULT_COMMAND))
     ]  # fmt: skip

@@ -26,7 +26,7 @@ async def start(tmp_path, ports):
             handlers = f"user:deploy=cat >>{tmp_path / name}/ran", "query:who=echo me"
             agent = our_agent(
                 name, ports=ports, folder=tmp_path / name, server=server, command=command,
-                arguments=[*arguments, *(f"-event-handler={one}" for one in handlers)],
+                arguments=[*arguments, *(f"-event-handler={one}" for one in handlers)], fork=True,
             )  # fmt: skip
             stack.push_async_callback(agent.process.close)
             await agent.restart(WITHIN)

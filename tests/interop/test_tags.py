@@ -45,6 +45,7 @@ class Victim:
             gossip_port=ports.take(),
             folder=folder / "victim",
             arguments=[f"-config-file={self._file}", f"-retry-join={join_host_port(*seed)}"],
+            fork=True,
         )
 
     async def start(self, life: str) -> None:

@@ -158,7 +158,7 @@ async def test_the_commands_that_need_an_agent(project):
     )
     with Ports() as ports:
         flags = (f"-server-port={ports.take()}", f"-config-file={settings(project, 'own', values)}")
-        agent = ours("one", project, ports, "-server", "-bootstrap", *flags)
+        agent = ours("one", project, ports, "-server", "-bootstrap", *flags, fork=False)
         monitor = Process(
             "monitor",
             [*python_module("agent"), "monitor", "-log-level=debug", f"-http-addr={agent.url}"],

@@ -20,7 +20,7 @@ async def agents(tmp_path):
     """Two agents with data directories, not joined yet."""
     async with AsyncExitStack() as stack:
         ports = stack.enter_context(Ports())
-        both = [ours(name, tmp_path, ports) for name in ("one", "two")]
+        both = [ours(name, tmp_path, ports, fork=False) for name in ("one", "two")]
         for agent in both:
             stack.push_async_callback(agent.process.close)
             await agent.start()

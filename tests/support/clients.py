@@ -86,7 +86,8 @@ class Pool:
         await eventually(there, within=20, what=f"{name} has status {status} at the server")
 
 
-def ours(name: str, folder: Path, ports: Ports, *arguments: str) -> LocalAgent:
+def ours(name: str, folder: Path, ports: Ports, *arguments: str, fork: bool = True) -> LocalAgent:
+    """Describe an agent. A fork saves a second of imports, but hides faults in loading modules."""
     return LocalAgent(
         name,
         [sys.executable, "-m", "agent"],
@@ -95,6 +96,7 @@ def ours(name: str, folder: Path, ports: Ports, *arguments: str) -> LocalAgent:
         wan_port=ports.take() if "-server" in arguments else None,
         folder=folder / name,
         arguments=[f"-config-file={settings(folder, 'shared', SETTINGS)}", *arguments],
+        fork=fork,
     )
 
 

@@ -54,7 +54,8 @@ async def stage(folder):
                 folder=folder / f"web-{number}",
                 host=machine.address,
                 arguments=[f"-config-file={config}"],
-                enter=machine.enter,
+                namespace=machine.namespace,
+                fork=True,
             )
             stack.push_async_callback(agent.process.close)
             agents.append(agent)

@@ -31,7 +31,7 @@ class Pool:
         (self.folder / f"{name}.ran").touch()
         agent = self.agents[name] = our_agent(
             name, ports=self.ports, folder=self.folder / name, server=False, command=command,
-            arguments=[f"-tag=app={app}", handler, *flags],
+            arguments=[f"-tag=app={app}", handler, *flags], fork=True,
         )  # fmt: skip
         self.stack.push_async_callback(agent.process.close)
         await agent.restart(WITHIN)

@@ -160,7 +160,7 @@ async def test_checks_from_files_and_clients_survive_a_restart_beside_scripts_an
     with Ports() as ports:
         for name in ("grpc_proxy", "https_proxy", "http_proxy"):
             monkeypatch.setenv(name, f"http://127.0.0.1:{ports.take()}")
-        one = ours("one", tmp_path, ports, f"-config-file={file}")
+        one = ours("one", tmp_path, ports, f"-config-file={file}", fork=False)
         async with contextlib.AsyncExitStack() as stack:
             stack.push_async_callback(one.process.close)
             await one.start()

@@ -51,7 +51,7 @@ def deploying(name, ports, tmp_path):
     handler = f"-event-handler=latest:deploy=cat >>{tmp_path}/{name}.ran"
     return LocalAgent(
         name, DEFAULT_COMMAND, http_port=ports.take(), gossip_port=ports.take(),
-        folder=tmp_path / name, arguments=[handler, f"-config-file={file}"],
+        folder=tmp_path / name, arguments=[handler, f"-config-file={file}"], fork=True,
     )  # fmt: skip
 
 

@@ -15,6 +15,7 @@ import asyncio
 import contextlib
 import random
 import selectors
+import time
 from collections import Counter
 from contextvars import Context, ContextVar, copy_context
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -29,12 +30,16 @@ from simulations.world.trace import Trace
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
+    from simulations.virtual.threads import Threads
+
 __all__ = ["START", "StalledError", "VirtualLoop"]
 
 START = 1000.0
 """The virtual time at the beginning, seconds."""
 DEFAULT_LIMIT = 3600.0
 """Virtual seconds after which a program that has not ended is taken to hang."""
+THREAD_POLL_INTERVAL = 0.001
+"""Real seconds between two looks at a busy thread."""
 
 _T = TypeVar("_T")
 _NOBODY = Context()
@@ -67,8 +72,11 @@ class _Selector(selectors.DefaultSelector):
     """Polls real file descriptors and advances virtual time instead of blocking."""
 
     skip: Callable[[float | None], None]
+    threads: Threads | None = None
 
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
+        if self.threads is not None and timeout != 0 and self.threads.any_busy():
+            self._wait_for(self.threads, timeout)
         ready = super().select(0)
         if ready or (timeout is not None and timeout <= 0):
             return ready
@@ -77,6 +85,13 @@ class _Selector(selectors.DefaultSelector):
             return super().select(None)
         self.skip(timeout)
         return []
+
+    def _wait_for(self, threads: Threads, timeout: float | None) -> None:
+        """Wait in real time until the threads are idle, the loop has work or its timer is due."""
+        began = time.perf_counter()
+        while not super().select(THREAD_POLL_INTERVAL) and threads.any_busy():
+            if timeout is not None and time.perf_counter() - began >= timeout:
+                return
 
 
 class VirtualLoop(SocketMethods):
@@ -94,6 +109,7 @@ class VirtualLoop(SocketMethods):
         selector = _Selector()
         super().__init__(selector)
         selector.skip = self._skip
+        self._skipping_selector = selector
         self.seed = seed
         self.limit_at = START + limit
         """The virtual time at which `StalledError` ends whatever runs."""
@@ -117,6 +133,10 @@ class VirtualLoop(SocketMethods):
     def time(self) -> float:
         """The virtual time, seconds."""
         return self._now
+
+    def wait_for_threads(self, threads: Threads) -> None:
+        """Let time pass no faster than real time while one of these threads is busy."""
+        self._skipping_selector.threads = threads
 
     def _skip(self, seconds: float | None) -> None:
         if seconds is None:

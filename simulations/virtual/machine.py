@@ -9,7 +9,7 @@ import socket
 from contextlib import suppress
 from contextvars import Context
 from typing import TYPE_CHECKING, Any, cast
-from weakref import WeakMethod
+from weakref import WeakMethod, WeakSet
 
 from gossip.system.machine import Machine
 from gossip.system.worker import Worker
@@ -118,6 +118,7 @@ class VirtualMachine(Machine):
         parked: the deferred callbacks.
         life: changes with each kill. Timers of an earlier life do not fire.
         tasks, sockets, streams: what a kill ends, in the order of creation.
+        ended_tasks: the finished tasks that something still refers to.
         visitors: the tasks from elsewhere that are in an `on_machine` block. A kill spares them.
     """
 
@@ -134,6 +135,7 @@ class VirtualMachine(Machine):
         self.parked: list[_Call] = []
         self.life = 0
         self.tasks: dict[asyncio.Task[Any], None] = {}
+        self.ended_tasks: WeakSet[asyncio.Task[Any]] = WeakSet()
         self.sockets: dict[VirtualSocket, None] = {}
         self.streams: dict[Stream, None] = {}
         self.visitors: list[asyncio.Task[Any] | None] = []
@@ -210,6 +212,11 @@ class VirtualMachine(Machine):
         """Call the method `close` in the next kill, to release file locks and end subscriptions."""
         self._closers = [*(closer for closer in self._closers if closer()), WeakMethod(close)]
 
+    @property
+    def has_had_cluster(self) -> bool:
+        """Whether a `gossip.Cluster` has started here since the last kill."""
+        return bool(self._closers)
+
     def release(self, sock: VirtualSocket) -> None:
         """Unbind a closed socket."""
         self.sockets.pop(sock, None)
@@ -225,7 +232,11 @@ class VirtualMachine(Machine):
     def adopt_task(self, task: asyncio.Task[Any]) -> None:
         """End this task in the next kill."""
         self.tasks[task] = None
-        task.add_done_callback(self.tasks.pop, context=Context())
+        task.add_done_callback(self._note_end, context=Context())
+
+    def _note_end(self, task: asyncio.Task[Any]) -> None:
+        del self.tasks[task]
+        self.ended_tasks.add(task)
 
     def pause(self, seconds: float | None = None) -> None:
         """Defer the machine's callbacks for `seconds`, or until `resume` or a kill.
@@ -283,8 +294,11 @@ class VirtualMachine(Machine):
             self.resume()
             await asyncio.sleep(INSTANT)
             for task in tasks:
-                if task.done() and not task.cancelled():
-                    task.exception()  # a killed program reports no errors
+                if task.done():
+                    # A killed program reports no errors. This also makes a cancelled task drop
+                    # its traceback, and with it the files in its local variables.
+                    with suppress(asyncio.CancelledError):
+                        task.exception()
             if not self._loop.tasks_of(self):
                 return
         names = ", ".join(task.get_name() for task in self._loop.tasks_of(self))

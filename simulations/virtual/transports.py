@@ -139,6 +139,7 @@ class Stream(asyncio.Transport):
         self._stuck = not (network.reaches(here, there) and network.reaches(there, here))
         if self._stuck:
             loop.covered["segments_cut"] += 1
+            network.on_disturbed(here, there)
             loop.call_unbound(pause, self._transmit, min(2 * pause, LAST_RETRY))
             return
         while self._outgoing:

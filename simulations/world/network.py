@@ -62,6 +62,10 @@ class Network:
         """Returns the extra one-way seconds between two hosts, for multi-site networks."""
         self.firewall: Callable[[Host, Host], Rejection | None] | None = None
         """Returns how a new connection from one host to another is rejected, if it is."""
+        self.spares_loopback = False
+        """Loss does not apply to traffic within one host."""
+        self.on_disturbed: Callable[[Host, Host], None] = lambda _source, _target: None
+        """Called when a cut or loss hits traffic between two hosts."""
         self._rng = rng
         self._covered = covered
         self._cuts: dict[str, Callable[[Host, Host], bool]] = {}
@@ -103,11 +107,13 @@ class Network:
         weather = self.weather
         if (self._cuts or self._udp_cuts) and self._is_cut(source, target):
             self._covered["packets_cut"] += 1
+            self.on_disturbed(source, target)
             return ()
         loss = weather.loss
         if source.loss_out or target.loss_in:
             loss = 1 - (1 - loss) * (1 - source.loss_out) * (1 - target.loss_in)
-        if lost < loss:
+        if lost < loss and not (self.spares_loopback and source is target):
+            self.on_disturbed(source, target)
             self._covered["packets_lost"] += 1
             return ()
         delay = weather.latency * (0.5 + spread) + source.delay + target.delay
@@ -142,12 +148,15 @@ class Network:
         delay -= weather.jitter * log(1 - tail)
         if self.distance is not None:
             delay += self.distance(source, target)
+        if self.spares_loopback and source is target:
+            return delay
         again = 0
         while lost < weather.loss ** (again + 1) and again < 8:
             delay += RETRANSMIT_TIMEOUT * 2**again
             again += 1
         if again:
             self._covered["segments_lost"] += 1
+            self.on_disturbed(source, target)
         return delay
 
     def chunks(self, data: bytes) -> list[bytes]:

@@ -19,6 +19,7 @@ ROOT = Path(__file__).parents[1]
 ENVIRONMENT = ROOT / ".venv-lowest"
 LEFT_OUT = {
     "aiosmtpd",
+    "anyio",
     "gunicorn",
     "matplotlib",
     "mypy",

@@ -14,6 +14,8 @@ from __future__ import annotations
 
 import contextlib
 import inspect
+import random
+import textwrap
 import traceback
 import warnings
 from typing import TYPE_CHECKING, Any
@@ -29,6 +31,8 @@ __all__ = ["gossip_cluster", "options_of"]
 
 MARKER = "gossip_cluster"
 _running: dict[pytest.Item, tuple[GossipCluster, Callable[..., Any]]] = {}
+_warnings: dict[str, dict[str, str]] = {}
+"""The clusters' warnings from all runs of a test, by its ID, until its teardown is reported."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -45,8 +49,8 @@ def pytest_configure(config: pytest.Config) -> None:
     """Describe the marker."""
     config.addinivalue_line(
         "markers",
-        "gossip_cluster(kind='virtual', nodes=3, seed=1, seeds=None, config={}, limit=3600): "
-        "configure the gossip_cluster fixture",
+        "gossip_cluster(kind='virtual', nodes=3, seed=1, seeds=None, config={}, limit=3600, "
+        "real_clocks=False, seed_random=True): configure the gossip_cluster fixture",
     )
 
 
@@ -61,7 +65,7 @@ def gossip_cluster(request: pytest.FixtureRequest) -> Iterator[GossipCluster]:
     options = options_of(request.node, seed, option("--gossip-seeds"))
     if options.seeds and not run and not option("setuponly", default=False):
         warnings.warn("only one seed runs: another plugin runs this test", stacklevel=1)
-    with asyncio.Runner(loop_factory=_loop_factory(options)) as runner:
+    with _seeded_random(options), asyncio.Runner(loop_factory=_loop_factory(options)) as runner:
         loop = runner.get_loop()
         cluster = _make(options, loop)
         if run:
@@ -72,9 +76,22 @@ def gossip_cluster(request: pytest.FixtureRequest) -> Iterator[GossipCluster]:
             loop.run_until_complete(cluster.start())
             yield cluster
             _raise_crashes(cluster)  # during the teardown of other fixtures
+            cluster.conclude()
+            test = request.node.nodeid
+            _warnings[test] = cluster.warnings | _warnings.get(test, {})
         finally:
             loop.run_until_complete(cluster.drawn.stop())
             loop.run_until_complete(cluster.close())
+
+
+@contextlib.contextmanager
+def _seeded_random(options: Options) -> Iterator[None]:
+    """Seed the module `random` for one run in virtual time, without affecting later tests."""
+    with contextlib.ExitStack() as undo:
+        if options.kind == "virtual" and options.seed_random:
+            undo.callback(random.setstate, random.getstate())
+            random.seed(options.seed)
+        yield
 
 
 def options_of(item: pytest.Item, seed: int | None, seeds: int | None = None) -> Options:
@@ -153,35 +170,61 @@ def pytest_timeout_set_timer(item: pytest.Item, settings: Any) -> None:
         vars(item)["gossip_timeout"] = settings
 
 
-def pytest_terminal_summary(terminalreporter: Any) -> None:
-    """Show the result of each test that has ``seeds``."""
-    lines = [
-        f"{report.nodeid}: {text}"
-        for outcome in ("passed", "failed", "error")
-        for report in terminalreporter.stats.get(outcome, ())
-        # Removed, because this module may be loaded twice.
-        if (text := getattr(report, "__dict__", {}).pop("gossip_summary", None))
-    ]
-    if lines:
-        terminalreporter.write_sep("=", "gossip seeds")
-        terminalreporter.write_line("\n".join(lines))
-
-
 @pytest.hookimpl(tryfirst=True)
-def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
-    """Run a coroutine test on the loop of its cluster."""
-    held = _running.get(pyfuncitem)
-    if held is None or not inspect.iscoroutinefunction(held[1]):
-        return None
-    cluster, test = held
-    names = pyfuncitem._fixtureinfo.argnames  # noqa: SLF001 - as pytest itself does
-    work = test(**{name: pyfuncitem.funcargs[name] for name in names})
-    try:
-        cluster.run(work)
-    finally:
-        if work.cr_frame and (run := vars(pyfuncitem).get("gossip_run")):
-            run.waiting_at = work.cr_frame.f_lineno
-    return True
+def pytest_runtest_logreport(report: pytest.TestReport) -> None:
+    """Attach a test's warnings to its last report, which pytest-xdist sends to the summary.
+
+    They are not Python warnings, which ``-W error`` would turn into failures.
+    """
+    if report.when == "teardown" and (found := _warnings.pop(report.nodeid, None)):
+        vars(report)["gossip_warnings"] = "\n".join(
+            f"{text}\n{textwrap.indent(details, '  ')}".rstrip() for text, details in found.items()
+        )
+
+
+def pytest_terminal_summary(terminalreporter: Any) -> None:
+    """Show the warnings, and the result of each test that has ``seeds``."""
+    stats = terminalreporter.stats
+    outcomes = dict.fromkeys(["passed", "failed", "error", *stats])
+    for title, key in (("gossip warnings", "gossip_warnings"), ("gossip seeds", "gossip_summary")):
+        lines = [
+            f"{report.nodeid}: {text}"
+            for outcome in outcomes
+            for report in stats.get(outcome, ())
+            # Removed, because this module may be loaded twice.
+            if (text := getattr(report, "__dict__", {}).pop(key, None))
+        ]
+        if lines:
+            terminalreporter.write_sep("=", title)
+            terminalreporter.write_line("\n".join(lines))
+
+
+def pytest_collection_finish(session: pytest.Session) -> None:
+    """Get ahead of plugins such as anyio, which would run the test on a loop of their own.
+
+    Among hooks with ``tryfirst``, the one that is registered last is called first.
+    """
+    session.config.pluginmanager.register(_CoroutineRunner())
+
+
+class _CoroutineRunner:
+    """The part of the plugin that is registered after all other plugins."""
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_pyfunc_call(self, pyfuncitem: pytest.Function) -> bool | None:
+        """Run a coroutine test on the loop of its cluster."""
+        held = _running.get(pyfuncitem)
+        if held is None or not inspect.iscoroutinefunction(held[1]):
+            return None
+        cluster, test = held
+        names = pyfuncitem._fixtureinfo.argnames  # noqa: SLF001 - as pytest itself does
+        work = test(**{name: pyfuncitem.funcargs[name] for name in names})
+        try:
+            cluster.run(work)
+        finally:
+            if work.cr_frame and (run := vars(pyfuncitem).get("gossip_run")):
+                run.waiting_at = work.cr_frame.f_lineno
+        return True
 
 
 @pytest.hookimpl(trylast=True)

@@ -5,60 +5,48 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import random
+import time
 from collections import defaultdict
 from typing import TYPE_CHECKING
 
+from simulations.cluster.node_commands import TRY_WITHIN, NodeCommands, wait_to_retry
 from simulations.cluster.results.outcomes import Claim, Verdict
 from simulations.local.agent import ALIVE, FAILED, LEFT
-from simulations.local.program import Program
+from simulations.local.keeper import Capture
+from simulations.local.program import SHORT_OUTPUT
 
 if TYPE_CHECKING:
     from simulations.cluster.observe import Observer
     from simulations.cluster.pool import Host, Pool
     from simulations.cluster.results.record import Record
-    from simulations.plans.plan import Plan, Step
+    from simulations.plans.plan import Step
 
 __all__ = ["Expectations"]
 
-RETRY_INTERVAL = 0.25
-"""Seconds from the end of a command to its next try."""
-TRY_WITHIN = 10.0
-"""Seconds that a try may take at least, unless ``within`` limits it."""
-HANGS_AFTER = 2.0
-"""A try that is cut off after fewer seconds says less than the failure before it."""
 MAX_PREPARED = 4
 """Keepers on each node that are started before the first step."""
 
 
 class Expectations:
-    """Runs ``expect`` and ``run`` steps and adds their verdicts to `record`. Always call `close`."""
+    """Runs ``expect`` and ``run`` steps and adds their verdicts to `record`."""
 
     def __init__(
-        self, plan: Plan, pool: Pool, observer: Observer, record: Record, seed: int
+        self, pool: Pool, commands: NodeCommands, observer: Observer, record: Record, seed: int
     ) -> None:
-        self._plan = plan
+        self._commands = commands
         self._pool = pool
         self._observer = observer
         self._record = record
         self._rng = random.Random(f"claims {seed}")  # adding one must not change the plan's faults
-        self._forking = asyncio.Semaphore(2)  # many forks at once would delay other steps
-        self._all: list[Program] = []
-        self._idle: defaultdict[str, list[Program]] = defaultdict(list)
 
     async def prepare(self) -> None:
         """Start the keepers that each node will probably need, so that commands start on time."""
         steps: defaultdict[Host, list[Step]] = defaultdict(list)
-        for step in self._plan.steps:
+        for step in self._pool.plan.steps:
             for host in self._pool.select(step.nodes, self._rng) if step.command else ():
                 steps[host].append(step)
-        for host, own in steps.items():
-            for _ in range(min(_overlap(own), MAX_PREPARED)):
-                self._idle[host.name].append(self._new_program(host))
-        await asyncio.gather(*(program.prepare() for program in self._all))
-
-    async def close(self) -> None:
-        """Kill all commands."""
-        await asyncio.gather(*(program.close() for program in self._all))
+        counts = {host: min(_overlap(own), MAX_PREPARED) for host, own in steps.items()}
+        await self._commands.prepare(counts)
 
     async def decide(self, number: int, step: Step) -> None:
         """Run the step with this index until each of its nodes has a verdict."""
@@ -112,50 +100,19 @@ class Expectations:
 
         The command of a ``run`` step has neither time, so it runs once.
         """
-        observer, idle = self._observer, self._idle[host.name]
-        if idle:
-            program = idle.pop()
-        else:
-            program = self._new_program(host)
-            async with self._forking:
-                with contextlib.suppress(OSError):  # the first try reports it
-                    await program.prepare()
-        program.command = step.command
-
-        async def succeeds(limit: float) -> bool:
-            program.environment = self._pool.environment(host, step.program)
-            program.namespace = host.namespace
-            return await _try(program, verdict, limit)
-
-        async def is_time_left(deadline: float) -> bool:
-            await asyncio.sleep(min(RETRY_INTERVAL, deadline - observer.now))
-            return observer.now < deadline
-
-        if step.within:
-            deadline = observer.now + step.within
-            while not await succeeds(deadline - observer.now) and await is_time_left(deadline):
-                pass
-        if not verdict.why and (step.throughout or not step.within):
-            deadline = observer.now + step.throughout
-            least = step.timeout if step.do == "run" else TRY_WITHIN
-            while await succeeds(max(deadline - observer.now, least)):
-                if not await is_time_left(deadline):
-                    break
-        await program.kill()
-        idle.append(program)
-
-    def _new_program(self, host: Host) -> Program:
-        log = host.agent.folder / "expect.log"
-        program = Program(
-            "expect",
-            (),
-            folder=self._plan.folder,
-            log=log,
-            environment={},
-            namespace=host.namespace,
-        )
-        self._all.append(program)
-        return program
+        async with self._commands.on(host, step.command, step.program) as command:
+            if step.within:
+                await command.succeeds_within(step.within)
+            if not command.why and (step.throughout or not step.within):
+                deadline = time.monotonic() + step.throughout
+                least = step.timeout if step.do == "run" else TRY_WITHIN
+                while await command.succeeds(max(deadline - time.monotonic(), least)):
+                    if not await wait_to_retry(deadline):
+                        break
+        verdict.why = command.why
+        short = Capture(SHORT_OUTPUT)
+        short.add(command.output.encode())
+        verdict.output = short.text()
 
 
 def _overlap(steps: list[Step]) -> int:
@@ -166,22 +123,3 @@ def _overlap(steps: list[Step]) -> int:
         )
         for step in steps
     )
-
-
-async def _try(program: Program, verdict: Verdict, limit: float) -> bool:
-    """Run a command for at most `limit` seconds. Note the result, and return whether it succeeded."""
-    try:
-        await program.start()
-        status = await asyncio.wait_for(program.wait(), limit)
-    except TimeoutError:
-        await program.kill()
-        if verdict.why and limit < HANGS_AFTER:
-            return False
-        verdict.why = f"still running after {limit:.1f} s"
-    except OSError as error:
-        verdict.why = error.strerror or str(error)
-        return False
-    else:
-        verdict.why = f"exit status {status}" if status else ""
-    verdict.output = program.output
-    return not verdict.why

@@ -14,8 +14,10 @@ from simulations.cluster.expectations import Expectations
 from simulations.cluster.faults import RealFaults, check, needs_machines, needs_mounts, needs_relay
 from simulations.cluster.network.machines import TUN, Router, private_mounts
 from simulations.cluster.network.network import Network
+from simulations.cluster.node_commands import NodeCommands
 from simulations.cluster.observe import Observer, one_way_time
 from simulations.cluster.pool import Pool
+from simulations.cluster.readiness import Readiness
 from simulations.cluster.results.cases import has_failed
 from simulations.cluster.results.live import Row
 from simulations.cluster.results.record import ONE_WAY, Record
@@ -81,7 +83,7 @@ def run_processes(
 
     Raises:
         PlanError: a step is not supported here, or an executable is missing. Nothing was started.
-        OSError, RuntimeError, TimeoutError: the cluster failed to start.
+        OSError, RuntimeError, TimeoutError: the cluster failed to start, or a program was never ready.
         Interrupted: Ctrl-C or SIGTERM stopped the run.
     """
     check(plan)
@@ -153,7 +155,10 @@ class _Experiment:
         self._network = Network(router, self._pool.addresses, folder)
         self._record = Record("processes")
         self._faults = RealFaults(self._pool, self._network, self._observer, self._record, seed)
-        self._expectations = Expectations(plan, self._pool, self._observer, self._record, seed)
+        self._commands = NodeCommands(self._pool)
+        self._expectations = Expectations(
+            self._pool, self._commands, self._observer, self._record, seed
+        )
         self._record.runs = self._pool.runs
         if logs is not None:
             self._record.logs = self._pool.logs.files
@@ -163,11 +168,13 @@ class _Experiment:
         """Start the nodes and wait for complete views. Stop everything on exit."""
         async with contextlib.AsyncExitStack() as stack:
             stack.callback(self._ports.close)
+            stack.callback(self._pool.names.close)
             stack.push_async_callback(self._pool.close)
             stack.push_async_callback(self._network.close)
             stack.push_async_callback(self._observer.close)
             stack.push_async_callback(self._faults.close)
-            stack.push_async_callback(self._expectations.close)
+            stack.push_async_callback(self._commands.close)
+            self._open_names()
             if needs_relay(self.plan):
                 await self._network.start_relay()
             reporter = asyncio.create_task(self._report_periodically())
@@ -179,7 +186,22 @@ class _Experiment:
             self._record.facts["seconds to start and join"] = self._observer.now
             await self._expectations.prepare()
             await self._pool.begin_programs()
+            await Readiness(self._pool, self._commands).wait(self._note_waiting)
             yield
+
+    def _open_names(self) -> None:
+        if self.plan.has_commands and needs_machines(self.plan):
+            try:
+                self._pool.names.open(self.plan.all_names)
+            except OSError as error:  # a plan that uses only addresses still works
+                warning = f"The names of nodes do not resolve: no private /etc/hosts ({error})."
+                self._record.warnings.append(warning)
+                self._say(warning)
+
+    def _note_waiting(self, what: str) -> None:
+        if self._doing == "joining":  # later changes appear in the periodic rows
+            self._say(what)
+        self._doing = what
 
     def so_far(self) -> Record | None:
         """Return the partial record, or None if the plan has not begun."""

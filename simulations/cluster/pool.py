@@ -15,6 +15,7 @@ from simulations.campaign.faults import FIRST_KEY
 from simulations.campaign.seeds import SEEDS
 from simulations.cluster.logs import Logs
 from simulations.cluster.network.machines import mount_memory
+from simulations.cluster.network.names import Names
 from simulations.cluster.programs import NodeProgram, search_path
 from simulations.cluster.servers import Servers
 from simulations.local.agent import DEFAULT_COMMAND, HOST, LocalAgent
@@ -153,6 +154,7 @@ class Pool:
         """The gossip key of nodes that start, if the plan is encrypted."""
         self.runs: list[ProgramRun] = []
         self.logs = Logs(logs or folder / "+logs")
+        self.names = Names(folder / "+names")
         self.plan = plan
         self._servers = Servers(plan, ports)
         self._places = {program.name: plan.nodes_of(program) for program in plan.programs}
@@ -185,6 +187,7 @@ class Pool:
             "PYTHONUNBUFFERED": "1",  # or the log lacks what a killed program printed last
             "CONSUL_HTTP_ADDR": join_host_port(HOST, host.agent.http[1]),
             "GOSSIP_NODE": host.name,
+            "GOSSIP_NODES": ",".join(self.hosts),
             "GOSSIP_ADDRESS": host.address,
             "GOSSIP_SEEDS": ",".join(join_host_port(*seed.agent.gossip) for seed in seeds),
             "GOSSIP_SHARED": str(self._folder / "+shared"),
@@ -323,6 +326,7 @@ class Pool:
         tags = dict(self.plan.settings.get("tags", {}))
         host = Host(self._agent(name, machine), machine, tags)
         self.hosts[name] = host
+        self.names.update(self.addresses())
         if self._small_disks:
             host.data.mkdir(parents=True, exist_ok=True)
             mount_memory(host.data, DISK)
@@ -344,6 +348,7 @@ class Pool:
     async def _place(self, host: Host, machine: Machine) -> None:
         host.machine = machine
         host.agent = self._agent(host.name, machine)
+        self.names.update(self.addresses())
 
     def _agent(self, name: str, machine: Machine | None) -> LocalAgent:
         folder = self._folder / name

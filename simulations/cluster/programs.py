@@ -15,7 +15,7 @@ from simulations.plans.plan import PlanError
 from simulations.plans.steps import step_place
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Iterator, Mapping
 
     from simulations.local.program import Program
     from simulations.plans.plan import Plan
@@ -33,15 +33,12 @@ def search_path() -> str:
 
 def check_executables(plan: Plan) -> None:
     """Raise PlanError for the first command whose executable is missing."""
-    commands = [(f"programs[{i}]", one.command, one.name) for i, one in enumerate(plan.programs)]
-    commands += [
-        (step_place(i, step.label), step.command, step.program)
-        for i, step in enumerate(plan.steps)
-        if step.command
-    ]
     folder = plan.folder.absolute()
     paths = {one.name: one.env["PATH"] for one in plan.programs if "PATH" in one.env}
-    for where, (name, *_), program in commands:
+    for where, command, program in _commands(plan):
+        if not command:
+            continue
+        name = command[0]
         entries = paths.get(program, search_path()).split(os.pathsep)
         path = os.pathsep.join(str(folder / entry) for entry in entries)
         file = folder / name
@@ -56,7 +53,20 @@ def check_executables(plan: Plan) -> None:
             problem = "it is not on the PATH" + "; each argument is an item of the list" * (
                 " " in name
             )
-        raise PlanError(f"{where}.command cannot run {name!r}: {problem}")
+        raise PlanError(f"{where} cannot run {name!r}: {problem}")
+
+
+def _commands(plan: Plan) -> Iterator[tuple[str, tuple[str, ...], str]]:
+    """Yield each field for a command: its place, its value and the program whose PATH applies."""
+    for number, program in enumerate(plan.programs):
+        yield f"programs[{number}].command", program.command, program.name
+        yield f"programs[{number}].ready", program.ready, program.name
+    if workload := plan.workload:
+        yield "workload.write", workload.write, workload.program
+        yield "workload.read", workload.read, workload.program
+    for number, step in enumerate(plan.steps):
+        where = step_place(number, step.label)
+        yield f"{where}.command", step.command, step.program
 
 
 class NodeProgram:
@@ -91,6 +101,11 @@ class NodeProgram:
         self._watching: asyncio.Task[None] | None = None
         folder.mkdir(parents=True)
 
+    @property
+    def running(self) -> bool:
+        """Whether the command runs, or a daemon that it started. It may be paused."""
+        return self._run is not None and self._run.ended is None
+
     async def start(self, environment: Mapping[str, str], namespace: int | None) -> None:
         """Begin a run, killing an earlier one. Raise OSError if the command cannot be executed."""
         self._end_run()
@@ -118,7 +133,7 @@ class NodeProgram:
         async with self._turn:
             await self._process.terminate()
         with contextlib.suppress(TimeoutError):
-            await asyncio.wait_for(self._process.wait(), STOP_WITHIN)
+            await asyncio.wait_for(self._process.wait_for_descendants(), STOP_WITHIN)
         if self._run is run:  # otherwise the node was restarted meanwhile
             await self.kill()
 
@@ -147,8 +162,14 @@ class NodeProgram:
 
     async def _watch(self, run: ProgramRun) -> None:
         status = await self._process.wait()
+        daemon_status = 0
+        if status == 0:  # it may have gone into the background
+            daemon_status = await self._process.wait_for_descendants()
         if run.ended is None:
-            run.ended, run.status, run.output = self._clock(), status, self._process.output
+            run.ended = self._clock()
+            run.status = status
+            run.daemon_status = daemon_status
+            run.output = self._process.output
 
     def _end_run(self) -> None:
         self._end_pauses()

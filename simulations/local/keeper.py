@@ -4,10 +4,11 @@ Orphans become the keeper's children, so it finds a command's descendants even i
 themselves daemons. It kills them all when its input ends, which Linux does if the owner dies.
 The owner (`simulations.local.program`) and the keeper exchange lines of JSON::
 
-    owner  -> keeper   the settings; then ["start", command, variables], or one of
+    owner  -> keeper   the settings; then ["start", command, variables, split], or one of
                        ["terminate"], ["kill"], ["pause"] and ["resume"]
     keeper -> owner    {"pid": N} or {"errno": N} after a start, and {} after another request
-    keeper -> owner    {"status": N, "output": text} whenever the command has ended
+    keeper -> owner    {"status": N, "output": text, "stdout": text} whenever the command has ended
+    keeper -> owner    {"last_status": N} when all that it started has ended too
 
 It imports only the standard library, and runs without ``site`` to start quickly.
 """
@@ -28,24 +29,44 @@ if TYPE_CHECKING:
 
 MAX_LINE = 16384
 """Bytes. A longer line of output is logged in pieces."""
-LAST_OUTPUT = 4096
-"""Bytes at the end of a run's output that the owner gets."""
 PAUSE_WITHIN = 0.5
 """Seconds to wait until stopped processes rest. One that waits for a disk takes longer."""
 _PR_SET_CHILD_SUBREAPER = 36
+
+
+class Capture:
+    """The start and the end of an output, `limit` bytes in all."""
+
+    def __init__(self, limit: int) -> None:
+        self._half = limit // 2
+        self._first = bytearray()
+        self._last = bytearray()
+        self._size = 0
+
+    def add(self, data: bytes) -> None:
+        """Append to the output."""
+        room = self._half - len(self._first)
+        self._size += len(data)
+        self._first += data[:room]
+        self._last += data[room:]
+        del self._last[: -self._half]
+
+    def text(self) -> str:
+        """Return the output, with a line in place of a missing middle."""
+        missing = self._size - len(self._first) - len(self._last)
+        gap = b"\n(%d bytes left out)\n" % missing if missing else b""
+        return (self._first + gap + self._last).decode(errors="replace")
 
 
 class Log:
     """Output as lines that start with the time. At `limit` bytes the file becomes `earlier`."""
 
     def __init__(self, path: str, earlier: str, limit: int) -> None:
-        self.last = b""
         self._path, self._earlier, self._limit = path, earlier, limit
         self._unfinished = b""
 
     def add(self, data: bytes) -> None:
         """Log the complete lines."""
-        self.last = (self.last + data)[-LAST_OUTPUT:]
         *lines, self._unfinished = (self._unfinished + data).split(b"\n")
         if len(self._unfinished) > MAX_LINE:
             lines.append(self._unfinished)
@@ -138,13 +159,22 @@ class Keeper:
         self._folder: str = settings["folder"]
         self._log = Log(*settings["log"])
         self._pid = 0
+        self._last_status: int | None = None
+        """Of the child that ended last, until the owner is told that none is left."""
+        self._output_limit: int = settings["output_limit"]
+        self._captured = Capture(self._output_limit)
+        self._captured_stdout = Capture(self._output_limit)
         self.output, self._sink = os.pipe()
+        self.stdout, self._stdout_sink = os.pipe()
         os.set_blocking(self.output, False)
+        os.set_blocking(self.stdout, False)
 
-    def start(self, command: list[str], variables: dict[str, str]) -> dict[str, int]:
+    def start(self, command: list[str], variables: dict[str, str], split: bool) -> dict[str, int]:  # noqa: FBT001 - requests are lists
         """Start the command, after ending what an earlier run left behind."""
         self.kill()
-        self._log.last = b""
+        self.read()
+        self._captured = Capture(self._output_limit)
+        self._captured_stdout = Capture(self._output_limit)
         environment = self._environment | variables
         os.environ["PATH"] = environment.get("PATH", os.defpath)  # the search uses our own
         try:
@@ -155,7 +185,7 @@ class Keeper:
                 environment,
                 file_actions=[
                     (os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0),
-                    (os.POSIX_SPAWN_DUP2, self._sink, 1),
+                    (os.POSIX_SPAWN_DUP2, self._stdout_sink if split else self._sink, 1),
                     (os.POSIX_SPAWN_DUP2, self._sink, 2),
                 ],
                 setpgroup=0,  # so that a script's `kill 0` spares the keeper
@@ -192,11 +222,16 @@ class Keeper:
             send_signal(pid, signal.SIGCONT)
 
     def read(self) -> None:
-        """Log the output that waits: at most the content of the pipe."""
-        try:  # noqa: SIM105
-            self._log.add(os.read(self.output, 1 << 16))
-        except BlockingIOError:
-            pass
+        """Log the output that waits: at most the content of the pipes."""
+        for pipe in (self.stdout, self.output):
+            try:
+                data = os.read(pipe, 1 << 16)
+            except BlockingIOError:
+                continue
+            self._log.add(data)
+            self._captured.add(data)
+            if pipe == self.stdout:
+                self._captured_stdout.add(data)
 
     def reap(self) -> bool:
         """Collect ended children, and report the command's end. Return whether children are left."""
@@ -204,15 +239,22 @@ class Keeper:
             try:
                 pid, status = os.waitpid(-1, os.WNOHANG)
             except ChildProcessError:
+                if self._last_status is not None:
+                    tell(last_status=self._last_status)
+                    self._last_status = None
                 return False
             if not pid:
                 return True
+            self._last_status = os.waitstatus_to_exitcode(status)
             if pid == self._pid:
                 self._pid = 0
                 self.read()
                 self._log.flush()
-                output = self._log.last.decode(errors="replace")
-                tell(status=os.waitstatus_to_exitcode(status), output=output)
+                tell(
+                    status=self._last_status,
+                    output=self._captured.text(),
+                    stdout=self._captured_stdout.text(),
+                )
 
 
 def serve(keeper: Keeper) -> None:
@@ -223,8 +265,8 @@ def serve(keeper: Keeper) -> None:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit())
     tell()
     while True:
-        ready = select.select([0, woken, keeper.output], [], [])[0]
-        if keeper.output in ready:
+        ready = select.select([0, woken, keeper.output, keeper.stdout], [], [])[0]
+        if keeper.output in ready or keeper.stdout in ready:
             keeper.read()
         if woken in ready:
             os.read(woken, 4096)

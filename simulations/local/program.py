@@ -19,6 +19,8 @@ __all__ = ["LOG_LIMIT", "Program", "earlier_log"]
 
 LOG_LIMIT = 4 << 20
 """Bytes after which a log is begun anew. One earlier file is kept."""
+SHORT_OUTPUT = 8192
+"""Bytes that are kept of a run's output by default: half from its start, half from its end."""
 _KEEPER = (sys.executable, "-I", "-S", str(Path(__file__).with_name("keeper.py")))
 
 
@@ -43,7 +45,9 @@ class Program:
         pid: the process id of the latest run.
         running: the command has started and not ended. It may be paused.
         exit_status: of the latest run, negative for a signal. None while it runs.
-        output: the end of the output of the latest run, once it has ended.
+        output: the output of the latest run, once it has ended.
+        split: whether the next run fills `stdout`. Its two streams may then be logged out of order.
+        stdout: like `output`, without standard error.
     """
 
     def __init__(
@@ -56,6 +60,7 @@ class Program:
         environment: Mapping[str, str],
         namespace: int | None = None,
         on_exit: Callable[[int], None] | None = None,
+        output_limit: int = SHORT_OUTPUT,
     ) -> None:
         """Describe the program without starting it.
 
@@ -67,6 +72,7 @@ class Program:
             environment: variables added to those of this process.
             namespace: the descriptor of a network namespace to run in.
             on_exit: called with the exit status if the command ends without `kill` or `close`.
+            output_limit: the bytes of `output`, beyond which its middle is left out.
         """
         self.name = name
         self.log = log = log.absolute()
@@ -77,7 +83,11 @@ class Program:
         self.running = False
         self.exit_status: int | None = None
         self.output = ""
+        self.split = False
+        self.stdout = ""
+        self._output_limit = output_limit
         self._settings = {
+            "output_limit": output_limit,
             "folder": str(folder.absolute()),
             "log": [str(log), str(earlier_log(log)), LOG_LIMIT],
             "environment": dict(os.environ),
@@ -89,6 +99,9 @@ class Program:
         self._answers: asyncio.Queue[dict[str, Any]] = asyncio.Queue()
         self._turn = asyncio.Lock()
         self._ended = asyncio.Event()
+        self._all_ended = asyncio.Event()
+        self._all_ended.set()
+        self._last_status = 0
         self._killed = False
 
     async def prepare(self) -> None:
@@ -121,6 +134,11 @@ class Program:
             await self._ended.wait()
         return self.exit_status
 
+    async def wait_for_descendants(self) -> int:
+        """Wait until the command and its daemons have ended. Return the last one's exit status."""
+        await self._all_ended.wait()
+        return self._last_status
+
     async def close(self) -> None:
         """Kill everything and end the keeper. Safe to call twice."""
         await self._request("close")
@@ -145,7 +163,9 @@ class Program:
                 return {}
             if request != "start":
                 return await self._ask(self._keeper, [request])
-            return await self._ask(self._keeper, [request, [*self.command], {**self.environment}])
+            return await self._ask(
+                self._keeper, [request, [*self.command], {**self.environment}, self.split]
+            )
 
     async def _start_keeper(self) -> dict[str, Any]:
         self.log.parent.mkdir(parents=True, exist_ok=True)
@@ -157,6 +177,7 @@ class Program:
             stdout=asyncio.subprocess.PIPE,
             pass_fds=() if namespace is None else (namespace,),
             start_new_session=True,
+            limit=16 * self._output_limit,  # two outputs, and JSON takes up to 6 bytes for one
         )
         self._answers = asyncio.Queue()
         self._listening = asyncio.create_task(self._listen(keeper))
@@ -177,13 +198,20 @@ class Program:
         assert keeper.stdout is not None and keeper.stdin is not None  # noqa: S101, PT018 - pipes
         async for line in keeper.stdout:
             message = json.loads(line)
+            if "last_status" in message:
+                self._last_status = message["last_status"]
+                self._all_ended.set()
+                continue
             if "status" in message:
+                self.stdout = message["stdout"]
                 self._note_end(message["status"], message["output"])
                 continue
             if "pid" in message:
                 self.pid, self.running, self._killed = message["pid"], True, False
                 self.exit_status, self.output = None, ""
+                self.stdout = ""
                 self._ended.clear()
+                self._all_ended.clear()
             self._answers.put_nowait(message)
         keeper.stdin.close()
         status = await keeper.wait()
@@ -193,6 +221,7 @@ class Program:
             with contextlib.suppress(ProcessLookupError, PermissionError):
                 os.killpg(self.pid, signal.SIGKILL)
             self._note_end(status, "")
+        self._all_ended.set()
 
     def _note_end(self, status: int, output: str) -> None:
         self.running, self.exit_status, self.output = False, status, output

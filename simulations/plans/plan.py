@@ -55,6 +55,7 @@ from simulations.plans.steps import (
     as_table,
     check_command,
     check_keys,
+    check_range,
     check_selector,
     check_step,
     check_type,
@@ -83,7 +84,10 @@ _PROGRAM_NAME: Final = re.compile(r"(?!earlier$)[A-Za-z0-9_-]{1,64}")
 _GIVEN_VARIABLE: Final = re.compile(
     r"PORT|CONSUL_HTTP_ADDR|GOSSIP_(NODE|ADDRESS|SEEDS|KEY|SHARED|FOLDER|PEERS)"
 )
-"""The variables that tell a program about its node."""
+"""The variables that tell a program about its node.
+
+GOSSIP_NODES is absent, because plans for 0.4.0 may set it themselves.
+"""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -96,10 +100,17 @@ class PlannedProgram:
     """A selector, resolved once. ``all`` includes the nodes that join later."""
     env: dict[str, str] = field(default_factory=dict)
     """Further environment variables."""
+    ready: tuple[str, ...] = ()
+    """The plan begins when this command has succeeded on each initial node of the program."""
+    ready_within: float = 60.0
+    """Seconds after which a program that is not ready ends the run."""
 
     def to_dict(self) -> dict[str, Any]:
         """Return the program as a plan file has it."""
-        return {k: v for k, v in asdict(self).items() if v} | {"command": list(self.command)}
+        given = {key: value for key, value in asdict(self).items() if value}
+        if not self.ready:
+            del given["ready_within"]
+        return {k: list(v) if isinstance(v, tuple) else v for k, v in given.items()}
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -173,13 +184,13 @@ class Plan:
         if workload.program and workload.program not in programs:
             hint = suggestion(workload.program, programs)
             raise PlanError(f"workload.program {workload.program!r} is unknown{hint}")
-        known = {*self.names, *self._joining}
+        known = self.all_names
         if not known.issuperset(names_in(workload.nodes)) or not self.workload_nodes():
             raise PlanError(f"workload.nodes {workload.nodes!r} must select among the plan's nodes")
 
     def _check_names(self) -> None:
         """Reject unknown node names, which would make a step silently do nothing."""
-        known = {*self.names, *self._joining}
+        known = self.all_names
         selectors = {f"programs[{i}].nodes": item.nodes for i, item in enumerate(self.programs)} | {
             f"{step_place(number, step.label)}.{key}": getattr(step, key)
             for number, step in enumerate(self.steps)
@@ -210,6 +221,7 @@ class Plan:
             if any(other.name == program.name for other in self.programs[:number]):
                 raise PlanError(f"{where}.name {program.name!r} is used twice")
             check_command(program.command, f"{where}.command")
+            check_range(program.ready_within, 0.001, MAX_SECONDS, f"{where}.ready_within")
             _check_env(program.env, f"{where}.env")
             check_selector(program.nodes, f"{where}.nodes")
             if not self.nodes_of(program):
@@ -256,6 +268,11 @@ class Plan:
     def names(self) -> list[str]:
         """The names of the initial nodes."""
         return [f"node-{number:03}" for number in range(self.nodes)]
+
+    @property
+    def all_names(self) -> set[str]:
+        """The names of the initial nodes, and of those that join later."""
+        return {*self.names, *self._joining}
 
     def with_nodes(self, nodes: int) -> Plan:
         """Return a copy with a different node count. Raise PlanError if the result is invalid."""
@@ -372,11 +389,16 @@ def _program(data: object, where: str) -> PlannedProgram:
         if key not in table:
             raise PlanError(f"{where} has no {key}")
     check_type(table["name"], str, f"{where}.name")
+    if "ready_within" in table and "ready" not in table:
+        raise PlanError(f"{where}: ready_within needs ready")
+    ready_within = table.get("ready_within", PlannedProgram.ready_within)
     return PlannedProgram(
         name=table["name"],
         command=parse_command(table["command"], f"{where}.command"),
         nodes=parse_selector(table.get("nodes", "all"), f"{where}.nodes"),
         env=dict(as_table(table.get("env", {}), f"{where}.env")),
+        ready=parse_command(table["ready"], f"{where}.ready") if "ready" in table else (),
+        ready_within=parse_seconds(ready_within, f"{where}.ready_within"),
     )
 
 

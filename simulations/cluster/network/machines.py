@@ -35,6 +35,8 @@ _RELAY_TABLE = "77"
 _RELAY_RULE = f"not iif {RELAY_DEVICE} to {_NETWORK} lookup {_RELAY_TABLE} priority 1000"
 _NEW_NETWORK, _NEW_MOUNTS = 0x4000_0000, 0x0002_0000
 _PRIVATE_AND_BELOW = 0x0004_4000
+_BIND = 0x1000
+_DETACH = 0x2
 _libc = ctypes.CDLL(None, use_errno=True) if sys.platform == "linux" else None
 
 
@@ -47,6 +49,16 @@ def private_mounts() -> None:
 def mount_memory(folder: Path, size: int) -> None:
     """Mount a tmpfs of `size` bytes at `folder`, or raise OSError."""
     _call("mount", b"none", bytes(folder), b"tmpfs", 0, b"size=%d" % size)
+
+
+def mount_file(source: Path, target: Path) -> None:
+    """Show `source` in place of `target`, or raise OSError. Call `private_mounts` first."""
+    _call("mount", bytes(source), bytes(target), None, _BIND, None)
+
+
+def unmount(target: Path) -> None:
+    """Remove the latest mount at `target`, even if it is in use. Raises OSError."""
+    _call("umount2", bytes(target), _DETACH)
 
 
 class Router:

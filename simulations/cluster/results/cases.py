@@ -2,20 +2,16 @@
 
 from __future__ import annotations
 
-import re
 import shlex
-import signal
-from collections import Counter, deque
-from datetime import UTC, datetime
+from collections import Counter
 from typing import TYPE_CHECKING
 
-from simulations.local.program import earlier_log
-from simulations.reports.junit import Case, Excerpt
+from simulations.cluster.results.evidence import logs_around, output_excerpts, status_text
+from simulations.reports.junit import Case
 from simulations.reports.text import shortened
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
-    from pathlib import Path
+    from collections.abc import Iterator, Sequence
 
     from simulations.cluster.results.outcomes import ProgramRun, Verdict
     from simulations.cluster.results.record import Record
@@ -25,13 +21,6 @@ __all__ = ["cases_of", "expected", "has_failed", "pool_case", "summary"]
 
 WITH_LOGS = 3
 """How many failures of one step or program show logs. The others show only their output."""
-OUTPUT_LINES = 20
-LINES_BEFORE = 12
-LINES_AFTER = 4
-SECONDS_AFTER = 2.0
-WIDTH = 300
-"""Characters after which a line of output is cut."""
-_STAMP = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}")
 
 
 def cases_of(plan: Plan, record: Record) -> list[Case]:
@@ -112,8 +101,8 @@ def _expectation(
     message = f"expectation {name} was unmet at {verdict.until:.1f} s{since}: {verdict.why}"
     if step.do == "run":
         message = f"step {name} failed at {verdict.until:.1f} s: {verdict.why}"
-    logs = _logs(record, verdict.node, verdict.until) if with_logs else ()
-    return Case(group, name, "failure", message, [*_output(verdict.output), *logs], took)
+    logs = logs_around(record, verdict.node, verdict.until) if with_logs else ()
+    return Case(group, name, "failure", message, [*output_excerpts(verdict.output), *logs], took)
 
 
 def _programs(record: Record) -> Iterator[Case]:
@@ -128,56 +117,16 @@ def _programs(record: Record) -> Iterator[Case]:
         if not errors:
             yield Case(group, name)
             continue
-        ends = ", and ".join(f"at {at:.1f} s with {_status(status)}" for at, status, _ in errors)
+        ends = ", and ".join(
+            f"at {at:.1f} s with {status_text(status)}" for at, status, _ in errors
+        )
         at, _, output = errors[0]
         failures[program] += 1
-        logs = _logs(record, node, at) if failures[program] <= WITH_LOGS else ()
+        logs = logs_around(record, node, at) if failures[program] <= WITH_LOGS else ()
         yield Case(
-            group, name, "failure", f"{name} ended by itself {ends}", [*_output(output), *logs]
+            group,
+            name,
+            "failure",
+            f"{name} ended by itself {ends}",
+            [*output_excerpts(output), *logs],
         )
-
-
-def _status(status: int) -> str:
-    if status > 0:
-        return f"exit status {status}"
-    return f"signal {-status} ({signal.strsignal(-status)})"
-
-
-def _output(text: str) -> Iterator[Excerpt]:
-    if lines := text.rstrip().splitlines():
-        yield Excerpt("Last output", _shown(lines[-OUTPUT_LINES:]))
-
-
-def _shown(lines: Iterable[str]) -> list[str]:
-    return [shortened(line.rstrip("\r\n").expandtabs(), WIDTH) for line in lines]
-
-
-def _logs(record: Record, node: str, at: float) -> Iterator[Excerpt]:
-    """Yield the lines around second `at` from each log of a node."""
-    moment, end = (_stamp(record.epoch + at + later) for later in (0.0, SECONDS_AFTER))
-    for (owner, _), path in sorted(record.logs.items()):
-        if owner != node:
-            continue
-        before: deque[str] = deque(maxlen=LINES_BEFORE)
-        after: list[str] = []
-        stamp = ""
-        for line in _lines(path):
-            if found := _STAMP.match(line):  # the lines of a traceback have none
-                stamp = found[0]
-            if stamp > end or len(after) == LINES_AFTER:
-                break
-            (before if stamp <= moment else after).append(line)
-        if before or after:
-            title = f"{path.name} around {moment[11:]}Z"
-            yield Excerpt(title, _shown([*before, *after]), len(after))
-
-
-def _stamp(unix: float) -> str:
-    return datetime.fromtimestamp(unix, UTC).strftime("%Y-%m-%dT%H:%M:%S.%f")[:-3]
-
-
-def _lines(log: Path) -> Iterator[str]:
-    for path in (earlier_log(log), log):
-        if path.is_file():
-            with path.open(encoding="utf-8", errors="backslashreplace", newline="\n") as file:
-                yield from file

@@ -26,8 +26,10 @@ class ProgramRun:
     status: int | None = None
     """The exit status if it ended by itself, negative for a signal. None if a step ended it."""
     output: str = ""
-    """Its last output, if it ended by itself."""
+    """The start and the end of its output, if it ended by itself."""
     pauses: list[tuple[float, float]] = field(default_factory=list)
+    daemon_status: int = 0
+    """If the command exited with 0: the exit status of the last process that it left behind."""
 
 
 @dataclass(slots=True)

@@ -51,6 +51,16 @@ class Deed:
         return " " not in self.what
 
     @property
+    def action(self) -> str:
+        """The action without the name of a program."""
+        return self.what.partition(" ")[0]
+
+    @property
+    def is_fault(self) -> bool:
+        """Whether it harms its nodes or their programs."""
+        return self.action not in {*_MESSAGES, "join", "heal"}
+
+    @property
     def affects_members(self) -> bool:
         """Whether it can change who is seen alive. A fired event, for example, cannot."""
         return self.on_pool and self.what not in _MESSAGES

@@ -1,0 +1,126 @@
+"""Choose the lines of outputs and logs that explain a failure."""
+
+from __future__ import annotations
+
+import re
+import signal
+from collections import deque
+from datetime import UTC, datetime
+from itertools import islice
+from typing import TYPE_CHECKING
+
+from simulations.local.program import earlier_log
+from simulations.reports.junit import Excerpt
+from simulations.reports.text import shortened
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+    from pathlib import Path
+
+    from simulations.cluster.results.record import Deed, Record
+
+__all__ = ["end_of_log", "fault_logs", "logs_around", "output_excerpts", "status_text"]
+
+FIRST_LINES = 5
+"""As many as the terminal shows of one excerpt, so that it shows the very first line."""
+LAST_LINES = 20
+LINES_BEFORE = 12
+LINES_AFTER = 4
+SECONDS_AFTER = 2.0
+MAX_FAULT_LOGS = 6
+"""Excerpts from the time of earlier faults that one failure shows."""
+WIDTH = 300
+"""Characters after which a line of output is cut."""
+_STAMP = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}")
+
+
+def status_text(status: int) -> str:
+    """Describe an exit status, which is negative for a signal."""
+    if status >= 0:
+        return f"exit status {status}"
+    return f"signal {-status} ({signal.strsignal(-status)})"
+
+
+def output_excerpts(text: str, file: str = "") -> Iterator[Excerpt]:
+    """Yield the first and the last lines of an output, which was saved in `file`."""
+    lines = text.strip("\n").rstrip().splitlines()
+    saved = f" (saved in {file})" if file else ""
+    if len(lines) > FIRST_LINES:
+        yield Excerpt("First output", _shown(lines[:FIRST_LINES]))
+        yield Excerpt(f"Last output{saved}", _shown(lines[FIRST_LINES:][-LAST_LINES:]))
+    elif lines:
+        yield Excerpt(f"Output{saved}", _shown(lines))
+
+
+def end_of_log(log: Path) -> Excerpt:
+    """Return the last lines of a log."""
+    lines = deque((line for _, line in _stamped_lines(log)), maxlen=LAST_LINES)
+    return Excerpt(f"The end of {log.name}", _shown(lines) or ["(empty)"])
+
+
+def logs_around(record: Record, node: str, at: float) -> Iterator[Excerpt]:
+    """Yield the lines around second `at` from each log of a node, the agent's last."""
+    moment = _stamp(record.epoch + at)
+    end = _stamp(record.epoch + at + SECONDS_AFTER)
+    paths = _program_logs(record, node)
+    if agent_log := record.logs.get((node, "")):
+        paths.append(agent_log)
+    for path in paths:
+        before: deque[str] = deque(maxlen=LINES_BEFORE)
+        after: list[str] = []
+        for stamp, line in _stamped_lines(path):
+            if stamp > end or len(after) == LINES_AFTER:
+                break
+            (before if stamp <= moment else after).append(line)
+        if before or after:
+            title = f"{path.name} around {moment[11:]}Z"
+            yield Excerpt(title, _shown([*before, *after]), len(after))
+
+
+def fault_logs(record: Record, before: float) -> Iterator[Excerpt]:
+    """Yield what programs logged during the faults of their nodes, the latest fault first.
+
+    A check often finds the damage long after the fault, and on another node.
+    """
+    faults = [deed for deed in record.deeds if deed.is_fault and deed.at <= before]
+    excerpts = (
+        _during(fault, path, record.epoch)
+        for fault in sorted(faults, key=lambda deed: -deed.at)
+        for node in fault.whom
+        for path in _program_logs(record, node)
+    )
+    return islice((excerpt for excerpt in excerpts if excerpt.lines), MAX_FAULT_LOGS)
+
+
+def _during(fault: Deed, log: Path, epoch: float) -> Excerpt:
+    start = _stamp(epoch + fault.at)
+    end = _stamp(epoch + fault.until + SECONDS_AFTER)
+    lines = [line for stamp, line in _stamped_lines(log) if start <= stamp <= end]
+    if (extra := len(lines) - FIRST_LINES - LAST_LINES) > 1:
+        lines[FIRST_LINES:-LAST_LINES] = [f"({extra} lines left out)"]
+    return Excerpt(f"{log.name} from the fault at {fault.at:.1f} s ({fault.what})", _shown(lines))
+
+
+def _program_logs(record: Record, node: str) -> list[Path]:
+    logs = sorted(record.logs.items())
+    return [path for (owner, program), path in logs if owner == node and program]
+
+
+def _shown(lines: Iterable[str]) -> list[str]:
+    return [shortened(line.rstrip("\r\n").expandtabs(), WIDTH) for line in lines]
+
+
+def _stamp(unix: float) -> str:
+    return datetime.fromtimestamp(unix, UTC).strftime("%Y-%m-%dT%H:%M:%S.%f")[:-3]
+
+
+def _stamped_lines(log: Path) -> Iterator[tuple[str, str]]:
+    """Yield the time and the text of each line, beginning with the log's earlier file."""
+    stamp = ""
+    for path in (earlier_log(log), log):
+        if path.is_file():
+            with path.open(encoding="utf-8", errors="backslashreplace", newline="\n") as file:
+                for line in file:
+                    if found := _STAMP.match(line):  # the lines of a traceback have none
+                        stamp = found[0]
+                    yield stamp, line

@@ -9,16 +9,21 @@ import time
 from collections import defaultdict
 from typing import TYPE_CHECKING
 
-from simulations.cluster.node_commands import TRY_WITHIN, NodeCommands, wait_to_retry
+from simulations.cluster.node_commands import (
+    HANGS_AFTER,
+    TRY_WITHIN,
+    NodeCommand,
+    NodeCommands,
+    wait_to_retry,
+)
 from simulations.cluster.results.outcomes import Claim, Verdict
 from simulations.local.agent import ALIVE, FAILED, LEFT
-from simulations.local.keeper import Capture
-from simulations.local.program import SHORT_OUTPUT
 
 if TYPE_CHECKING:
     from simulations.cluster.observe import Observer
     from simulations.cluster.pool import Host, Pool
     from simulations.cluster.results.record import Record
+    from simulations.cluster.saved_files import SavedFiles
     from simulations.plans.plan import Step
 
 __all__ = ["Expectations"]
@@ -31,10 +36,18 @@ class Expectations:
     """Runs ``expect`` and ``run`` steps and adds their verdicts to `record`."""
 
     def __init__(
-        self, pool: Pool, commands: NodeCommands, observer: Observer, record: Record, seed: int
+        self,
+        pool: Pool,
+        commands: NodeCommands,
+        observer: Observer,
+        record: Record,
+        files: SavedFiles,
+        *,
+        seed: int,
     ) -> None:
         self._commands = commands
         self._pool = pool
+        self._files = files
         self._observer = observer
         self._record = record
         self._rng = random.Random(f"claims {seed}")  # adding one must not change the plan's faults
@@ -45,8 +58,16 @@ class Expectations:
         for step in self._pool.plan.steps:
             for host in self._pool.select(step.nodes, self._rng) if step.command else ():
                 steps[host].append(step)
+            if step.nodes_from:
+                for host in self._pool.select(step.run_on or "all", self._rng):
+                    steps[host].append(step)
         counts = {host: min(_overlap(own), MAX_PREPARED) for host, own in steps.items()}
         await self._commands.prepare(counts)
+
+    def fail(self, number: int, why: str) -> None:
+        """Record that the step with this index has no node to run on."""
+        now = self._observer.now
+        self._record.verdicts.append(Verdict(number, "", now, until=now, why=why))
 
     async def decide(self, number: int, step: Step) -> None:
         """Run the step with this index until each of its nodes has a verdict."""
@@ -60,9 +81,7 @@ class Expectations:
                 statuses |= {member.name: status for member in members}
                 empty += [] if members else [selector]
         if empty:
-            self._record.verdicts.append(
-                Verdict(number, "", at, until=at, why=f"{empty[0]} selects no node")
-            )
+            self.fail(number, f"{empty[0]} selects no node")
             return
         verdicts = [Verdict(number, host.name, at) for host in hosts]
         self._record.verdicts += verdicts
@@ -103,16 +122,33 @@ class Expectations:
         async with self._commands.on(host, step.command, step.program) as command:
             if step.within:
                 await command.succeeds_within(step.within)
-            if not command.why and (step.throughout or not step.within):
-                deadline = time.monotonic() + step.throughout
-                least = step.timeout if step.do == "run" else TRY_WITHIN
-                while await command.succeeds(max(deadline - time.monotonic(), least)):
-                    if not await wait_to_retry(deadline):
-                        break
-        verdict.why = command.why
-        short = Capture(SHORT_OUTPUT)
-        short.add(command.output.encode())
-        verdict.output = short.text()
+            elif not step.throughout:
+                await command.succeeds(step.timeout if step.do == "run" else TRY_WITHIN)
+            if step.throughout and not command.why:
+                await self._hold(command, step.throughout, verdict)
+        verdict.why = verdict.why or command.why
+        verdict.tries = command.tries
+        verdict.longest = command.longest
+        self._files.save_output(verdict, command.output)
+
+    async def _hold(self, command: NodeCommand, seconds: float, verdict: Verdict) -> None:
+        """Repeat a command for `seconds`, or until it fails."""
+        deadline = time.monotonic() + seconds
+        answered = False
+        while True:
+            began = self._observer.now
+            if not await command.succeeds(max(deadline - time.monotonic(), TRY_WITHIN)):
+                return
+            ended = self._observer.now
+            hung = ended - began >= HANGS_AFTER
+            answered |= time.monotonic() <= deadline
+            verdict.slow |= hung or not answered
+            # A command may simply be slower than a short window, which deserves only a warning.
+            # But if it outlasted a fault, its success says nothing about the window.
+            if hung and not answered and self._record.recovered_between(began, ended):
+                verdict.why = "no answer in that time, only after a fault had ended"
+            if not await wait_to_retry(deadline):
+                return
 
 
 def _overlap(steps: list[Step]) -> int:

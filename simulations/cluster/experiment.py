@@ -10,6 +10,7 @@ import signal
 from statistics import fmean
 from typing import TYPE_CHECKING
 
+from simulations.cluster.aiming import AimError, Aiming
 from simulations.cluster.expectations import Expectations
 from simulations.cluster.faults import RealFaults, check, needs_machines, needs_mounts, needs_relay
 from simulations.cluster.network.machines import TUN, Router, private_mounts
@@ -18,9 +19,11 @@ from simulations.cluster.node_commands import NodeCommands
 from simulations.cluster.observe import Observer, one_way_time
 from simulations.cluster.pool import Pool
 from simulations.cluster.readiness import Readiness
-from simulations.cluster.results.cases import has_failed
+from simulations.cluster.results.cases import cases_of, has_failed, pool_case
 from simulations.cluster.results.live import Row
+from simulations.cluster.results.program_warnings import program_warnings
 from simulations.cluster.results.record import ONE_WAY, Record
+from simulations.cluster.saved_files import SavedFiles
 from simulations.local.ports import Ports
 from simulations.local.scratch import ScratchFolder
 from simulations.local.wait import eventually
@@ -77,7 +80,7 @@ def run_processes(
         plan: the plan to run.
         on_progress: receives a progress row after each step and every five seconds.
         idle: seconds to wait after joining, while probes measure the latency.
-        logs: the folder for the logs of agents and programs. Without it, they are discarded.
+        logs: the folder for the logs and for `Record.files`. Without it, they are discarded.
         seed: decides which nodes the steps select with ``random:N`` and ``dead:N``.
         fail_fast: stop at the first failure, and set `Record.stopped`.
 
@@ -156,8 +159,10 @@ class _Experiment:
         self._record = Record("processes")
         self._faults = RealFaults(self._pool, self._network, self._observer, self._record, seed)
         self._commands = NodeCommands(self._pool)
+        self._files = SavedFiles(logs, self._record)
+        self._aiming = Aiming(self._pool, self._commands, seed)
         self._expectations = Expectations(
-            self._pool, self._commands, self._observer, self._record, seed
+            self._pool, self._commands, self._observer, self._record, self._files, seed=seed
         )
         self._record.runs = self._pool.runs
         if logs is not None:
@@ -167,6 +172,7 @@ class _Experiment:
     async def started(self) -> AsyncIterator[None]:
         """Start the nodes and wait for complete views. Stop everything on exit."""
         async with contextlib.AsyncExitStack() as stack:
+            stack.callback(self._conclude)
             stack.callback(self._ports.close)
             stack.callback(self._pool.names.close)
             stack.push_async_callback(self._pool.close)
@@ -188,6 +194,15 @@ class _Experiment:
             await self._pool.begin_programs()
             await Readiness(self._pool, self._commands).wait(self._note_waiting)
             yield
+
+    def _conclude(self) -> None:
+        """Complete the record, once no program can write any more."""
+        record = self.so_far()
+        if record is None or not self.plan.has_commands:
+            return
+        record.warnings += program_warnings(self.plan, record)
+        if any(case.failed for case in (*cases_of(self.plan, record), pool_case(record))):
+            self._files.save_shared(self._pool.shared)
 
     def _open_names(self) -> None:
         if self.plan.has_commands and needs_machines(self.plan):
@@ -242,8 +257,8 @@ class _Experiment:
                 # A slow step, such as a restart, must not delay the next one.
                 steps.add(asyncio.create_task(self._do(number, step)))
                 await asyncio.sleep(0)
-                action = " ".join(filter(None, (step.do, step.program, step.nodes)))
-                self._say(f"{step.label}: {action}" if step.label else action)
+                if not step.nodes_from:
+                    self._announce(step)
             await asyncio.sleep(self.plan.seconds - observer.now)
             await asyncio.gather(*steps)
             self._note_cost(cpu)
@@ -262,7 +277,21 @@ class _Experiment:
             await asyncio.gather(*steps, return_exceptions=True)
         return record
 
+    def _announce(self, step: Step) -> None:
+        action = " ".join(filter(None, (step.do, step.program, step.nodes)))
+        self._say(f"{step.label}: {action}" if step.label else action)
+
     async def _do(self, number: int, step: Step) -> None:
+        if step.nodes_from:
+            try:
+                step = await self._aiming.aim(step)
+            except AimError as error:
+                if step.has_verdicts:
+                    self._expectations.fail(number, str(error))
+                else:
+                    self._record.step_failed(number, step, str(error))
+                return
+            self._announce(step)
         if step.has_verdicts:
             await self._expectations.decide(number, step)
         else:

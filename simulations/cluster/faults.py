@@ -126,7 +126,9 @@ class RealFaults:
     async def do(self, step: Step, number: int = 0) -> None:
         """Run the step with this index now. Record a failure, since later steps may depend on it."""
         at = self._observer.now
-        action = self._on_program if step.program else self._steps[step.do]
+        action = self._steps[step.do]
+        if step.program and step.do != "disk_full":
+            action = self._on_program
         try:
             whom = [host.name for host in await action(step, number)]
         except (OSError, RuntimeError) as error:
@@ -191,7 +193,8 @@ class RealFaults:
     async def _apply(self, changed: Sequence[Fault]) -> None:
         """Derive the disks and the network from the active faults."""
         for name in {name for f in changed if f.step.do == "disk_full" for name in f.nodes}:
-            self._pool.hosts[name].set_disk_full(full=self._active.disk_is_full(name))
+            for program, disk in self._pool.hosts[name].disks.items():
+                disk.set_full(full=self._active.disk_is_full(name, program))
         await self._network.apply()
 
     async def heal(self) -> None:
@@ -259,7 +262,7 @@ class RealFaults:
             connect=self._network.revive,
         )
         if self._active.disk_is_full(host.name):  # a restart without memory has emptied it
-            host.set_disk_full(full=True)
+            host.disks[""].set_full(full=True)
 
     async def _do_pause(self, step: Step, number: int) -> list[Host]:
         hosts = self._chosen(step, number, running=True)
@@ -278,8 +281,8 @@ class RealFaults:
         """Kill, pause or restart one program on the selected nodes that run."""
         name = step.program
         hosts = self._chosen(step, number, running=True)
-        live = {run.node for run in self._pool.runs if run.program == name and run.ended is None}
-        if step.do != "restart" and (idle := [h.name for h in hosts if h.name not in live]):
+        idle = [host.name for host in hosts if not host.programs[name].running]
+        if step.do != "restart" and idle:
             self._no_effect(number, step, f"{name} is not running on {', '.join(idle)}")
         if step.do == "kill":
             await asyncio.gather(*(host.programs[name].kill() for host in hosts))

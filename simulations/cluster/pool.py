@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any, Final
 from gossip.wire.address import join_host_port
 from simulations.campaign.faults import FIRST_KEY
 from simulations.campaign.seeds import SEEDS
+from simulations.cluster.disks import AGENT_DISK, PROGRAM_DISK, Disk
 from simulations.cluster.logs import Logs
-from simulations.cluster.network.machines import mount_memory
 from simulations.cluster.network.names import Names
 from simulations.cluster.programs import NodeProgram, search_path
 from simulations.cluster.servers import Servers
@@ -38,8 +38,6 @@ __all__ = ["Host", "Pool", "check_settings"]
 
 GOSSIP_PORT, HTTP_PORT = 7946, 8500
 """The ports for nodes that have their own address."""
-DISK = 4 << 20
-"""A node's disk size in bytes, for plans with a disk_full step."""
 START_WITHIN = 60.0
 """The startup timeout in seconds. Fifty agents that cannot be forked take 20 s on two cores."""
 LEAVE_WITHIN = 30.0
@@ -69,6 +67,7 @@ class Host:
         paused_until: the monotonic time at which the pause ends.
         answers: the agent has answered since its latest start, so programs may run.
         programs: the node's programs by name, in the order of the plan.
+        disks: those that a step may fill, by program. The agent's is under the empty string.
     """
 
     def __init__(self, agent: LocalAgent, machine: Machine | None, tags: dict[str, str]) -> None:
@@ -80,6 +79,7 @@ class Host:
         self.answers = False
         self.tags = tags
         self.programs: dict[str, NodeProgram] = {}
+        self.disks: dict[str, Disk] = {}
 
     @property
     def name(self) -> str:
@@ -101,14 +101,11 @@ class Host:
         """The descriptor of the node's network namespace, if it has one."""
         return None if self.machine is None else self.machine.namespace
 
-    def set_disk_full(self, *, full: bool) -> None:
-        """Take all free space of the node's small disk, or give it back."""
-        if not full:
-            (self.data / "filler").unlink(missing_ok=True)
-            return
-        with contextlib.suppress(OSError), (self.data / "filler").open("ab", buffering=0) as filler:
-            while True:
-                filler.write(bytes(4096))
+    @property
+    def has_pause(self) -> bool:
+        """Whether the node or one of its programs is paused."""
+        ends = [self.paused_until, *(program.paused_until for program in self.programs.values())]
+        return max(ends) > time.monotonic()
 
     async def pause(self, seconds: float, program: str = "") -> None:
         """Stop the whole node, or only one program. Call `resume` after `seconds`."""
@@ -155,6 +152,7 @@ class Pool:
         self.runs: list[ProgramRun] = []
         self.logs = Logs(logs or folder / "+logs")
         self.names = Names(folder / "+names")
+        self.shared = folder / "+shared"  # no node has such a name
         self.plan = plan
         self._servers = Servers(plan, ports)
         self._places = {program.name: plan.nodes_of(program) for program in plan.programs}
@@ -162,7 +160,7 @@ class Pool:
         self._ports = ports
         self._router = router
         self._observer = observer
-        self._small_disks = any(step.do == "disk_full" for step in plan.steps)
+        self._with_disk = {step.program for step in plan.steps if step.do == "disk_full"}
 
     def running(self) -> list[Host]:
         """The nodes whose process runs, in the order of their first start."""
@@ -190,7 +188,7 @@ class Pool:
             "GOSSIP_NODES": ",".join(self.hosts),
             "GOSSIP_ADDRESS": host.address,
             "GOSSIP_SEEDS": ",".join(join_host_port(*seed.agent.gossip) for seed in seeds),
-            "GOSSIP_SHARED": str(self._folder / "+shared"),
+            "GOSSIP_SHARED": str(self.shared),
         }
         if self.plan.encrypted:
             variables["GOSSIP_KEY"] = base64.b64encode(self.key).decode()
@@ -227,7 +225,7 @@ class Pool:
     async def begin_programs(self) -> None:
         """Start the first programs, once the servers can be used. Raises as `begin` does."""
         await self._servers.ready([host.agent for host in self.running()])
-        (self._folder / "+shared").mkdir()  # no node has such a name
+        self.shared.mkdir()
         await asyncio.gather(*(self._start_programs(host) for host in self.running()))
 
     async def start(self, name: str) -> Host:
@@ -327,9 +325,8 @@ class Pool:
         host = Host(self._agent(name, machine), machine, tags)
         self.hosts[name] = host
         self.names.update(self.addresses())
-        if self._small_disks:
-            host.data.mkdir(parents=True, exist_ok=True)
-            mount_memory(host.data, DISK)
+        if "" in self._with_disk:
+            host.disks[""] = Disk(host.data, AGENT_DISK)
         for planned in self.plan.programs:
             if name in self._places[planned.name]:
                 log = self.logs.of(name, planned.name)
@@ -337,6 +334,9 @@ class Pool:
                     planned.name, planned.command, folder=self.plan.folder, log=log, environment={}
                 )
                 folder = host.agent.folder / "programs" / planned.name
+                if planned.name in self._with_disk:
+                    host.disks[planned.name] = Disk(folder, PROGRAM_DISK)
+                    folder /= "data"  # so that the program does not see the filler
                 host.programs[planned.name] = NodeProgram(
                     name, process, self._ports.take(), folder, runs=self.runs, clock=self._clock
                 )

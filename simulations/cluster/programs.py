@@ -67,6 +67,7 @@ def _commands(plan: Plan) -> Iterator[tuple[str, tuple[str, ...], str]]:
     for number, step in enumerate(plan.steps):
         where = step_place(number, step.label)
         yield f"{where}.command", step.command, step.program
+        yield f"{where}.nodes_from", step.nodes_from, step.program
 
 
 class NodeProgram:

@@ -110,9 +110,9 @@ class ActiveFaults:
         """Return the seconds that the node spends on each input."""
         return sum(step.delay for step in self._on(name, "slow"))
 
-    def disk_is_full(self, name: str) -> bool:
-        """Whether the node's disk is full."""
-        return bool(self._on(name, "disk_full"))
+    def disk_is_full(self, name: str, program: str = "") -> bool:
+        """Whether the disk of the node's agent is full, or that of its `program`."""
+        return any(step.program == program for step in self._on(name, "disk_full"))
 
     def _on(self, name: str, action: str) -> list[Step]:
         return [fault.step for fault in self.of(action) if name in fault.nodes]

@@ -109,7 +109,8 @@ class _Nodes:
         if step.do == "join":
             self._runs |= dict.fromkeys(step.names(), True)
         elif step.do in {"kill", "restart", "leave", "reuse_address"} and not step.program:
-            found, runs = self._select(step.nodes), step.do == "restart"
+            found = self._targets(step)
+            runs = step.do == "restart"
             at_once = step.do in {"kill", "restart"}  # a leaving node runs on for a while
             for name in found.possible:
                 if self._runs[name] != runs:
@@ -118,6 +119,8 @@ class _Nodes:
     def needed_by(self, step: Step) -> set[str]:
         """Return the nodes that must not have been stopped, or the step would do something else."""
         needed = set(self._runs if step.do in {"partition", "join", "rotate_key"} else ())
+        if step.nodes_from:
+            needed.update(self._runs)
         for _, selector, found in self._selections(step):
             kind, _, count = selector.partition(":")
             if kind == "dead":
@@ -138,6 +141,12 @@ class _Nodes:
         for key in () if step.do in {"join", "seed_name"} else keys:
             if selector := getattr(step, key):
                 yield key, selector, self._select(selector, step.program)
+
+    def _targets(self, step: Step) -> _Selection:
+        """Return the nodes that a step affects. A command may print any of them."""
+        if step.nodes_from:
+            return _Selection(set(), set(self._runs))
+        return self._select(step.nodes)
 
     def _select(self, selector: str, program: str = "") -> _Selection:
         """Resolve a selector as `simulations.plans.steps.select` will."""
@@ -161,7 +170,8 @@ class _Nodes:
 
     def _is_one_sided(self, step: Step) -> bool:
         """Whether a partition separates no running nodes, also none that start while it lasts."""
-        inside, everybody = self._select(step.nodes), set(self._runs)
+        inside = self._targets(step)
+        everybody = set(self._runs)
         end = step.at + (step.seconds or inf)
         during = [other for other in self._plan.steps if step.at <= other.at <= end]
         if any(other.do == "join" for other in during):
@@ -178,5 +188,5 @@ def _is_dead(selector: str) -> bool:
 
 
 def _on_program(step: Step) -> bool:
-    """Whether a step is a fault of one program."""
-    return bool(step.program) and not step.has_verdicts
+    """Whether a step is a fault of the processes of one program."""
+    return bool(step.program) and step.do in {"kill", "pause", "restart"}

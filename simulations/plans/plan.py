@@ -248,7 +248,9 @@ class Plan:
     @property
     def has_commands(self) -> bool:
         """Whether the plan has programs, a workload, or steps with a command."""
-        return bool(self.programs or self.workload) or any(step.command for step in self.steps)
+        return bool(self.programs or self.workload) or any(
+            step.command or step.nodes_from for step in self.steps
+        )
 
     def nodes_of(self, program: PlannedProgram) -> list[str]:
         """Return the names of the nodes on which a program runs. They are the same in each run."""

@@ -43,6 +43,10 @@ class Step:
     """What reports and messages call the step. See `display_name`."""
     nodes: str = ""
     """The selector of the affected nodes."""
+    nodes_from: tuple[str, ...] = ()
+    """In place of `nodes`: a command that prints their names or addresses at the step's time."""
+    run_on: str = ""
+    """The selector of the nodes on which `nodes_from` is tried in turn. By default all."""
     to: str = ""
     """The other side of a one-way cut, the member of a force-leave, or the peers of a join."""
     seconds: float = 0.0
@@ -76,7 +80,7 @@ class Step:
     udp_only: bool = False
     """A cut lets streams pass."""
     program: str = ""
-    """A kill, pause or restart affects only this program. A command gets its port and folder."""
+    """The fault affects only this program. A command gets its port and folder."""
     command: tuple[str, ...] = ()
     """A ``run`` step succeeds, or an expectation is met, when this exits with 0."""
     timeout: float = 60.0
@@ -115,7 +119,7 @@ class Step:
     def to_dict(self) -> dict[str, Any]:
         """Return the step as a plan file has it, omitting defaults."""
         given = {k: v for k, v in asdict(self).items() if k in _ALWAYS or v != _default(k)}
-        return given | ({"command": list(self.command)} if self.command else {})
+        return {k: list(v) if isinstance(v, tuple) else v for k, v in given.items()}
 
 
 ACTIONS: Final[dict[str, tuple[tuple[str, ...], tuple[str, ...]]]] = {
@@ -133,7 +137,7 @@ ACTIONS: Final[dict[str, tuple[tuple[str, ...], tuple[str, ...]]]] = {
     "deliver": (("nodes", "within"), ("name", "payload", "count", "size", "handled")),
     "tags": (("nodes", "tags"), ()),
     "ask": (("nodes",), ("name", "payload")),
-    "disk_full": (("nodes",), ("seconds",)),
+    "disk_full": (("nodes",), ("seconds", "program")),
     "disk_damage": (("nodes",), ()),
     "loss": (("rate",), ("nodes", "seconds")),
     "duplicate": (("rate",), ("seconds",)),
@@ -162,7 +166,7 @@ ACTIONS: Final[dict[str, tuple[tuple[str, ...], tuple[str, ...]]]] = {
 
 _DURATIONS = ("at", "seconds", "delay", "jitter", "within", "throughout", "timeout")
 _ALWAYS = ("at", "do")
-SELECTORS = ("nodes", "to", "alive", "failed", "left")
+SELECTORS = ("nodes", "to", "alive", "failed", "left", "run_on")
 _CLAIMS = ("alive", "failed", "left", "event")
 _TYPES: Final[dict[str, type | tuple[type, ...]]] = {
     "at": (int, float), "do": str, "nodes": str, "to": str, "seconds": (int, float),
@@ -171,7 +175,7 @@ _TYPES: Final[dict[str, type | tuple[type, ...]]] = {
     "machine": bool, "prune": bool, "udp_only": bool, "within": (int, float),
     "throughout": (int, float), "alive": str, "failed": str, "left": str, "event": str,
     "program": str, "command": list, "size": int, "handled": bool, "label": str,
-    "timeout": (int, float),
+    "timeout": (int, float), "nodes_from": list, "run_on": str,
 }  # fmt: skip
 _DEFAULTS: Final = {f.name: f.default for f in fields(Step)}
 
@@ -195,6 +199,15 @@ def select(selector: str, running: Sequence[str], dead: Sequence[str], rng: Rand
             names = [name.strip() for name in selector.split(",")]
             known = {*running, *dead}
             return [name for name in names if name in known]
+
+
+def _fields_of(action: str) -> tuple[str, ...]:
+    """Return all fields that a step with this action may have."""
+    needed, allowed = ACTIONS.get(action, ((), ()))
+    own = (*_ALWAYS, "label", *needed, *allowed)
+    if "nodes" in own and action != "join":  # the names of new nodes must be known beforehand
+        return (*own, "nodes_from", "run_on")
+    return own
 
 
 def _default(key: str) -> object:
@@ -260,15 +273,14 @@ def parse_step(data: object, where: str) -> Step:
     given = dict(table)
     for key, value in table.items():
         if key not in _TYPES:
-            needed, allowed = ACTIONS.get(str(table.get("do")), ((), ()))
-            own = (*_ALWAYS, "label", *needed, *allowed)
+            own = _fields_of(str(table.get("do")))
             hint = suggestion(key, own, f"this step takes {', '.join(own)}")
             raise PlanError(f"{where}.{key} is unknown{hint}")
         if key in SELECTORS:
             given[key] = parse_selector(value, f"{where}.{key}")
         elif key in _DURATIONS:
             given[key] = parse_seconds(value, f"{where}.{key}")
-        elif key == "command":
+        elif key in {"command", "nodes_from"}:
             given[key] = parse_command(value, f"{where}.{key}")
         else:
             check_type(value, _TYPES[key], f"{where}.{key}")
@@ -319,12 +331,14 @@ def check_step(step: Step, where: str, seconds: float) -> None:
     if step.do not in ACTIONS:
         hint = suggestion(step.do, ACTIONS, "--help lists the actions")
         raise PlanError(f"{where}.do {step.do!r} is unknown{hint}")
-    needed, allowed = ACTIONS[step.do]
+    needed = set(ACTIONS[step.do][0])
+    if step.nodes_from:
+        needed.discard("nodes")
     for f in fields(Step):
         given = getattr(step, f.name) != _default(f.name) if f.name not in _ALWAYS else True
         if f.name in needed and not given:
             raise PlanError(f"{where}: {step.do} needs {f.name}")
-        if given and f.name not in (*_ALWAYS, "label", *needed, *allowed):
+        if given and f.name not in _fields_of(step.do):
             raise PlanError(f"{where}.{f.name} does not apply to {step.do}")
     if step.at > seconds:
         raise NoEffectError(f"{where}.at {step.at} is after the plan's end at {seconds:g} s")
@@ -342,6 +356,10 @@ def check_step(step: Step, where: str, seconds: float) -> None:
 
 
 def _check_combination(step: Step, where: str) -> None:
+    if step.nodes and step.nodes_from:
+        raise PlanError(f"{where}: nodes_from replaces nodes; run_on says where its command runs")
+    if step.run_on and not step.nodes_from:
+        raise PlanError(f"{where}: run_on needs nodes_from")
     for key in ("machine", "with_memory", "new_address", *_CLAIMS):
         if step.program and getattr(step, key):
             raise PlanError(f"{where}: {key} concerns the node and does not combine with program")

@@ -35,6 +35,7 @@ _RELAY_TABLE = "77"
 _RELAY_RULE = f"not iif {RELAY_DEVICE} to {_NETWORK} lookup {_RELAY_TABLE} priority 1000"
 _NEW_NETWORK, _NEW_MOUNTS = 0x4000_0000, 0x0002_0000
 _PRIVATE_AND_BELOW = 0x0004_4000
+_REMOUNT = 0x20
 _BIND = 0x1000
 _DETACH = 0x2
 _libc = ctypes.CDLL(None, use_errno=True) if sys.platform == "linux" else None
@@ -46,9 +47,9 @@ def private_mounts() -> None:
     _call("mount", b"none", b"/", None, _PRIVATE_AND_BELOW, None)
 
 
-def mount_memory(folder: Path, size: int) -> None:
-    """Mount a tmpfs of `size` bytes at `folder`, or raise OSError."""
-    _call("mount", b"none", bytes(folder), b"tmpfs", 0, b"size=%d" % size)
+def mount_memory(folder: Path, size: int, *, resize: bool = False) -> None:
+    """Mount a tmpfs of `size` bytes at `folder`, or `resize` that one. Raises OSError."""
+    _call("mount", b"none", bytes(folder), b"tmpfs", _REMOUNT if resize else 0, b"size=%d" % size)
 
 
 def mount_file(source: Path, target: Path) -> None:

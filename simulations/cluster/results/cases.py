@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 from collections import Counter
 from typing import TYPE_CHECKING
 
-from simulations.cluster.results.evidence import logs_around, output_excerpts, status_text
+from simulations.cluster.results.evidence import (
+    fault_logs,
+    logs_around,
+    output_excerpts,
+    status_text,
+)
 from simulations.reports.junit import Case
 from simulations.reports.text import shortened
 
@@ -21,6 +27,10 @@ __all__ = ["cases_of", "expected", "has_failed", "pool_case", "summary"]
 
 WITH_LOGS = 3
 """How many failures of one step or program show logs. The others show only their output."""
+_EXCEPTION = re.compile(r'^  File ".*\n(?: .*\n){0,20}([A-Za-z_][\w.<>]*)(?::|$)', re.MULTILINE)
+"""The class after the last frame of a Python traceback."""
+_SECONDS = re.compile(r" after [\d.]+ s")
+_MEMBER = re.compile(r"^(sees|does not know) \S+")
 
 
 def cases_of(plan: Plan, record: Record) -> list[Case]:
@@ -47,7 +57,19 @@ def pool_case(record: Record) -> Case:
         wrong.append("some node did not show exactly the running nodes alive in the end")
     if not record.stopped and (missing := record.undelivered()):
         wrong.append(f"{missing} deliveries of events were missing")
-    return Case("pool", name, "failure" if wrong else "passed", "; ".join(wrong))
+    if not wrong:
+        return Case("pool", name)
+    return Case("pool", name, "failure", "; ".join(wrong), reason=_pool_reason(record))
+
+
+def _pool_reason(record: Record) -> str:
+    if record.failed_steps:
+        return "a step failed"
+    if not record.stopped and not record.settled():
+        return "wrong views"
+    if not record.stopped and record.undelivered():
+        return "missing events"
+    return "another problem"
 
 
 def summary(cases: Sequence[Case]) -> str:
@@ -101,8 +123,29 @@ def _expectation(
     message = f"expectation {name} was unmet at {verdict.until:.1f} s{since}: {verdict.why}"
     if step.do == "run":
         message = f"step {name} failed at {verdict.until:.1f} s: {verdict.why}"
-    logs = logs_around(record, verdict.node, verdict.until) if with_logs else ()
-    return Case(group, name, "failure", message, [*output_excerpts(verdict.output), *logs], took)
+    exception = _exception(verdict.output)
+    message += exception
+    if verdict.tries and (step.within or step.throughout):
+        message += f" ({verdict.tries_text})"
+    excerpts = list(output_excerpts(verdict.output, verdict.file))
+    if with_logs:
+        excerpts += fault_logs(record, verdict.until)
+        excerpts += logs_around(record, verdict.node, verdict.until)
+    reason = _reason(verdict.why) + exception
+    moments = [(verdict.until, verdict.node)] if verdict.node else []
+    return Case(group, name, "failure", message, excerpts, took, reason=reason, moments=moments)
+
+
+def _reason(why: str) -> str:
+    """Reduce `Verdict.why` to what another run would repeat: no details, members or times."""
+    parts = _SECONDS.sub("", why.partition(": ")[0]).split(", ")
+    return ", ".join(sorted({_MEMBER.sub(r"\1 a member", part) for part in parts}))
+
+
+def _exception(output: str) -> str:
+    """Name the last exception in an output. Python exits with 1 for it, like a check that says no."""
+    classes = _EXCEPTION.findall(output)
+    return f" after {classes[-1]}" if classes else ""
 
 
 def _programs(record: Record) -> Iterator[Case]:
@@ -120,7 +163,7 @@ def _programs(record: Record) -> Iterator[Case]:
         ends = ", and ".join(
             f"at {at:.1f} s with {status_text(status)}" for at, status, _ in errors
         )
-        at, _, output = errors[0]
+        at, status, output = errors[0]
         failures[program] += 1
         logs = logs_around(record, node, at) if failures[program] <= WITH_LOGS else ()
         yield Case(
@@ -129,4 +172,6 @@ def _programs(record: Record) -> Iterator[Case]:
             "failure",
             f"{name} ended by itself {ends}",
             [*output_excerpts(output), *logs],
+            reason=status_text(status) + _exception(output),
+            moments=[(at, node)],
         )

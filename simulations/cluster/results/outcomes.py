@@ -47,7 +47,22 @@ class Verdict:
     why: str = ""
     """One line on why it is unmet, such as ``exit status 1`` or ``sees node-002 alive``."""
     output: str = ""
-    """The last output of its command."""
+    """The start and the end of the output of its command's last try."""
+    file: str = ""
+    """The name of the file beside the logs that has this output in full."""
+    tries: int = 0
+    """How often its command ran."""
+    longest: float = 0.0
+    """The seconds of the slowest try."""
+    slow: bool = False
+    """A try during ``throughout`` took so long that it may have waited out a failure."""
+
+    @property
+    def tries_text(self) -> str:
+        """The number of tries and the longest one, for reports."""
+        if self.tries == 1:
+            return f"1 try of {self.longest:.1f} s"
+        return f"{self.tries} tries, the longest {self.longest:.1f} s"
 
 
 @dataclass(frozen=True, slots=True)

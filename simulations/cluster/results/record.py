@@ -186,7 +186,7 @@ class Record:
         end = max([end, *(verdict.until or 0.0 for verdict in self.verdicts)])
         for index, deed in enumerate(self.deeds):
             heal = min((at for at in heals if at > deed.at), default=max(end, deed.at))
-            endless = deed.until == deed.at and deed.what in _UNTIL_HEALED
+            endless = deed.until == deed.at and deed.action in _UNTIL_HEALED
             if endless or deed.until > heal:
                 self.deeds[index] = replace(deed, until=heal)
 
@@ -201,6 +201,14 @@ class Record:
         done = any(deed.step == number and (deed.whom or not step.nodes) for deed in self.deeds)
         idle = number in self.idle or self.packets.get(number) == 0
         return done and not idle and number not in self.failed_steps
+
+    def recovered_between(self, start: float, end: float) -> bool:
+        """Return whether a fault ended in this time: by itself, by a heal or by a start."""
+        return any(
+            start < deed.until <= end
+            for deed in self.deeds
+            if deed.until > deed.at or deed.action in {"heal", *_STARTS}
+        )
 
     def running(self, name: str, at: float) -> bool:
         """Return whether the node was running at time `at`."""

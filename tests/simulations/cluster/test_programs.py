@@ -139,6 +139,10 @@ async def test_no_daemon_or_etcd_outlives_a_stopped_run(scratch, how, servers): 
         ({"programs": [{"name": "a", "command": ["no such"]}]}, "programs[0].command cannot run 'no such'"),
         ({"programs": [{"name": "a", "command": ["check"]}]}, "write './check'"),
         ({"steps": [expect(1, "all", command=["./check"])]}, "check is not executable"),
+        ({"programs": [{"name": "a", "command": ["true"], "ready": ["check"]}]}, "programs[0].ready cannot run"),
+        ({"workload": {"write": ["check"], "read": ["true"]}}, "workload.write cannot run"),
+        ({"workload": {"write": ["true"], "read": ["check"]}}, "workload.read cannot run"),
+        ({"steps": [{"at": 1, "do": "kill", "nodes_from": ["check"]}]}, "steps[0].nodes_from cannot run"),
         ({"servers": 3}, "servers = 3 needs etcd"),
     ],
 )  # fmt: skip

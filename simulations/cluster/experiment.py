@@ -172,7 +172,7 @@ class _Experiment:
     async def started(self) -> AsyncIterator[None]:
         """Start the nodes and wait for complete views. Stop everything on exit."""
         async with contextlib.AsyncExitStack() as stack:
-            stack.callback(self._conclude)
+            stack.callback(self._complete_record)
             stack.callback(self._ports.close)
             stack.callback(self._pool.names.close)
             stack.push_async_callback(self._pool.close)
@@ -195,7 +195,7 @@ class _Experiment:
             await Readiness(self._pool, self._commands).wait(self._note_waiting)
             yield
 
-    def _conclude(self) -> None:
+    def _complete_record(self) -> None:
         """Complete the record, once no program can write any more."""
         record = self.so_far()
         if record is None or not self.plan.has_commands:

@@ -62,8 +62,9 @@ def _commands(plan: Plan) -> Iterator[tuple[str, tuple[str, ...], str]]:
         yield f"programs[{number}].command", program.command, program.name
         yield f"programs[{number}].ready", program.ready, program.name
     if workload := plan.workload:
-        yield "workload.write", workload.write, workload.program
-        yield "workload.read", workload.read, workload.program
+        owner = workload.program or next((one.name for one in plan.programs), "")
+        yield "workload.write", workload.write, owner
+        yield "workload.read", workload.read, owner
     for number, step in enumerate(plan.steps):
         where = step_place(number, step.label)
         yield f"{where}.command", step.command, step.program

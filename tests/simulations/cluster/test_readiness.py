@@ -47,8 +47,11 @@ def test_names_follow_joins_and_new_addresses(tmp_path):
         *map(resolves, ("node-000", "node-001", "late")),
     ]
     programs = [{"name": "app", "command": sh(app), "ready": sh(ready)}]
+    quick = {"probe_interval": 0.2, "probe_timeout": 0.1}  # the old address must fail first
 
-    record = run_isolated(tmp_path, nodes=2, seconds=0.1, programs=programs, steps=steps)
+    record = run_isolated(
+        tmp_path, settings=quick, nodes=2, seconds=0.1, programs=programs, steps=steps
+    )
 
     assert [verdict["met"] for verdict in record["expectations"]] == [True] * 3
     assert (tmp_path / "nodes").read_text() == "node-000,node-001\n"

@@ -5,60 +5,69 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import random
+import time
 from collections import defaultdict
 from typing import TYPE_CHECKING
 
+from simulations.cluster.node_commands import (
+    HANGS_AFTER,
+    TRY_WITHIN,
+    NodeCommand,
+    NodeCommands,
+    wait_to_retry,
+)
 from simulations.cluster.results.outcomes import Claim, Verdict
 from simulations.local.agent import ALIVE, FAILED, LEFT
-from simulations.local.program import Program
 
 if TYPE_CHECKING:
     from simulations.cluster.observe import Observer
     from simulations.cluster.pool import Host, Pool
     from simulations.cluster.results.record import Record
-    from simulations.plans.plan import Plan, Step
+    from simulations.cluster.saved_files import SavedFiles
+    from simulations.plans.plan import Step
 
 __all__ = ["Expectations"]
 
-RETRY_INTERVAL = 0.25
-"""Seconds from the end of a command to its next try."""
-TRY_WITHIN = 10.0
-"""Seconds that a try may take at least, unless ``within`` limits it."""
-HANGS_AFTER = 2.0
-"""A try that is cut off after fewer seconds says less than the failure before it."""
 MAX_PREPARED = 4
 """Keepers on each node that are started before the first step."""
 
 
 class Expectations:
-    """Runs ``expect`` and ``run`` steps and adds their verdicts to `record`. Always call `close`."""
+    """Runs ``expect`` and ``run`` steps and adds their verdicts to `record`."""
 
     def __init__(
-        self, plan: Plan, pool: Pool, observer: Observer, record: Record, seed: int
+        self,
+        pool: Pool,
+        commands: NodeCommands,
+        observer: Observer,
+        record: Record,
+        files: SavedFiles,
+        *,
+        seed: int,
     ) -> None:
-        self._plan = plan
+        self._commands = commands
         self._pool = pool
+        self._files = files
         self._observer = observer
         self._record = record
         self._rng = random.Random(f"claims {seed}")  # adding one must not change the plan's faults
-        self._forking = asyncio.Semaphore(2)  # many forks at once would delay other steps
-        self._all: list[Program] = []
-        self._idle: defaultdict[str, list[Program]] = defaultdict(list)
 
     async def prepare(self) -> None:
         """Start the keepers that each node will probably need, so that commands start on time."""
         steps: defaultdict[Host, list[Step]] = defaultdict(list)
-        for step in self._plan.steps:
+        for step in self._pool.plan.steps:
             for host in self._pool.select(step.nodes, self._rng) if step.command else ():
                 steps[host].append(step)
-        for host, own in steps.items():
-            for _ in range(min(_overlap(own), MAX_PREPARED)):
-                self._idle[host.name].append(self._new_program(host))
-        await asyncio.gather(*(program.prepare() for program in self._all))
+            if step.nodes_from:
+                for host in self._pool.select(step.run_on or "all", self._rng):
+                    steps[host].append(step)
+        counts = {host: min(_overlap(own), MAX_PREPARED) for host, own in steps.items()}
+        await self._commands.prepare(counts)
 
-    async def close(self) -> None:
-        """Kill all commands."""
-        await asyncio.gather(*(program.close() for program in self._all))
+    def fail(self, number: int, why: str) -> None:
+        """Record that the step with this index has no node to run on."""
+        now = self._observer.now
+        self._record.verdicts.append(Verdict(number, "", now, until=now, why=why))
 
     async def decide(self, number: int, step: Step) -> None:
         """Run the step with this index until each of its nodes has a verdict."""
@@ -72,9 +81,7 @@ class Expectations:
                 statuses |= {member.name: status for member in members}
                 empty += [] if members else [selector]
         if empty:
-            self._record.verdicts.append(
-                Verdict(number, "", at, until=at, why=f"{empty[0]} selects no node")
-            )
+            self.fail(number, f"{empty[0]} selects no node")
             return
         verdicts = [Verdict(number, host.name, at) for host in hosts]
         self._record.verdicts += verdicts
@@ -112,50 +119,36 @@ class Expectations:
 
         The command of a ``run`` step has neither time, so it runs once.
         """
-        observer, idle = self._observer, self._idle[host.name]
-        if idle:
-            program = idle.pop()
-        else:
-            program = self._new_program(host)
-            async with self._forking:
-                with contextlib.suppress(OSError):  # the first try reports it
-                    await program.prepare()
-        program.command = step.command
+        async with self._commands.on(host, step.command, step.program) as command:
+            if step.within:
+                await command.succeeds_within(step.within)
+            elif not step.throughout:
+                await command.succeeds(step.timeout if step.do == "run" else TRY_WITHIN)
+            if step.throughout and not command.why:
+                await self._hold(command, step.throughout, verdict)
+        verdict.why = verdict.why or command.why
+        verdict.tries = command.tries
+        verdict.longest = command.longest
+        self._files.save_output(verdict, command.output)
 
-        async def succeeds(limit: float) -> bool:
-            program.environment = self._pool.environment(host, step.program)
-            program.namespace = host.namespace
-            return await _try(program, verdict, limit)
-
-        async def is_time_left(deadline: float) -> bool:
-            await asyncio.sleep(min(RETRY_INTERVAL, deadline - observer.now))
-            return observer.now < deadline
-
-        if step.within:
-            deadline = observer.now + step.within
-            while not await succeeds(deadline - observer.now) and await is_time_left(deadline):
-                pass
-        if not verdict.why and (step.throughout or not step.within):
-            deadline = observer.now + step.throughout
-            least = step.timeout if step.do == "run" else TRY_WITHIN
-            while await succeeds(max(deadline - observer.now, least)):
-                if not await is_time_left(deadline):
-                    break
-        await program.kill()
-        idle.append(program)
-
-    def _new_program(self, host: Host) -> Program:
-        log = host.agent.folder / "expect.log"
-        program = Program(
-            "expect",
-            (),
-            folder=self._plan.folder,
-            log=log,
-            environment={},
-            namespace=host.namespace,
-        )
-        self._all.append(program)
-        return program
+    async def _hold(self, command: NodeCommand, seconds: float, verdict: Verdict) -> None:
+        """Repeat a command for `seconds`, or until it fails."""
+        deadline = time.monotonic() + seconds
+        answered = False
+        while True:
+            began = self._observer.now
+            if not await command.succeeds(max(deadline - time.monotonic(), TRY_WITHIN)):
+                return
+            ended = self._observer.now
+            hung = ended - began >= HANGS_AFTER
+            answered |= time.monotonic() <= deadline
+            verdict.slow |= hung or not answered
+            # A command may simply be slower than a short window, which deserves only a warning.
+            # But if it outlasted a fault, its success says nothing about the window.
+            if hung and not answered and self._record.recovered_between(began, ended):
+                verdict.why = "no answer in that time, only after a fault had ended"
+            if not await wait_to_retry(deadline):
+                return
 
 
 def _overlap(steps: list[Step]) -> int:
@@ -166,22 +159,3 @@ def _overlap(steps: list[Step]) -> int:
         )
         for step in steps
     )
-
-
-async def _try(program: Program, verdict: Verdict, limit: float) -> bool:
-    """Run a command for at most `limit` seconds. Note the result, and return whether it succeeded."""
-    try:
-        await program.start()
-        status = await asyncio.wait_for(program.wait(), limit)
-    except TimeoutError:
-        await program.kill()
-        if verdict.why and limit < HANGS_AFTER:
-            return False
-        verdict.why = f"still running after {limit:.1f} s"
-    except OSError as error:
-        verdict.why = error.strerror or str(error)
-        return False
-    else:
-        verdict.why = f"exit status {status}" if status else ""
-    verdict.output = program.output
-    return not verdict.why

@@ -10,15 +10,20 @@ import signal
 from statistics import fmean
 from typing import TYPE_CHECKING
 
+from simulations.cluster.aiming import AimError, Aiming
 from simulations.cluster.expectations import Expectations
 from simulations.cluster.faults import RealFaults, check, needs_machines, needs_mounts, needs_relay
 from simulations.cluster.network.machines import TUN, Router, private_mounts
 from simulations.cluster.network.network import Network
+from simulations.cluster.node_commands import NodeCommands
 from simulations.cluster.observe import Observer, one_way_time
 from simulations.cluster.pool import Pool
-from simulations.cluster.results.cases import has_failed
+from simulations.cluster.readiness import Readiness
+from simulations.cluster.results.cases import cases_of, has_failed, pool_case
 from simulations.cluster.results.live import Row
+from simulations.cluster.results.program_warnings import program_warnings
 from simulations.cluster.results.record import ONE_WAY, Record
+from simulations.cluster.saved_files import SavedFiles
 from simulations.local.ports import Ports
 from simulations.local.scratch import ScratchFolder
 from simulations.local.wait import eventually
@@ -75,13 +80,13 @@ def run_processes(
         plan: the plan to run.
         on_progress: receives a progress row after each step and every five seconds.
         idle: seconds to wait after joining, while probes measure the latency.
-        logs: the folder for the logs of agents and programs. Without it, they are discarded.
+        logs: the folder for the logs and for `Record.files`. Without it, they are discarded.
         seed: decides which nodes the steps select with ``random:N`` and ``dead:N``.
         fail_fast: stop at the first failure, and set `Record.stopped`.
 
     Raises:
         PlanError: a step is not supported here, or an executable is missing. Nothing was started.
-        OSError, RuntimeError, TimeoutError: the cluster failed to start.
+        OSError, RuntimeError, TimeoutError: the cluster failed to start, or a program was never ready.
         Interrupted: Ctrl-C or SIGTERM stopped the run.
     """
     check(plan)
@@ -153,7 +158,12 @@ class _Experiment:
         self._network = Network(router, self._pool.addresses, folder)
         self._record = Record("processes")
         self._faults = RealFaults(self._pool, self._network, self._observer, self._record, seed)
-        self._expectations = Expectations(plan, self._pool, self._observer, self._record, seed)
+        self._commands = NodeCommands(self._pool)
+        self._files = SavedFiles(logs, self._record)
+        self._aiming = Aiming(self._pool, self._commands, seed)
+        self._expectations = Expectations(
+            self._pool, self._commands, self._observer, self._record, self._files, seed=seed
+        )
         self._record.runs = self._pool.runs
         if logs is not None:
             self._record.logs = self._pool.logs.files
@@ -162,12 +172,15 @@ class _Experiment:
     async def started(self) -> AsyncIterator[None]:
         """Start the nodes and wait for complete views. Stop everything on exit."""
         async with contextlib.AsyncExitStack() as stack:
+            stack.callback(self._complete_record)
             stack.callback(self._ports.close)
+            stack.callback(self._pool.names.close)
             stack.push_async_callback(self._pool.close)
             stack.push_async_callback(self._network.close)
             stack.push_async_callback(self._observer.close)
             stack.push_async_callback(self._faults.close)
-            stack.push_async_callback(self._expectations.close)
+            stack.push_async_callback(self._commands.close)
+            self._open_names()
             if needs_relay(self.plan):
                 await self._network.start_relay()
             reporter = asyncio.create_task(self._report_periodically())
@@ -179,7 +192,31 @@ class _Experiment:
             self._record.facts["seconds to start and join"] = self._observer.now
             await self._expectations.prepare()
             await self._pool.begin_programs()
+            await Readiness(self._pool, self._commands).wait(self._note_waiting)
             yield
+
+    def _complete_record(self) -> None:
+        """Complete the record, once no program can write any more."""
+        record = self.so_far()
+        if record is None or not self.plan.has_commands:
+            return
+        record.warnings += program_warnings(self.plan, record)
+        if any(case.failed for case in (*cases_of(self.plan, record), pool_case(record))):
+            self._files.save_shared(self._pool.shared)
+
+    def _open_names(self) -> None:
+        if self.plan.has_commands and needs_machines(self.plan):
+            try:
+                self._pool.names.open(self.plan.all_names)
+            except OSError as error:  # a plan that uses only addresses still works
+                warning = f"The names of nodes do not resolve: no private /etc/hosts ({error})."
+                self._record.warnings.append(warning)
+                self._say(warning)
+
+    def _note_waiting(self, what: str) -> None:
+        if self._doing == "joining":  # later changes appear in the periodic rows
+            self._say(what)
+        self._doing = what
 
     def so_far(self) -> Record | None:
         """Return the partial record, or None if the plan has not begun."""
@@ -220,8 +257,8 @@ class _Experiment:
                 # A slow step, such as a restart, must not delay the next one.
                 steps.add(asyncio.create_task(self._do(number, step)))
                 await asyncio.sleep(0)
-                action = " ".join(filter(None, (step.do, step.program, step.nodes)))
-                self._say(f"{step.label}: {action}" if step.label else action)
+                if not step.nodes_from:
+                    self._announce(step)
             await asyncio.sleep(self.plan.seconds - observer.now)
             await asyncio.gather(*steps)
             self._note_cost(cpu)
@@ -240,7 +277,21 @@ class _Experiment:
             await asyncio.gather(*steps, return_exceptions=True)
         return record
 
+    def _announce(self, step: Step) -> None:
+        action = " ".join(filter(None, (step.do, step.program, step.nodes)))
+        self._say(f"{step.label}: {action}" if step.label else action)
+
     async def _do(self, number: int, step: Step) -> None:
+        if step.nodes_from:
+            try:
+                step = await self._aiming.aim(step)
+            except AimError as error:
+                if step.has_verdicts:
+                    self._expectations.fail(number, str(error))
+                else:
+                    self._record.step_failed(number, step, str(error))
+                return
+            self._announce(step)
         if step.has_verdicts:
             await self._expectations.decide(number, step)
         else:

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 from simulations.commands.terminal import Steps, add_command, say
 from simulations.consistency.run import Run
 from simulations.peers import find_peer
+from simulations.plans.steps import PlanError, parse_seconds
 
 if TYPE_CHECKING:
     from simulations.commands.terminal import Subparsers
@@ -20,7 +21,6 @@ if TYPE_CHECKING:
 __all__ = ["add_to"]
 
 OUTCOMES = ("ok", "false", "refused", "unsent", "unknown")
-UNITS = {"s": 1, "m": 60, "h": 3600}
 
 
 def add_to(commands: Subparsers) -> None:
@@ -47,11 +47,11 @@ exit status: 1 after a violation. The history and the logs are then kept.
 
 
 def duration(text: str) -> float:
-    """Parse a positive number with a unit, and return seconds."""
-    with suppress(ValueError, KeyError):
-        if (seconds := float(text[:-1]) * UNITS[text[-1:]]) > 0:
+    """Parse a positive duration as plans do, and return seconds."""
+    with suppress(PlanError):
+        if (seconds := parse_seconds(text, "--duration")) > 0:
             return seconds
-    raise argparse.ArgumentTypeError(f"{text!r} is not a duration such as 60s, 5m or 1h")
+    raise argparse.ArgumentTypeError(f"{text!r} is not a duration such as 60s, 1m30s or 1h")
 
 
 def check_consistency(options: argparse.Namespace) -> int:

@@ -43,6 +43,7 @@ PLAN_FORMAT = """a plan is a TOML file, or the same as JSON:
   nodes = "all"
   from = 20
   until = 50                 # by then all is healed and running
+  end_early = true           # most faults end before that, so others meet a recovery
 
 actions, with their required and [optional] fields
 (slow, jump, deliver, poison, seed_name and reuse_address: in virtual time only;

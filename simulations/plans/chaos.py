@@ -16,14 +16,31 @@ from simulations.plans.steps import PlanError, Step, names_in, select, suggestio
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
-__all__ = ["DEFAULT_KINDS", "KINDS", "START_TIME", "DrawnFault", "Spared", "check_kinds", "draw"]
+__all__ = [
+    "DEFAULT_KINDS",
+    "KINDS",
+    "ON_PROCESSES",
+    "START_TIME",
+    "DrawnFault",
+    "Spared",
+    "check_kinds",
+    "draw",
+    "suspects",
+]
 
 DEFAULT_KINDS: Final = ("partition", "loss", "pause", "restart")
 KINDS: Final = (*DEFAULT_KINDS, "kill", "cut", "delay", "duplicate", "reorder")
+ON_PROCESSES: Final = frozenset({"kill", "restart", "pause"})
+"""The other kinds are faults of the network."""
 START_TIME = 2.0
 """Seconds that a node is given to start, before its next fault or the window's end."""
 LEAST_FAULTS = 4
 """A short window gets shorter gaps, so that it has about this many faults."""
+EARLY_SHARE = 0.8
+"""With `end_early`, this share of the faults that would last to the window's end is cut short."""
+MAX_SUSPECTS = 3
+LEAD_TIME = 1.0
+"""Seconds before a fault in which evidence points at it: a crash loses the writes just before it."""
 _TICK = 0.1
 """Times are multiples of this. Faults end this long before the window does."""
 Spared: TypeAlias = tuple[str, float, float]
@@ -54,16 +71,31 @@ class DrawnFault:
         """The affected nodes. Empty for a fault of the whole network."""
         return names_in(self.step.nodes)
 
+    @property
+    def over_at(self) -> float:
+        """When it has ended, and its nodes have had time to start."""
+        return self.at + self.seconds + (START_TIME if self.kind in {"kill", "restart"} else 0.0)
+
+    def aimed_at(self, program: str) -> DrawnFault:
+        """Return the same fault for one program of its nodes. The network is the whole node's."""
+        if self.kind not in ON_PROCESSES:
+            return self
+        return replace(self, step=replace(self.step, program=program, with_memory=False))
+
     def steps(self) -> list[Step]:
         """Return the fault as steps of a plan."""
         if self.kind != "kill":
             return [self.step]
         at = round(self.at + self.seconds, 1)
-        return [self.step, Step(at=at, do="restart", nodes=self.step.nodes, with_memory=True)]
+        return [
+            self.step,
+            replace(self.step, at=at, do="restart", with_memory=not self.step.program),
+        ]
 
     def __str__(self) -> str:
         step = self.step
         parts = (
+            step.program and f"{step.program} on",
             ", ".join(self.nodes) or "all traffic",
             step.to and f"to {', '.join(names_in(step.to))}",
             step.rate and f"at {step.rate * 100:g} %",
@@ -71,6 +103,24 @@ class DrawnFault:
             self.seconds and f"for {self.seconds:g} s",
         )
         return f"{self.at:.1f}  {self.kind:9}  {' '.join(part for part in parts if part)}"
+
+
+def suspects(
+    faults: Sequence[DrawnFault], moments: Sequence[tuple[float, str]]
+) -> list[DrawnFault]:
+    """Return the faults during which there is evidence of a failure, the likeliest cause first.
+
+    `moments` has the second and the node of each piece of evidence.
+    """
+
+    def weight(fault: DrawnFault) -> float:
+        during = [node for at, node in moments if fault.at - LEAD_TIME <= at <= fault.over_at]
+        # Evidence elsewhere counts too, but less: a partition names only one of its sides.
+        score = len(during) + sum(during.count(node) for node in fault.nodes)
+        # TCP hides most faults of single packets.
+        return score / 4 if fault.step.rate or fault.step.delay else score
+
+    return sorted(filter(weight, faults), key=weight, reverse=True)[:MAX_SUSPECTS]
 
 
 def check_kinds(kinds: Sequence[str], where: str, known: Sequence[str] = KINDS) -> None:
@@ -92,6 +142,7 @@ def draw(
     *,
     others: Sequence[str] = (),
     spared: Iterable[Spared] = (),
+    end_early: bool = False,
 ) -> list[DrawnFault]:
     """Draw faults in the order of their times. By `end`, all are over and all nodes run.
 
@@ -104,20 +155,23 @@ def draw(
         others: the rest of the pool, which can be the other side of a partition or cut.
             With others, a loss always names its nodes.
         spared: times at which single nodes must be left alone.
+        end_early: end most faults well before `end`, so that later ones meet a recovery.
+            Without it, a seed must draw what it drew in release 0.4.0: users keep seeds.
 
     Raises:
         PlanError: a kind is unknown.
     """
     check_kinds(kinds, "faults")
     rng, busy = Random(f"chaos {seed}"), list(spared)
+    lengths = Random(f"lengths {seed}") if end_early else None
     gap = max(min(MEAN_GAP, (end - start) / LEAST_FAULTS), _TICK)
     faults: list[DrawnFault] = []
     at = start + rng.uniform(_TICK, gap)
     while (at := round(at, 1)) < end:
         step = getattr(Maker, rng.choice(kinds))(rng, at, len(nodes), False)  # noqa: FBT003
-        if fault := _place(rng, step, nodes, others, busy, end=end):
+        if fault := _place(rng, step, nodes, others, busy, end=end, lengths=lengths):
             faults.append(fault)
-            if fault.kind in {"kill", "restart", "pause"}:
+            if fault.kind in ON_PROCESSES:
                 until = at + fault.seconds + (_TICK if fault.kind == "pause" else START_TIME)
                 busy += [(name, at, until) for name in fault.nodes]
         at += max(rng.expovariate(1 / gap), _TICK)
@@ -132,6 +186,7 @@ def _place(
     busy: Sequence[Spared],
     *,
     end: float,
+    lengths: Random | None,
 ) -> DrawnFault | None:
     """Give a campaign's step named nodes and a length that fits. Return None if there is no room."""
     at, kind = step.at, step.do
@@ -146,13 +201,15 @@ def _place(
         up = [name for name in (*nodes, *others) if name not in taken]
         chosen = chosen[: len(up) - 1]
         to = select(step.to or "all", [name for name in up if name not in chosen], (), rng)
-    if kind in {"kill", "restart", "pause"}:
+    if kind in ON_PROCESSES:
         end = min([end, *(since for name, since, _ in busy if name in chosen and since > at)])
     room = round(end - at - (START_TIME if kind in {"kill", "restart"} else _TICK), 1)
     if room < _TICK or (selector and not chosen):
         return None
     wanted = Maker.pause(rng, at, 1, False).seconds if kind == "kill" else step.seconds  # noqa: FBT003
     seconds = min(round(wanted, None if wanted > 3 else 1), room)
+    if lengths and seconds == room and lengths.random() < EARLY_SHARE:
+        seconds = max(round(room * lengths.uniform(0.3, 0.8), 1), _TICK)
     step = replace(
         step, nodes=",".join(sorted(chosen)), to=",".join(sorted(to)) if step.to else "",
         seconds=0.0 if kind == "kill" else seconds, with_memory=kind == "restart",

@@ -17,14 +17,15 @@ from simulations.plans.steps import (
     parse_seconds,
     parse_selector,
     select,
+    suggestion,
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
 
 __all__ = ["Chaos"]
 
-_KEYS = ("faults", "nodes", "from", "until")
+_KEYS = ("faults", "nodes", "from", "until", "program", "end_early")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -35,6 +36,10 @@ class Chaos:
     nodes: str
     start: float
     until: float
+    program: str = ""
+    """Kills, restarts and pauses hit only this program, and `nodes` selects among its nodes."""
+    end_early: bool | None = None
+    """See `simulations.plans.chaos.draw`. None leaves the choice to `faults_of`."""
 
     @classmethod
     def parse(cls, data: object, seconds: float) -> Chaos:
@@ -45,11 +50,15 @@ class Chaos:
         check_type(faults, list, "chaos.faults")
         for number, kind in enumerate(faults):
             check_type(kind, str, f"chaos.faults[{number}]")
+        check_type(table.get("program", ""), str, "chaos.program")
+        check_type(table.get("end_early", False), bool, "chaos.end_early")
         return cls(
             faults=tuple(faults),
             nodes=parse_selector(table.get("nodes", "all"), "chaos.nodes"),
             start=parse_seconds(table.get("from", 0), "chaos.from"),
             until=parse_seconds(table.get("until", seconds), "chaos.until"),
+            program=table.get("program", ""),
+            end_early=table.get("end_early"),
         )
 
     def check(self, names: Sequence[str], seconds: float) -> None:
@@ -61,14 +70,38 @@ class Chaos:
                 f"within the plan's {seconds:g} s"
             )
         check_selector(self.nodes, "chaos.nodes")
-        wanted = len(names_in(self.nodes)) or int(self.nodes.partition(":")[2] or 1)
-        if len(select(self.nodes, names, (), Random(0))) < wanted:
+        if not self._selects_among(names):
             raise PlanError(
                 f"chaos.nodes {self.nodes!r} must select among the initial nodes, "
                 f"{names[0]} to {names[-1]}"
             )
 
+    def check_program(self, names: Sequence[str], places: Mapping[str, Sequence[str]]) -> None:
+        """Raise PlanError unless `program` runs on `nodes`. `places` has each program's nodes."""
+        if not self.program:
+            return
+        if self.program not in places:
+            known = f"the plan has {', '.join(places) or 'no programs'}"
+            hint = suggestion(self.program, places, known)
+            raise PlanError(f"chaos.program {self.program!r} is unknown{hint}")
+        if not self._selects_among([name for name in names if name in places[self.program]]):
+            raise PlanError(
+                f"chaos.nodes {self.nodes!r} must select among the initial nodes "
+                f"on which {self.program} runs"
+            )
+
+    def _selects_among(self, names: Sequence[str]) -> bool:
+        wanted = len(names_in(self.nodes)) or int(self.nodes.partition(":")[2] or 1)
+        return len(select(self.nodes, names, (), Random(0))) >= wanted
+
     def to_dict(self) -> dict[str, Any]:
         """Return the table as a plan file has it."""
-        values = (list(self.faults), self.nodes, self.start, self.until)
-        return dict(zip(_KEYS, values, strict=True))
+        values = (
+            list(self.faults),
+            self.nodes,
+            self.start,
+            self.until,
+            self.program or None,
+            self.end_early,
+        )
+        return {key: value for key, value in zip(_KEYS, values, strict=True) if value is not None}

@@ -12,7 +12,7 @@ from math import inf
 from random import Random
 from typing import TYPE_CHECKING, Final
 
-from simulations.plans.chaos import START_TIME, draw
+from simulations.plans.chaos import ON_PROCESSES, START_TIME, draw
 from simulations.plans.steps import NoEffectError, names_in, select
 
 if TYPE_CHECKING:
@@ -49,17 +49,52 @@ def faults_of(plan: Plan, seed: int) -> list[DrawnFault]:
     """Draw the faults of a plan's ``[chaos]``, if it has one."""
     if (chaos := plan.chaos) is None:
         return []
-    nodes = list(dict.fromkeys(select(chaos.nodes, plan.names, (), Random(f"nodes {seed}"))))
-    others = sorted(set(plan.names).difference(nodes))
-    return draw(
-        seed, nodes, chaos.faults, chaos.start, chaos.until, others=others, spared=_spared(plan)
+    names = plan.names
+    for program in plan.programs:
+        if program.name == chaos.program:
+            names = sorted(set(names).intersection(plan.nodes_of(program)))
+    nodes = list(dict.fromkeys(select(chaos.nodes, names, (), Random(f"nodes {seed}"))))
+    end_early = chaos.end_early
+    if end_early is None:  # Release 0.4.0 had neither key, so its plans keep their faults.
+        end_early = bool(plan.workload or chaos.program)
+    faults = draw(
+        seed,
+        nodes,
+        chaos.faults,
+        chaos.start,
+        chaos.until,
+        others=sorted(set(plan.names).difference(nodes)),
+        spared=[*_spared(plan), *_program_stopped(plan, chaos.program)],
+        end_early=end_early,
     )
+    return [fault.aimed_at(chaos.program) for fault in faults] if chaos.program else faults
 
 
 def with_faults(plan: Plan, faults: Iterable[DrawnFault]) -> Plan:
-    """Return an ordinary plan with these faults. The plan's own steps keep their indexes."""
+    """Return an ordinary plan with these faults. The plan's own steps keep their indexes.
+
+    Its network depends on the faults that could be drawn, not on those that were. Otherwise
+    programs with fixed ports would collide on 127.0.0.1 in some runs of a search.
+    """
     drawn = [step for fault in faults for step in fault.steps()]
-    return replace(plan, chaos=None, steps=(*plan.steps, *drawn))
+    network = plan.network
+    if plan.chaos and not ON_PROCESSES.issuperset(plan.chaos.faults):
+        network = "isolated"
+    return replace(plan, chaos=None, network=network, steps=(*plan.steps, *drawn))
+
+
+def _program_stopped(plan: Plan, program: str) -> Iterator[Spared]:
+    """Yield when the plan's own steps may have killed `program`, so that it cannot be hit."""
+    restarts = [step for step in plan.steps if step.do == "restart" and step.program == program]
+    for kill in plan.steps:
+        if program and kill.do == "kill" and kill.program == program:
+            for name in names_in(kill.nodes) or plan.names:
+                starts = [
+                    step.at
+                    for step in restarts
+                    if step.at > kill.at and (step.nodes == "all" or name in names_in(step.nodes))
+                ]
+                yield name, kill.at, min(starts, default=inf) + START_TIME
 
 
 def _spared(plan: Plan) -> Iterator[Spared]:

@@ -160,6 +160,8 @@ class Plan:
         self._check_program_steps()
         if self.chaos:
             self.chaos.check(self.names, self.seconds)
+            places = {program.name: self.nodes_of(program) for program in self.programs}
+            self.chaos.check_program(self.names, places)
 
     def _check_network(self) -> None:
         if self.network not in NETWORKS:

@@ -87,8 +87,11 @@ class Calm:
         config = self._world.profile("x", **(self._world.settings | faults.plan.settings))
         self.bounds = Bounds.of(config, max(len(self._world.hosts), 2))
 
-    def run(self) -> None:
-        """Run the checks, stopping at the first violation."""
+    def run(self, on_converged: Callable[[], None] = lambda: None) -> None:
+        """Run the checks, stopping at the first violation.
+
+        Until it calls `on_converged`, it only heals and watches. Later checks fire and kill.
+        """
         bounds, accuracy = self.bounds, self._watch.accuracy
         self._faults.heal()
         BecomesWhole(self._watch, self._faults.pool, self.times)
@@ -108,6 +111,7 @@ class Calm:
         if not self.agree():
             self._watch.violated("L3", "views diverged after converging")
         self._catch_up(healed_at)
+        on_converged()
         failed = FailedMembers(self._watch, self._faults, bounds, self._reach, self._rng)
         checks = (failed.agree, self._event, self._move, self._death, self._leave, failed.follow)
         for check in checks:

@@ -8,6 +8,7 @@ The seed and the duration determine a run completely, so they are enough to repl
 from __future__ import annotations
 
 import random
+import re
 from collections import Counter
 from dataclasses import dataclass, field
 from time import perf_counter
@@ -28,7 +29,16 @@ from simulations.world.world import World
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-__all__ = ["COMPLETE_MINUTES", "COVERAGE", "Result", "plan_of", "run_seed", "uncovered"]
+__all__ = [
+    "COMPLETE_MINUTES",
+    "COVERAGE",
+    "Checks",
+    "Result",
+    "is_from_campaign",
+    "plan_of",
+    "run_seed",
+    "uncovered",
+]
 
 SIZES = (1, 2, 3, 5, 8, 16, 32, 64)
 WEIGHTS = (1, 3, 4, 5, 5, 3, 2, 1)
@@ -160,6 +170,13 @@ def plan_of(seed: int, minutes: float) -> tuple[Plan, str]:
     return with_bursts(with_moves(plan, seed), seed), profile
 
 
+def is_from_campaign(plan: Plan) -> bool:
+    """Whether `plan_of` made this plan, of which steps may have been removed."""
+    has_expectations = any(step.has_verdicts for step in plan.steps)
+    is_named_so = re.fullmatch(r"seed -?\d+", plan.name) is not None
+    return is_named_so and plan.allow_no_effect and not has_expectations
+
+
 def _seed_name_changes(rng: random.Random, seconds: float) -> list[Step]:
     """Draw changes of the seed name. Nodes that start meanwhile may form pools of their own."""
     steps, at = [], 0.0
@@ -207,41 +224,66 @@ def run_plan(
     `profile` and `replay` are copied to the result. `on_progress` receives a progress message every
     virtual second.
     """
-    started = perf_counter()
-    honest = not any(step.do == "poison" for step in plan.steps)
-    watch = Watch((*CHECKERS, Accuracy), honest=honest)
-    trace = Trace()
-    world = World(seed, trace=trace, watch=watch)
+    checks = Checks(plan, seed, profile=profile, replay=replay)
+    world = World(seed, trace=checks.trace, watch=checks.watch)
     faults = Faults(world, plan, random.Random(f"choices {seed}"))
-    result = Result(seed, plan.nodes, plan.seconds / 60, profile, replay=replay)
     faults.begin()
     begin = world.now
     end = begin + plan.seconds
-    while world.now < end and not watch.violations:
+    while world.now < end and not checks.watch.violations:
+        on_progress(f"second {world.now - begin:.0f} of {plan.seconds:.0f}")
         before = world.now
-        on_progress(f"second {before - begin:.0f} of {plan.seconds:.0f}")
         world.run_to(min(world.now + 1.0, end))
-        result.node_seconds += len(world.running()) * (world.now - before)
-    if not watch.violations:
-        calm_from = world.now
-        on_progress("waiting for calm")
-        if honest:
-            calm = Calm(watch, faults, random.Random(f"calm {seed}"))
-            calm.run()
-            result.times = calm.times
-        result.node_seconds += len(world.running()) * (world.now - calm_from)
-    for host in world.hosts.values():
-        world.covered.update(host.node.stats)
-    result.covered = world.covered
-    result.violations = [str(found) for found in watch.violations]
-    if watch.violations:
-        first = watch.violations[0]
-        result.trace = trace.around(first.at, first.names, TRACE_LINES, keys=faults.keys())
-    result.transitions = watch.transitions
-    result.packets = world.packets_sent
-    result.digest = trace.digest()
-    result.wall_seconds = perf_counter() - started
-    return result
+        checks.count_time(world, before)
+    on_progress("waiting for calm")
+    checks.run_calm(faults)
+    checks.conclude(faults)
+    return checks.result
+
+
+class Checks:
+    """The invariants of one run. Give its world `watch` and `trace`, and `conclude` in the end."""
+
+    def __init__(self, plan: Plan, seed: int, *, profile: str = "plan", replay: str = "") -> None:
+        self._started = perf_counter()
+        self._honest = not any(step.do == "poison" for step in plan.steps)
+        self.watch = Watch((*CHECKERS, Accuracy), honest=self._honest)
+        self.trace = Trace()
+        self.result = Result(seed, plan.nodes, plan.seconds / 60, profile, replay=replay)
+
+    @property
+    def has_calm(self) -> bool:
+        """Whether liveness can be checked: no node has lied, and no invariant has broken."""
+        return self._honest and not self.watch.violations
+
+    def count_time(self, world: World, since: float) -> None:
+        """Add the time that the running nodes have been simulated."""
+        self.result.node_seconds += len(world.running()) * (world.now - since)
+
+    def run_calm(self, faults: Faults, on_converged: Callable[[], None] = lambda: None) -> None:
+        """Run the calm phase, if the run has one. See `Calm.run`."""
+        if self.has_calm:
+            since = faults.world.now
+            calm = Calm(self.watch, faults, random.Random(f"calm {self.result.seed}"))
+            calm.run(on_converged)
+            self.result.times = calm.times
+            self.count_time(faults.world, since)
+
+    def conclude(self, faults: Faults) -> None:
+        """Complete `result`."""
+        world = faults.world
+        result = self.result
+        for host in world.hosts.values():
+            world.covered.update(host.node.stats)
+        result.covered = world.covered
+        result.violations = [str(found) for found in self.watch.violations]
+        if self.watch.violations:
+            first = self.watch.violations[0]
+            result.trace = self.trace.around(first.at, first.names, TRACE_LINES, keys=faults.keys())
+        result.transitions = self.watch.transitions
+        result.packets = world.packets_sent
+        result.digest = self.trace.digest()
+        result.wall_seconds = perf_counter() - self._started
 
 
 def uncovered(results: Sequence[Result]) -> list[str]:

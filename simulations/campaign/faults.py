@@ -37,8 +37,9 @@ POISON_PER_SECOND = 10.0
 def refuse_commands(plan: Plan) -> None:
     """Raise PlanError if the plan needs real processes."""
     if plan.has_commands:
+        what = "a [workload]" if plan.workload else "programs or commands"
         raise PlanError(
-            "this plan has programs or commands, which cannot run in virtual time: "
+            f"this plan has {what}, which cannot run in virtual time: "
             "use `gossip simulate cluster --plan FILE`"
         )
 

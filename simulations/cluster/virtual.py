@@ -8,8 +8,8 @@ from itertools import count
 from math import inf
 from typing import TYPE_CHECKING, Any
 
-from gossip.errors import LimitError
 from gossip.events import EventsMissed, UserEvent
+from simulations.campaign.campaign import is_from_campaign
 from simulations.campaign.faults import Faults
 from simulations.cluster.experiment import JOIN_WITHIN, SETTLE_WITHIN
 from simulations.cluster.results.cases import has_failed
@@ -17,16 +17,19 @@ from simulations.cluster.results.record import Record
 from simulations.cluster.virtual_claims import VirtualClaims
 from simulations.local.agent import ALIVE
 from simulations.world.network import Weather
-from simulations.world.world import NotReachedError, World
+from simulations.world.world import World
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
+    from simulations.campaign.campaign import Checks
     from simulations.plans.plan import Plan, Step
     from simulations.world.host import Host
 
 __all__ = ["run_virtual"]
 
+LOOK_INTERVAL = 0.05
+"""Seconds between two looks at whether the nodes agree."""
 _COUNTERS = {
     "loss": "packets_lost", "cut": "packets_cut", "partition": "packets_cut",
     "delay": "packets_delayed", "duplicate": "packets_duplicated", "reorder": "packets_reordered",
@@ -41,12 +44,17 @@ def run_virtual(
     one_way: float | None = None,
     on_progress: Callable[[str], None] = lambda _step: None,
     fail_fast: bool = False,
+    checks: Checks | None = None,
 ) -> Record:
     """Run a plan in virtual time.
 
     `one_way` is the latency between processes in seconds, excluding the plan's delays. None uses
     the simulator's LAN default. `on_progress` receives a message every virtual second.
     `fail_fast` stops the run within a virtual second of its first failure.
+
+    `checks` watch the same history, which goes on into their calm phase after the record has ended.
+    A violation stops the run. With them, a plan that a campaign wrote replays that campaign exactly:
+    its steps begin while the nodes join, and its events have no IDs.
 
     Raises:
         PlanError: the plan has commands.
@@ -57,33 +65,68 @@ def run_virtual(
     if one_way is not None:
         weather.latency = min(one_way, weather.latency)
         card = (one_way - weather.latency) / 2
-    world = _RecordedWorld(seed, weather, card)
+    is_replay = checks is not None and is_from_campaign(plan)
+    world = _RecordedWorld(seed, weather, card, checks, is_replay=is_replay)
     faults = _RecordedFaults(world, plan, random.Random(f"choices {seed}"))
-    faults.start_nodes()
-    world.run_until(world.views_are_right, JOIN_WITHIN, every=0.05)
-    world.begin()
-    faults.book_steps()
-    end = world.now + plan.seconds
 
     def must_stop() -> bool:
-        return fail_fast and has_failed(world.record)
+        return bool(checks and checks.watch.violations) or (fail_fast and has_failed(world.record))
 
-    while world.now < end and not must_stop():
-        on_progress(f"measuring second {world.second:.0f} of {plan.seconds:.0f}")
-        world.run_to(min(world.now + 1.0, end))
-    world.run_until(lambda: world.claims.decided() or must_stop(), inf)
-    if must_stop():
-        world.record.stopped, world.record.length = True, world.second
-        world.record.end_faults(world.second)
-        return world.record
-    faults.heal()
-    world.record.end_faults(plan.seconds)
     try:
-        world.run_until(world.all_is_well, SETTLE_WITHIN, every=0.05)
-    except NotReachedError as error:
-        world.record.problems.append(f"views are not right, or events missing: {error}")
-    world.record.length = world.second
+        faults.start_nodes()
+        if not is_replay:
+            world.run_until(world.views_are_right, JOIN_WITHIN, every=LOOK_INTERVAL)
+        world.begin()
+        faults.book_steps()
+        end = world.now + plan.seconds
+        while world.now < end and not must_stop():
+            on_progress(f"measuring second {world.second:.0f} of {plan.seconds:.0f}")
+            before = world.now
+            world.run_to(min(world.now + 1.0, end))
+            if checks:
+                checks.count_time(world, before)
+        world.run_until(lambda: world.claims.decided() or must_stop(), inf)
+        if must_stop():
+            world.record.stopped = True
+            world.record.end_faults(world.second)
+        else:
+            on_progress("waiting for calm")
+            world.record.end_faults(plan.seconds)
+            _settle(world, faults, checks)
+        world.end()
+    finally:
+        if checks:
+            checks.conclude(faults)
     return world.record
+
+
+def _settle(world: _RecordedWorld, faults: Faults, checks: Checks | None) -> None:
+    """Heal, and record until all is well. The calm phase runs meanwhile: its deadlines begin now."""
+    deadline = world.now + SETTLE_WITHIN
+
+    def look() -> None:
+        if world.all_is_well():
+            world.end()
+        elif world.now >= deadline:
+            world.record.problems.append(
+                f"views are not right, or events missing: not true after {SETTLE_WITHIN:g} s"
+            )
+            world.end()
+        else:
+            world.at(world.now + LOOK_INTERVAL, look)
+
+    def finish_record() -> None:
+        if not world.is_replay:
+            world.run_until(lambda: not world.is_recording, inf)
+        world.end()
+
+    if not world.is_replay:  # a further timer would shift the calm phase
+        world.at(world.now, look)
+    if checks and checks.has_calm:
+        checks.run_calm(faults, on_converged=finish_record)
+    elif not world.is_replay:
+        faults.heal()
+        finish_record()
 
 
 class _RecordedWorld(World):
@@ -92,27 +135,43 @@ class _RecordedWorld(World):
     claims: VirtualClaims
     """Exists from `begin` on."""
 
-    def __init__(self, seed: int, weather: Weather, card: float) -> None:
+    def __init__(
+        self, seed: int, weather: Weather, card: float, checks: Checks | None, *, is_replay: bool
+    ) -> None:
+        self.is_replay = is_replay
+        self.is_recording = False
         self._card = card
         self.record = Record("simulator")
-        self._begun: float | None = None
+        self._begun = 0.0
         self._views: dict[str, dict[str, int]] = {}
-        self._events: dict[bytes, str] = {}
-        """The keys of the fired events, by payload."""
+        self._events: dict[tuple[int, str, bytes], str] = {}
+        """The keys of the fired events, by Lamport time, name and payload."""
         self._keys = count(1)
-        super().__init__(seed, weather=weather)
+        super().__init__(
+            seed,
+            weather=weather,
+            watch=checks.watch if checks else None,
+            trace=checks.trace if checks else None,
+        )
 
     @property
     def second(self) -> float:
         """Seconds since the beginning."""
-        return self.now - (self._begun or 0.0)
+        return self.now - self._begun
 
     def begin(self) -> None:
         """Start recording."""
         self._begun = self.now
+        self.is_recording = True
         self.record.begin(host.name for host in self.running())
         self._views = {host.name: _view(host) for host in self.running()}
         self.claims = VirtualClaims(self, self.record, random.Random(f"claims {self.seed}"))
+
+    def end(self) -> None:
+        """Stop recording, if that has not happened yet."""
+        if self.is_recording:
+            self.is_recording = False
+            self.record.length = self.second
 
     def views_are_right(self) -> bool:
         """Whether every node sees exactly the running ones alive."""
@@ -131,7 +190,7 @@ class _RecordedWorld(World):
 
     def add(self, name: str, **options: Any) -> Host:
         """See `World`."""
-        if self._begun is not None and not options.get("pool"):
+        if self.is_recording and not options.get("pool"):
             self._views[name] = {}
             self.record.began(name, self.second)
         host = super().add(name, **options)
@@ -143,7 +202,7 @@ class _RecordedWorld(World):
         if host.running:
             self._ended(host, "kill")
         super().kill(host, machine=machine)
-        if self._begun is not None:
+        if self.is_recording:
             self.claims.try_open(host.name)
 
     def leave(self, host: Host) -> None:
@@ -159,41 +218,48 @@ class _RecordedWorld(World):
 
     def pause(self, host: Host, seconds: float) -> None:
         """See `World`."""
-        self.record.paused(host.name, self.second, self.second + seconds)
+        if self.is_recording:
+            self.record.paused(host.name, self.second, self.second + seconds)
         super().pause(host, seconds)
 
     def fire(self, host: Host, name: str, payload: bytes = b"", **options: Any) -> int:
         """Fire an event with a unique ID, as an agent does."""
+        if not self.is_recording:
+            return super().fire(host, name, payload, **options)
         key = f"{next(self._keys):036}"
-        wrapped = json.dumps({"ID": key, "Name": name, "Payload": payload.decode(), "Version": 1})
-        self._events[wrapped.encode()] = key
-        self.record.fired(key, name, host.name, self.second)
-        try:
-            return super().fire(host, name, wrapped.encode(), **options)
-        except LimitError:
-            del self.record.events[key]
-            raise
+        if not self.is_replay:
+            wrapped = {"ID": key, "Name": name, "Payload": payload.decode(), "Version": 1}
+            payload = json.dumps(wrapped).encode()
+        known = len(host.events)
+        ltime = super().fire(host, name, payload, **options)
+        # Equal events without IDs are one event to the nodes.
+        if self._events.setdefault((ltime, name, payload), key) == key:
+            self.record.fired(key, name, host.name, self.second)
+            self._record_arrivals(host, host.events[known:])  # the origin is told at once
+        return ltime
 
     def _ended(self, host: Host, how: str) -> None:
         lives = self.record.lives.get(host.name)
-        if lives and lives[-1].ended is None:
+        if self.is_recording and lives and lives[-1].ended is None:
             self.record.ended(host.name, self.second, how)
 
     def _told(self, host: Host, events: Iterable[Any]) -> None:
         events = list(events)
         super()._told(host, events)
-        if self._begun is None or host.pool:  # another pool has taken over an address
+        if not self.is_recording or host.pool:  # another pool has taken over an address
             return
-        changed = False
-        for event in events:
-            if isinstance(event, UserEvent):
-                if key := self._events.get(event.payload):  # a poisoned member invents others
-                    self.record.arrived(key, host.name, self.second)
-            elif not isinstance(event, EventsMissed):
-                changed = True
-        if changed:
+        self._record_arrivals(host, events)
+        if any(not isinstance(event, UserEvent | EventsMissed) for event in events):
             self._record_view(host)
         self.claims.try_open(host.name)
+
+    def _record_arrivals(self, host: Host, events: Iterable[Any]) -> None:
+        for event in events:
+            if not isinstance(event, UserEvent):
+                continue
+            # A poisoned member invents other events.
+            if key := self._events.get((event.ltime, event.name, event.payload)):
+                self.record.arrived(key, host.name, self.second)
 
     def _record_view(self, host: Host) -> None:
         view, seen = self._views[host.name], _view(host)
@@ -218,6 +284,8 @@ class _RecordedFaults(Faults):
         self._whom: list[str] = []
         at = self.world.second
         super().do(step, number)
+        if not self.world.is_recording:  # a step of the calm phase
+            return
         whom = step.names() if step.do == "join" else self._whom  # omit the join targets
         self.world.record.did(at, at + step.lasting, step.do, whom, number)
         if step.seconds and (counter := _COUNTERS.get(step.do)):
@@ -225,7 +293,7 @@ class _RecordedFaults(Faults):
             self.world.at(self.world.now + step.seconds, self._note_idle, number, counter, before)
 
     def _note_idle(self, number: int, counter: str, before: int) -> None:
-        if self.world.covered[counter] == before:
+        if self.world.is_recording and self.world.covered[counter] == before:
             self.world.record.idle.add(number)
 
     def expect(self, number: int, step: Step) -> None:
@@ -234,7 +302,7 @@ class _RecordedFaults(Faults):
 
     def failed(self, number: int, why: str) -> None:
         """See `Faults`."""
-        if not self.plan.allow_no_effect:
+        if self.world.is_recording and not self.plan.allow_no_effect:
             self.world.record.step_failed(number, self.plan.steps[number], why)
 
     def _chosen(self, selector: str, *, only_running: bool = False) -> list[Host]:

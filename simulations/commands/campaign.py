@@ -27,7 +27,6 @@ from simulations.commands.chaos import (
     SMALLEST,
     repeat_command,
     shortening_progress,
-    shortening_result,
 )
 from simulations.commands.terminal import (
     Progress,
@@ -224,7 +223,7 @@ def _shorten(failed: Result, minutes: float, path: Path) -> Iterable[str]:
         if any(one.split()[0] == invariant for one in run_plan(shorter, failed.seed).violations):
             search.report(same_failure=True)
             save_plan(shorter, path)
-    yield f"Seed {failed.seed} breaks {invariant}. {shortening_result(search, 'steps')}"
+    yield f"Seed {failed.seed} breaks {invariant}. {search.summary('step')}"
     yield from (f"  {step.at:.1f}  {step.do:9}  {step.nodes}".rstrip() for step in search.items)
     if search.repeated:
         yield f"Repeat it with: {repeat_command('run', path, failed.seed)}"

@@ -1,4 +1,4 @@
-"""What ``run`` and ``cluster`` do for a plan with ``[chaos]``: count, shorten and write its faults."""
+"""What ``run`` and ``cluster`` do for a plan with ``[chaos]``: count, shrink and write its faults."""
 
 from __future__ import annotations
 
@@ -9,7 +9,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
 
-from simulations.plans.chaos import START_TIME
+from simulations.commands.run_files import FIRST, discard_first
+from simulations.plans.chaos import suspects
 from simulations.plans.effects import faults_of, with_faults
 from simulations.plans.file import save_plan
 from simulations.plans.plan import PlanError
@@ -25,7 +26,7 @@ if TYPE_CHECKING:
     from simulations.plans.plan import Plan
     from simulations.reports.document import Document
 
-__all__ = ["SMALLEST", "Search", "repeat_command", "shortening_progress", "shortening_result"]
+__all__ = ["SMALLEST", "Search", "repeat_command", "shortening_progress"]
 
 DRAWN, SMALLEST = "drawn.toml", "smallest.toml"
 
@@ -48,23 +49,11 @@ def repeat_command(command: str, path: Path, seed: int) -> str:
 def shortening_progress(search: Shortening[Any], what: str) -> None:
     """Announce the run that begins, on standard error."""
     left = f"{len(search.items)} of {len(search.original)} {what} left"
-    sys.stderr.write(f"... shortening, run {search.runs}: {left}\n")
-
-
-def shortening_result(search: Shortening[Any], what: str) -> str:
-    """Say what a search found. Its items are to be listed below."""
-    kept, total = len(search.items), len(search.original)
-    if not search.repeated:
-        return f"The failure did not repeat, so it may depend on timing or chance. Its {what}:"
-    if not kept:
-        return f"It also fails without any of its {total} {what}."
-    limit = f" (fewer may be, but the search ended after {search.runs} runs)" * search.exhausted
-    verb = "is" if kept == 1 else "are"
-    return f"{kept} of its {total} {what} {verb} enough{limit}:"
+    sys.stderr.write(f"... shrinking, run {search.runs}: {left}\n")
 
 
 class Search(Generic[Run]):
-    """The seeds of one plan. Call `draw` and `add` for each, and `shorten` after a failure.
+    """The seeds of one plan. Call `draw` and `add` for each, and `shrink` if it `has_finding`.
 
     Attributes:
         plan: the ordinary plan of `run`.
@@ -85,10 +74,13 @@ class Search(Generic[Run]):
         self._drawn = self._done = self._seed = 0
         self._faults: Sequence[DrawnFault] = ()
         self._search: Shortening[DrawnFault] | None = None
+        self._without_faults = ""
+        """How a try without faults went wrong, if not as the first run did."""
         if Path(source).resolve() in {(folder / name).resolve() for name in (DRAWN, SMALLEST)}:
             raise PlanError(f"{source} would be overwritten: rename it, or give another --out")
         for name in (DRAWN, SMALLEST):
             (folder / name).unlink(missing_ok=True)
+        discard_first(folder)
 
     def draw(self, seed: int) -> Plan:
         """Draw the faults of a seed, and write them as an ordinary plan."""
@@ -106,27 +98,44 @@ class Search(Generic[Run]):
             self._happened[fault.kind] += run.record.had_effect(number, fault.step)
             number += len(fault.steps())
 
-    def shorten(
-        self, try_plan: Callable[[Plan], Run], keep: Callable[[Run], None] = lambda _run: None
-    ) -> None:
-        """Remove faults while the same check fails. `keep` gets each run that becomes `run`.
+    @property
+    def has_finding(self) -> bool:
+        """Whether a check of `run` failed. An error is no verdict, so there is nothing to shrink."""
+        return any(case.result == "failure" for case in self.run.cases)
 
+    def shrink(self, try_first: Callable[[Iterator[Plan]], Run]) -> None:
+        """Remove faults while the same check fails for the same reason, and nothing new fails.
+
+        `try_first` runs the first of some plans. The others are likely to be asked for next.
         Ctrl-C ends the search with what it has found, and sets `interrupted`.
         """
-        failure = _failures(self.run)[0]
-        search = self._search = Shortening(self._faults)
+        cases = self.run.cases
+        known = _failures(self.run)
+        target = next(_signature(case) for case in cases if case.result == "failure")
+        moments = [
+            moment for case in cases if _signature(case) == target for moment in case.moments
+        ]
+        search = Shortening(
+            self._faults,
+            suspects=suspects(self._faults, moments),
+            confirm=self._command == "cluster",
+        )
+        self._search = search
         try:
             for faults in search:
                 shortening_progress(search, "faults")
-                run = try_plan(with_faults(self._own, faults))
-                if failure in _failures(run):
-                    search.report(same_failure=True)
+                run = try_first(with_faults(self._own, likely) for likely in search.forecast())
+                found = _failures(run)
+                is_same = target in found and found <= known
+                search.report(same_failure=is_same)
+                if is_same:
                     self.run = run
                     self._show(faults, SMALLEST)
-                    keep(run)
+                elif found and not faults:
+                    self._without_faults = next(case.message for case in run.cases if case.failed)
         except (KeyboardInterrupt, OSError, RuntimeError) as error:  # the failure must be reported
             self.interrupted = isinstance(error, KeyboardInterrupt)
-            sys.stderr.write(f"Shortening stopped: {printable(str(error)) or 'interrupted'}\n")
+            sys.stderr.write(f"Shrinking stopped: {printable(str(error)) or 'interrupted'}\n")
             search.exhausted = True
             self._search = search if search.repeated else None
 
@@ -150,14 +159,32 @@ class Search(Generic[Run]):
         if not _failures(self.run):
             yield f"The faults of seed {self._seed}, as a plan: {self._folder / DRAWN}"
             return
-        found = shortening_result(self._search, "faults") if self._search else "Its faults:"
-        yield f"Failed at seed {self._seed}, number {self._done} of {self._seeds}. {found}"
-        yield from (f"  {fault}" for fault in self._faults)
+        yield from self._result()
+        if self._without_faults and self._faults:
+            yield f"Note: the plan does not pass without random faults either: {self._without_faults}"
         yield from self._overlaps()
         yield f"Repeat it with: {self.again}"
-        if self._search is None and self._command == "cluster":
-            shrink = "--shrink, which runs the plan about 10 to 20 times"
+        if self._is_shrunk:
+            yield f"The failure before shrinking: {self._folder / FIRST / 'report.md'}"
+        if self._search is None and self._command == "cluster" and self.has_finding:
+            shrink = "--shrink, which runs the plan about 3 to 20 times"
             yield f"To find the faults that matter, run your plan with --seed {self._seed} {shrink}."
+
+    @property
+    def _is_shrunk(self) -> bool:
+        return self._search is not None and self._search.repeated
+
+    def _result(self) -> Iterator[str]:
+        outcome = "Failed" if self.has_finding else "No verdict"
+        yield f"{outcome} at seed {self._seed}, number {self._done} of {self._seeds}."
+        found = self._search.summary("fault") if self._search else "Its faults:"
+        if len(self._faults) == 1:
+            yield f"{found}  {self._faults[0]}"
+        elif self._faults or self._is_shrunk:
+            yield found
+            yield from (f"  {fault}" for fault in self._faults)
+        else:
+            yield "It had no random fault."
 
     def _overlaps(self) -> Iterator[str]:
         """Name the plan's own steps that failed under a drawn fault, which may be no bug."""
@@ -166,8 +193,7 @@ class Search(Generic[Run]):
         failed |= {n: steps[n].at for n in record.failed_steps if n < len(steps)}
         for number, at in sorted(failed.items()):
             for fault in self._faults:
-                starting = START_TIME * (fault.kind in {"kill", "restart"})
-                if fault.at <= at and steps[number].at <= fault.at + fault.seconds + starting:
+                if fault.at <= at and steps[number].at <= fault.over_at:
                     yield (
                         f"Note: the step {steps[number].display_name(number)!r} ran during the drawn "
                         f"{fault.kind} at {fault.at:g} s. If it need not work under faults, "
@@ -176,27 +202,30 @@ class Search(Generic[Run]):
                     break
 
     def added_to(self, document: Document) -> Document:
-        """Return the report with the summary below its title."""
-        title, *rest = document.lines
+        """Return the report with the summary after the verdict, before the command that repeats it."""
+        place = next(n for n, line in enumerate(document.lines) if line.startswith("Again: "))
         summary: list[str] = []
         for line in self.lines():
             listed = line.startswith(" ")
             summary += [""] * (not listed or not summary[-1].startswith(" "))
             summary.append(f"  {line}" if listed else markdown(line))
-        shortened = self._search is not None and self._search.repeated
         data = {
             "seeds": self._done, "drawn": self._drawn, "happened": dict(self._happened),
             "faults": [str(fault) for fault in self._faults], "again": self.again,
-            "smallest": SMALLEST if shortened else None,
+            "smallest": SMALLEST if self._is_shrunk else None,
+            "first": FIRST if self._is_shrunk else None,
         }  # fmt: skip
-        lines = [title, *summary, *rest]
+        if self._search:
+            failures, runs = self._search.repeats
+            data["repeats"] = {"failed": failures, "runs": runs}
+        lines = [*document.lines[:place], *summary[1:], "", *document.lines[place:]]
         return replace(document, lines=lines, data={**document.data, "chaos": data})
 
 
-def _failures(run: _Run) -> list[tuple[str, str]]:
-    """Return what failed, without nodes and times. A violation begins with its invariant."""
-    return [
-        (case.group, case.message.partition(" ")[0] if case.group == "invariants" else "")
-        for case in run.cases
-        if case.failed
-    ]
+def _signature(case: Case) -> tuple[str, str, str]:
+    """Return what makes two failures the same. Nodes, times and counts differ from run to run."""
+    return case.group, case.result, case.reason
+
+
+def _failures(run: _Run) -> set[tuple[str, str, str]]:
+    return {_signature(case) for case in run.cases if case.failed}

@@ -5,20 +5,22 @@ from __future__ import annotations
 import argparse
 import contextlib
 import random
-import re
 import shlex
-import shutil
 import sys
-from dataclasses import dataclass, replace
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from simulations.cluster.compare import compare_with_virtual
 from simulations.cluster.experiment import Interrupted, router_for, run_processes
-from simulations.cluster.results.cases import cases_of, pool_case
+from simulations.cluster.faults import check, needs_machines
+from simulations.cluster.results.cases import cases_of
 from simulations.cluster.results.live import case_lines, comparison_lines, live_table, record_lines
 from simulations.cluster.results.report import comparison_document, record_document
 from simulations.commands.chaos import Search
+from simulations.commands.process_runs import Run, Runs, Task, run_task
+from simulations.commands.run_files import FIRST, discard_first, discard_run
 from simulations.commands.terminal import (
     PLAN_FORMAT,
     Progress,
@@ -30,17 +32,15 @@ from simulations.commands.terminal import (
     say_report,
     writable,
 )
-from simulations.local.program import earlier_log
 from simulations.local.scratch import ScratchFolder
-from simulations.plans.effects import check_effects
+from simulations.plans.effects import check_effects, faults_of, with_faults
 from simulations.plans.plan import NoEffectError, Plan, PlanError
-from simulations.reports.document import discard
 from simulations.reports.junit import Case, write_junit
 from simulations.reports.text import printable
 from simulations.world.world import NotReachedError
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
+    from collections.abc import Callable, Iterator, Sequence
 
     from simulations.cluster.results.record import Record
     from simulations.commands.terminal import Subparsers
@@ -60,6 +60,7 @@ def add_to(commands: Subparsers) -> None:
   python -m simulations cluster faults.toml --nodes 20 --out reports/mine
   python -m simulations cluster faults.toml --seed 7         random:N selects as in that earlier run
   python -m simulations cluster chaos.toml --seeds 10 --shrink   find the random faults that break it
+  python -m simulations cluster chaos.toml --seeds 10 --jobs 3   three seeds at a time
 
 It takes as long as the plan says, and some seconds for the agents to start and to agree in the end.
 
@@ -76,6 +77,9 @@ or has no effect, a view is wrong in the end or an event is missing.
     )
     command.add_argument(
         "--shrink", action="store_true", help="after a failure, find the drawn faults that matter"
+    )
+    command.add_argument(
+        "--jobs", type=positive, default=1, help="seeds, or tries of --shrink, at a time (1)"
     )
     command.add_argument("--fail-fast", action="store_true", help="stop at the first failure")
     _add_common(command, "reports/cluster")
@@ -200,37 +204,24 @@ def _save_stopped(options: argparse.Namespace, plan: Plan, record: Record) -> No
     sys.stderr.write(f"{path} has what happened until then.\n")
 
 
-@dataclass(frozen=True)
-class _Run:
-    record: Record
-    cases: list[Case]
-
-    @property
-    def good(self) -> bool:
-        return not any(case.failed for case in self.cases)
-
-
 def _cluster(options: argparse.Namespace, plan: Plan) -> int:
+    check(with_faults(plan, ()))
     search = _search_for(options, plan)
-    first, last, cases, seconds = options.seed, options.seed + options.seeds - 1, [], 0.0
-    for seed in range(first, last + 1):
-        options.seed = seed  # for the report, also after an interrupt
-        if options.seeds > 1:
-            progress_of(options)(f"\nRun {seed - first + 1} of {options.seeds}")
-        run = _run(options, search.draw(seed) if search else plan)
-        prefix = f"seed {seed}: " * (options.seeds > 1)
-        cases += [replace(case, name=prefix + case.name) for case in run.cases]
-        seconds += run.record.length
-        if search:
-            search.add(run)
-        if not run.good or seed == last:
-            break
-        _discard_logs(run.record.logs.values())
-    save_junit(options, plan.name, [*cases, *(search.cases() if search else ())], seconds)
+    discard_run(options.out)
+    if options.jobs > 1 and plan.has_commands and not needs_machines(plan):
+        sys.stderr.write(
+            "warning: all jobs share 127.0.0.1. If a program has a fixed port, "
+            'add network = "isolated" to the plan\n'
+        )
+    with ScratchFolder("gossip-logs-") as scratch:
+        with _runs(options, scratch) as runs:
+            run = _try_seeds(options, plan, runs, search)
+            if search and options.shrink and search.has_finding:
+                run = _shrink(options, runs, search)
+        run.record.warnings += runs.warnings_beside(run)
     if search:
-        if options.shrink and not run.good:
-            _shrink(options, search)
-        plan, run = search.plan, replace(search.run, cases=[*search.run.cases, *search.cases()])
+        plan = search.plan
+        run.cases += search.cases()
     document, lines = _result(options, plan, run, search)
     document.save(options.out)
     if options.json:
@@ -242,7 +233,7 @@ def _cluster(options: argparse.Namespace, plan: Plan) -> int:
     return 130 if search and search.interrupted else 0 if run.good else 1
 
 
-def _search_for(options: argparse.Namespace, plan: Plan) -> Search[_Run] | None:
+def _search_for(options: argparse.Namespace, plan: Plan) -> Search[Run] | None:
     """Prepare the search of a plan with chaos. Raise PlanError if some seed could not run here."""
     if plan.chaos is None:
         if options.shrink:
@@ -252,42 +243,66 @@ def _search_for(options: argparse.Namespace, plan: Plan) -> Search[_Run] | None:
     return Search("cluster", plan, options.plan, options.out, options.seeds)
 
 
-def _shrink(options: argparse.Namespace, search: Search[_Run]) -> None:
-    """Shorten the failure. The report's folder keeps the logs of the shortest plan that failed."""
-    with ScratchFolder("gossip-logs-") as logs:
-        trial = argparse.Namespace(**{**vars(options), "out": logs})
-
-        def try_plan(plan: Plan) -> _Run:
-            for log in logs.glob("*.log"):
-                log.unlink()
-            return _run(trial, plan, quiet=True)
-
-        def keep(run: _Run) -> None:
-            _discard_logs(options.out / log.name for log in run.record.logs.values())
-            for log in logs.glob("*.log"):
-                shutil.move(log, options.out / log.name)
-
-        search.shorten(try_plan, keep)
+def _runs(options: argparse.Namespace, scratch: Path) -> Runs:
+    run_plan = partial(run_processes, fail_fast=options.fail_fast)
+    return Runs(run_plan, options.jobs, scratch, progress_of(options))
 
 
-def _run(options: argparse.Namespace, plan: Plan, *, quiet: bool = False) -> _Run:
-    _discard_earlier_run(options.out)
-    table = live_table(plan, (lambda _line: None) if quiet else progress_of(options), options.seed)
-    record = run_processes(
-        plan, table, logs=options.out, seed=options.seed, fail_fast=options.fail_fast
-    )
-    record.end_faults(min(plan.seconds, record.length))
-    return _Run(record, [*cases_of(plan, record), pool_case(record)])
+def _try_seeds(
+    options: argparse.Namespace, plan: Plan, runs: Runs, search: Search[Run] | None
+) -> Run:
+    """Return the run of the lowest seed that does not pass, or else of the last one."""
+    seeds = range(options.seed, options.seed + options.seeds)
+    cases: list[Case] = []
+    seconds = 0.0
+    for index, seed in enumerate(seeds):
+        options.seed = seed  # for the report, also after an interrupt
+        if search:
+            search.draw(seed)
+        tasks = (Task(with_faults(plan, faults_of(plan, later)), later) for later in seeds[index:])
+        run = runs.run_seed(tasks, options.out, index + 1, len(seeds))
+        prefix = f"seed {seed}: " if len(seeds) > 1 else ""
+        cases += [replace(case, name=prefix + case.name) for case in run.cases]
+        seconds += run.record.length
+        if search:
+            search.add(run)
+        if not run.good or seed == seeds[-1]:
+            break
+        run.discard()
+    save_junit(options, plan.name, [*cases, *(search.cases() if search else ())], seconds)
+    return run
+
+
+def _shrink(options: argparse.Namespace, runs: Runs, search: Search[Run]) -> Run:
+    """Return the smallest failure. The first is saved beforehand, in case this process is killed."""
+    first = search.run
+    first.move_to(options.out / FIRST)
+    _document(options, search.plan, first.record, first.cases, search.again).save(first.folder)
+    latest = first
+
+    def try_first(plans: Iterator[Plan]) -> Run:
+        nonlocal latest
+        if latest is not search.run:
+            latest.discard()
+        latest = runs.run_quietly(Task(plan, options.seed) for plan in plans)
+        return latest
+
+    search.shrink(try_first)
+    search.run.move_to(options.out)
+    if search.run is first:
+        discard_first(options.out)
+    return search.run
 
 
 def run_on_processes(options: argparse.Namespace, plan: Plan) -> tuple[bool, Document, list[str]]:
     """Run a plan with a live table. Return a success flag, the report and the summary lines."""
-    run = _run(options, plan)
+    discard_run(options.out)
+    run = run_task(run_processes, Task(plan, options.seed), options.out, progress_of(options))
     return run.good, *_result(options, plan, run)
 
 
 def _result(
-    options: argparse.Namespace, plan: Plan, run: _Run, search: Search[_Run] | None = None
+    options: argparse.Namespace, plan: Plan, run: Run, search: Search[Run] | None = None
 ) -> tuple[Document, list[str]]:
     if options.json and not run.good:
         sys.stderr.writelines(f"{line}\n" for line in case_lines(run.cases))
@@ -309,21 +324,6 @@ def _document(
 
 def _cluster_again(options: argparse.Namespace, plan: Plan) -> str:
     return f"{_again('cluster --plan', options.plan, plan)} --seed {options.seed}"
-
-
-def _discard_earlier_run(folder: Path) -> None:
-    """Delete the report and the logs of an earlier run. Other logs in the folder may be the user's."""
-    report = folder / "report.json"
-    text = report.read_text(errors="replace") if report.is_file() else ""
-    listed = [folder / name for name in re.findall(r'"file": "([^"/]+\.log)"', text)]
-    _discard_logs([*listed, *folder.glob("node-[0-9][0-9][0-9].*log")])
-    discard(folder)
-
-
-def _discard_logs(logs: Iterable[Path]) -> None:
-    for log in logs:
-        log.unlink(missing_ok=True)
-        earlier_log(log).unlink(missing_ok=True)
 
 
 def _again(command: str, path: str, plan: Plan) -> str:

@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from simulations.campaign.campaign import Result, run_plan
+from simulations.campaign.campaign import Checks, Result
 from simulations.campaign.faults import refuse_commands
 from simulations.cluster.results.cases import cases_of
 from simulations.cluster.results.live import case_lines, record_lines
@@ -19,6 +19,7 @@ from simulations.cluster.virtual import run_virtual
 from simulations.commands.campaign import on_all_cores, results_json, say_failure
 from simulations.commands.chaos import Search
 from simulations.commands.cluster import guarded, junit_option, plan_arguments, save_junit
+from simulations.commands.run_files import FIRST, discard_first
 from simulations.commands.terminal import (
     PLAN_FORMAT,
     Steps,
@@ -58,7 +59,7 @@ def add_to(commands: Subparsers) -> None:
   python -m simulations run faults.toml --out reports/mine   your own plan, with a report and plots
   python -m simulations run faults.toml --seeds 20           with 20 seeds
 
-A plan with programs or commands needs real processes: use cluster.
+A plan with programs, commands or a workload needs real processes: use cluster.
 A plan with [chaos] stops at the first seed that fails, and writes the faults that matter
 to smallest.toml in the report's folder, by default {FOLDER}.
 
@@ -77,11 +78,7 @@ exit status: 1 when an expectation is unmet, a step has no effect or an invarian
 
 @dataclass(frozen=True)
 class _Seed:
-    """The two runs of one seed.
-
-    `result` is from a run as in a campaign, whose steps begin while the nodes join, so that its
-    failures replay exactly. `record` is from one as on processes, whose steps begin afterwards.
-    """
+    """One run: what the checkers of the invariants found, what happened, and the verdicts."""
 
     result: Result
     record: Record
@@ -104,8 +101,12 @@ def _run_seed(
 ) -> _Seed:
     again = f"gossip simulate run {shlex.quote(path)} --seed {seed}"
     plan = with_faults(plan, faults_of(plan, seed))
+    checks = Checks(plan, seed, replay=again)
+    invariants = Case("invariants", "the protocol's invariants hold")
     try:
-        record = run_virtual(plan, seed, on_progress=on_progress, fail_fast=fail_fast)
+        record = run_virtual(
+            plan, seed, on_progress=on_progress, fail_fast=fail_fast, checks=checks
+        )
         cases = cases_of(plan, record)
         for number, problem in record.failed_steps.items():
             name = f"{plan.steps[number].display_name(number)} works"
@@ -113,21 +114,20 @@ def _run_seed(
     except Exception as error:  # noqa: BLE001 - a bug in the core must not hide its violation's trace
         record = Record("simulator")
         record.problems.append(f"the plan's steps were not measured: {error!r}")
-        cases = [
+        *cases, invariants = [
             replace(case, result="error", message=f"{case.name} was not checked: {error!r}")
-            for case in cases_of(plan, record)
+            for case in (*cases_of(plan, record), invariants)
         ]
-    invariants = Case("invariants", "the protocol's invariants hold")
     if record.stopped:
-        result = Result(seed, plan.nodes, plan.seconds / 60, "plan", replay=again)
         why = "the run stopped at its first failure"
         invariants = replace(invariants, result="skipped", message=why)
-    else:
-        result = run_plan(plan, seed, replay=again, on_progress=on_progress)
+    result = checks.result
     if result.violations:
         first, *rest = result.violations[0].splitlines()
         trace = Excerpt("Trace", [printable(line) for line in (*rest, *result.trace)])
-        invariants = replace(invariants, result="failure", message=first, excerpts=[trace])
+        invariants = replace(
+            invariants, result="failure", message=first, excerpts=[trace], reason=first.split()[0]
+        )
     return _Seed(result, record, [*cases, invariants])
 
 
@@ -154,12 +154,22 @@ def _run_chaos(options: argparse.Namespace, plan: Plan) -> int:
         search.add(seed)
     cases = [*cases, *search.cases()]
     save_junit(options, plan.name, cases)
-    if (last := seeds[-1]).failure:
-        search.shorten(partial(_run_seed, "", seed=last.result.seed, fail_fast=options.fail_fast))
+    if search.has_finding:
+        _shrink(options, search)
         cases = search.run.cases
     shown = replace(search.run, result=replace(search.run.result, replay=search.again))
     status = _report(options, search.plan, seeds, shown, cases, search=search)
     return 130 if search.interrupted else status
+
+
+def _shrink(options: argparse.Namespace, search: Search[_Seed]) -> None:
+    first = search.run
+    seed = first.result.seed
+    document = record_document(search.plan, first.record, search.again, first.cases)
+    replace(document, data={**document.data, "seed": seed}).save(options.out / FIRST)
+    search.shrink(lambda plans: _run_seed("", next(plans), seed, fail_fast=options.fail_fast))
+    if search.run is first:
+        discard_first(options.out)
 
 
 def _run_seeds(options: argparse.Namespace, plan: Plan) -> tuple[list[_Seed], list[Case]]:
@@ -227,9 +237,9 @@ def _say(plan: Plan, seeds: list[_Seed], shown: _Seed, cases: list[Case]) -> Non
     broken = [seed.result for seed in seeds if seed.result.violations]
     for result in broken:
         say_failure(result)
-    if not broken and not shown.record.stopped:
+    if all(case.result == "passed" for case in cases if case.group == "invariants") and not broken:
         say("No invariant of the protocol broke.")
-    if len(seeds) == 1 and not shown.record.stopped:
+    if len(seeds) == 1 and (broken or not shown.record.stopped):
         say(f"trace {shown.result.digest}")
     for line in case_lines(cases):
         say(line)

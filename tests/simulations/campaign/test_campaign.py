@@ -200,7 +200,7 @@ def test_a_failing_seed_tells_how_to_replay_it(
     assert "KeyError: 'planted'" in output
     assert "ackResp" in output, "the trace before it says what the packets were"
     assert "replay: gossip simulate campaign --replay 3 --minutes 0.5" in output
-    assert "Seed 3 breaks S20. It also fails without any of its" in output
+    assert "Seed 3 breaks S20. It fails without any random step." in output
     assert f"Repeat it with: gossip simulate run {tmp_path}/smallest.toml --seed 3" in output
     assert main(["run", str(tmp_path / "smallest.toml"), "--seed", "3"]) == 1
 

@@ -247,10 +247,10 @@ def test_a_program_that_keeps_a_stale_pid_file_is_shortened_to_one_restart(tmp_p
         command = [sys.executable, "-m", "simulations", *arguments]
         return subprocess.run(command, capture_output=True, text=True, timeout=150, check=False)
 
-    found = simulate("cluster", path, "--seed", "45", "--shrink")
+    found = simulate("cluster", path, "--seed", "45", "--shrink", "--jobs", "2")
 
     assert found.returncode == 1, found.stdout + found.stderr
-    assert "1 of its 2 faults is enough" in found.stdout
+    assert "One fault is enough (2 of 2 runs)" in found.stdout
     assert (tmp_path / "reports/cluster/node-000.app.log").exists()
     again = simulate(*repeat_arguments(found.stdout))
     assert again.returncode == 1

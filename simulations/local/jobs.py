@@ -1,0 +1,145 @@
+"""Run tasks ahead of their turn in child processes, and hand out the results in order.
+
+Unlike the pool of `simulations.local.workers`, each task has a process of its own. So it can enter
+namespaces, and can be stopped alone once its result is no longer wanted.
+"""
+
+from __future__ import annotations
+
+import os
+import pickle
+import signal
+import time
+from dataclasses import dataclass
+from itertools import count, islice
+from multiprocessing import get_context
+from typing import TYPE_CHECKING, Generic, Self, TypeVar
+
+from simulations.local.child import prepare_child
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Sequence
+    from multiprocessing.process import BaseProcess
+    from pathlib import Path
+
+__all__ = ["Jobs"]
+
+TICK = 10.0
+"""Seconds between two calls of `on_wait`."""
+STOP_WITHIN = 10.0
+"""Seconds that a job has to clean up after SIGTERM, before it is killed."""
+Task = TypeVar("Task")
+Result = TypeVar("Result")
+
+
+@dataclass(frozen=True)
+class _Job(Generic[Task]):
+    task: Task
+    process: BaseProcess
+    folder: Path
+
+
+class Jobs(Generic[Task, Result]):
+    """A context manager for the main thread. No job outlives it, or this process.
+
+    Args:
+        work: gets a task and an empty folder. Its result must pickle.
+        limit: the most tasks at a time. With 1, they run in this process.
+        scratch: a private folder, which the caller removes.
+        on_wait: gets the running tasks now and then, to show progress.
+    """
+
+    def __init__(
+        self,
+        work: Callable[[Task, Path], Result],
+        limit: int,
+        scratch: Path,
+        on_wait: Callable[[Sequence[Task]], None],
+    ) -> None:
+        self._work = work
+        self._limit = limit
+        self._folders = (scratch / str(number) for number in count())
+        self._on_wait = on_wait
+        self._jobs: list[_Job[Task]] = []
+
+    def __enter__(self) -> Self:
+        self._on_sigterm = signal.getsignal(signal.SIGTERM)
+        return self
+
+    def __exit__(self, *_error: object) -> None:
+        signal.signal(signal.SIGTERM, self._on_sigterm)
+        self._stop(list(self._jobs))
+
+    def first_of(self, tasks: Iterable[Task]) -> Result:
+        """Return the result of the first task. The next ones start too, for later calls.
+
+        Each result is returned once, so a task that is listed twice runs twice.
+
+        Raises:
+            RuntimeError: the task's process ended without a result.
+        """
+        # SIGTERM acts as Ctrl-C. Set that each time: an event loop resets it when it closes.
+        signal.signal(signal.SIGTERM, signal.default_int_handler)
+        wanted = list(islice(tasks, self._limit))
+        if self._limit == 1:
+            return self._work(wanted[0], self._new_folder())
+        self._run_only(wanted)
+        job = next(job for job in self._jobs if job.task == wanted[0])
+        job.process.join(TICK)
+        while job.process.is_alive():
+            self._on_wait([other.task for other in self._jobs if other.process.is_alive()])
+            job.process.join(TICK)
+        self._jobs.remove(job)
+        if job.process.exitcode:
+            raise RuntimeError(f"a job ended with status {job.process.exitcode} and no result")
+        result: Result = pickle.loads(_result_file(job.folder).read_bytes())  # noqa: S301 - our child wrote it
+        _result_file(job.folder).unlink()
+        return result
+
+    def _run_only(self, tasks: Sequence[Task]) -> None:
+        """Start the tasks that have no job, and stop other jobs. Finished ones may yet be wanted."""
+        missing = list(tasks)
+        unwanted = []
+        for job in self._jobs:
+            if job.task in missing:
+                missing.remove(job.task)
+            elif job.process.is_alive():
+                unwanted.append(job)
+        self._stop(unwanted)
+        for task in missing:
+            folder = self._new_folder()
+            arguments = (task, folder, os.getpid())
+            process = get_context("fork").Process(target=self._in_child, args=arguments)
+            process.start()
+            self._jobs.append(_Job(task, process, folder))
+
+    def _new_folder(self) -> Path:
+        folder = next(self._folders)
+        folder.mkdir()
+        return folder
+
+    def _in_child(self, task: Task, folder: Path, parent: int) -> None:
+        os.setsid()  # Ctrl-C is for the parent. A second signal would interrupt the cleanup.
+        signal.signal(signal.SIGTERM, signal.SIG_DFL)
+        prepare_child(parent)
+        try:
+            _result_file(folder).write_bytes(pickle.dumps(self._work(task, folder)))
+        except KeyboardInterrupt:
+            raise SystemExit(130) from None
+
+    def _stop(self, jobs: Sequence[_Job[Task]]) -> None:
+        deadline = time.monotonic() + STOP_WITHIN
+        try:
+            for job in jobs:
+                job.process.terminate()
+            for job in jobs:
+                job.process.join(max(deadline - time.monotonic(), 0))
+        finally:  # also after a second Ctrl-C
+            for job in jobs:
+                job.process.kill()
+                job.process.join()
+                self._jobs.remove(job)
+
+
+def _result_file(folder: Path) -> Path:
+    return folder.with_suffix(".result")

@@ -1,33 +1,43 @@
 """Measure whether this machine is too busy for a run in real time.
 
-A probe sleeps again and again, and notes how late it wakes. The programs under test wait for a core
-at least as long. Unlike the load average, this also sees a container's quota and a suspended
-machine. The probe is a process, because a thread would keep its owner out of a user namespace.
+A probe notes how late it wakes from short sleeps, and how long a little work takes once a second.
+Sleeps alone miss an overload, because Linux prefers a process that was idle. Unlike the load
+average, the probe also sees a container's quota and a suspended machine. It is a process, because
+a thread would keep its owner out of a user namespace.
 """
 
 from __future__ import annotations
 
 import subprocess
 import sys
+from statistics import median
 from typing import Self
 
 __all__ = ["Lateness"]
 
 MAX_STALL = 0.5
 """Seconds. One stall of this length can expire the usual timeout of a heartbeat."""
-MAX_SHARE = 0.25
-"""The share of a run's time that the probe may spend waiting for a core."""
+MAX_SLOWDOWN = 5.0
+"""How many times longer than on a free core the probe's work may take, in the median."""
+MIN_SAMPLES = 3
 _PROBE = """
 import select, time
-stalls = []
+notes = []
+ticks = 0
 ended = False
 while not ended:
-    due = time.monotonic() + 0.02
-    ended = select.select([0], [], [], 0.02)[0]
-    if (late := time.monotonic() - due) > 0.002:
-        stalls.append((time.time() - late, late))
-for stall in stalls:
-    print(*stall)
+    began = time.monotonic()
+    ticks += 1
+    if ticks % 20 == 0:
+        until = time.process_time() + 0.015
+        while time.process_time() < until:
+            sum(range(10000))
+        notes.append(("work", time.time(), (time.monotonic() - began) / 0.015))
+    ended = select.select([0], [], [], 0.05)[0]
+    if (late := time.monotonic() - began - 0.05) > 0.1:
+        notes.append(("stall", time.time() - late, late))
+for note in notes:
+    print(*note)
 """
 """It ends when its input does, so also when its owner is killed."""
 
@@ -38,6 +48,8 @@ class Lateness:
     def __init__(self) -> None:
         self.stalls: list[tuple[float, float]] = []
         """The Unix time and the length of each wait."""
+        self.slowdowns: list[tuple[float, float]] = []
+        """The Unix time of each piece of work, and its real time divided by its CPU time."""
 
     def __enter__(self) -> Self:
         self.probe = subprocess.Popen(
@@ -51,17 +63,22 @@ class Lateness:
 
     def __exit__(self, *_error: object) -> None:
         for line in self.probe.communicate()[0].splitlines():
-            at, seconds = line.split()
-            self.stalls.append((float(at), float(seconds)))
+            kind, at, value = line.split()
+            notes = self.stalls if kind == b"stall" else self.slowdowns
+            notes.append((float(at), float(value)))
 
     def warning(self, start: float, seconds: float) -> str:
         """Return a warning if the machine was too busy in the `seconds` from Unix time `start`."""
-        overlaps = (min(at + late, start + seconds) - max(at, start) for at, late in self.stalls)
-        waits = [overlap for overlap in overlaps if overlap > 0]
-        if not waits or (max(waits) < MAX_STALL and sum(waits) < MAX_SHARE * seconds):
+        end = start + seconds
+        stall = max((min(at + late, end) - max(at, start) for at, late in self.stalls), default=0)
+        slowdowns = [factor for at, factor in self.slowdowns if start <= at <= end]
+        if stall >= MAX_STALL:
+            evidence = f"a process waited {stall:.1f} s for a core"
+        elif len(slowdowns) >= MIN_SAMPLES and median(slowdowns) >= MAX_SLOWDOWN:
+            evidence = f"work took {median(slowdowns):.0f} times as long as on a free core"
+        else:
             return ""
         return (
-            "The machine was too busy to trust the verdict: an idle process waited for a core "
-            f"{100 * sum(waits) / seconds:.0f} % of the time, and up to {max(waits):.2f} s at once. "
+            f"The machine was too busy to trust the verdict: {evidence}. "
             "Use fewer --jobs or nodes, or stop other work."
         )

@@ -108,7 +108,8 @@ class Shortening(Generic[Item]):
                 twin.report(same_failure=twin.runs in self._failed_runs)
             else:
                 yield candidate
-                twin.report(same_failure=not twin.repeated or candidate == twin.items)
+                # Once the first suspect has passed, the others will probably pass too.
+                twin.report(same_failure=twin.runs == 1 or candidate == twin.items)
 
     def summary(self, noun: str) -> str:
         """Say what the search found. `noun` names one item. The caller lists `items` after it."""

@@ -160,6 +160,16 @@ def test_all_runs_that_confirm_a_suspect_can_start_at_once():
     assert list(shortening.forecast()) == [("c",), (), ("c",)]
 
 
+def test_after_a_wrong_suspect_the_others_start_at_once():
+    shortening = Shortening("abc", suspects="cba", confirm=True)
+    candidates = iter(shortening)
+    next(candidates)
+    shortening.report(same_failure=False)
+    next(candidates)
+
+    assert list(shortening.forecast())[:3] == [("b",), ("a",), ("a", "b", "c")]
+
+
 def test_jobs_report_the_lowest_failing_seed_and_stop_the_higher_ones(search):
     os.mkfifo("turn")
 
@@ -231,12 +241,12 @@ async def test_the_probe_notices_that_it_did_not_run():
 
 
 @pytest.mark.parametrize(
-    ("stalls", "warns"),
-    [([(5, 0.1)], False), ([(-9, 8)], False), ([(n / 4, 0.1) for n in range(40)], True)],
+    ("factors", "warns"), [([1, 9, 1], False), ([9], False), ([9, 1, 9], True)]
 )
-def test_many_short_waits_during_the_plan_are_a_warning_too(stalls, warns):
+def test_lasting_slowness_during_the_plan_is_a_warning_too(factors, warns):
     lateness = Lateness()
-    lateness.stalls = stalls
+    lateness.stalls = [(-9, 8), (5, 0.2)]
+    lateness.slowdowns = list(enumerate(factors))
 
     assert bool(lateness.warning(0, 10)) is warns
 

@@ -68,6 +68,7 @@ def gossip_cluster(request: pytest.FixtureRequest) -> Iterator[GossipCluster]:
     with _seeded_random(options), asyncio.Runner(loop_factory=_loop_factory(options)) as runner:
         loop = runner.get_loop()
         cluster = _make(options, loop)
+        cluster.test_code = getattr(inspect.unwrap(request.node.obj), "__code__", None)
         if run:
             run.cluster, cluster.drawn.only, cluster.drawn.may_be_empty = cluster, run.only, True
         # Another plugin may replace the function by one that runs it on a loop of its own.

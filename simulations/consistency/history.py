@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import asdict, dataclass, field
 from typing import TYPE_CHECKING
 
+from simulations.cluster.workload.checks import lost_values, unwritten_values
 from simulations.consistency.locks import Acquisition, lock_problems
 from simulations.consistency.register import Operation, Outcome, is_linearizable
 
@@ -50,12 +51,17 @@ class Round:
         for op in self.operations:
             if op.outcome in {"refused", "false"} and op.value in self.indexes:
                 yield f"a refused write was applied: {op}"
-        for key, outcome in self.inserts.items():
-            if outcome == "ok" and key not in inserted:
-                yield f"an acknowledged write was lost: {key}"
-            elif outcome == "refused" and key in inserted:
+        acknowledged = [key for key, outcome in self.inserts.items() if outcome == "ok"]
+        for key in lost_values(acknowledged, inserted):
+            yield f"an acknowledged write was lost: {key}"
+        possible = {key for key, outcome in self.inserts.items() if outcome != "refused"}
+        for key in unwritten_values(possible, inserted):
+            if key in self.inserts:
                 yield f"a refused write was applied: {key}"
-            elif outcome == "false":
+            else:
+                yield f"a key that nobody wrote appeared: {key}"
+        for key, outcome in self.inserts.items():
+            if outcome == "false":
                 yield f"the only write to a key met a conflict: {key}"
         if not is_linearizable(self.operations):
             yield f"register/{self.number} is not linearizable"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import asdict, dataclass, fields
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from simulations.plans.steps import (
     PlanError,
@@ -18,9 +18,33 @@ from simulations.plans.steps import (
     suggestion,
 )
 
-__all__ = ["Workload"]
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from simulations.plans.steps import Step
+
+__all__ = ["Workload", "default_seconds"]
 
 FORBIDDABLE = ("stale", "duplicate")
+RECOVERY = 3.0
+"""Seconds for which the clients go on after the last fault, in a plan without ``seconds``."""
+LEAST_SECONDS = 10.0
+"""The shortest duration of such a plan, unless it has chaos."""
+
+
+def default_seconds(steps: Sequence[Step], chaos: Mapping[str, Any] | None, usual: float) -> float:
+    """Return how long a plan with a workload lasts if it does not say. Raises PlanError.
+
+    Chaos without ``until`` lasts as long as the plan, which then has the `usual` duration.
+    """
+    ends = [step.at + step.lasting + RECOVERY for step in steps]
+    if chaos is not None and "until" in chaos:
+        ends.append(parse_seconds(chaos["until"], "chaos.until") + RECOVERY)
+    elif chaos is not None:
+        ends.append(usual)
+    else:
+        ends.append(LEAST_SECONDS)
+    return max(ends)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -33,10 +57,14 @@ class Workload:
     """Prints one value per line."""
     rate: float = 5.0
     """Writes per second on each node, at most."""
+    read_rate: float = 2.0
+    """Reads per second on each node, at most. Each prints the whole set, so they cost more."""
     timeout: float = 2.0
     """Seconds after which a command is killed."""
     agree_within: float = 60.0
     """Seconds after the final heal in which all nodes must read the same."""
+    stable_for: float = 5.0
+    """Seconds for which the final reads must stay the same. Every run waits this long."""
     forbid: tuple[str, ...] = ()
     """Those of `FORBIDDABLE` that fail the run, instead of only being counted."""
     nodes: str = "all"
@@ -48,6 +76,8 @@ class Workload:
         check_range(self.rate, 0.001, 10_000, "workload.rate")
         check_range(self.timeout, 0.001, 3600, "workload.timeout")
         check_range(self.agree_within, 0.001, 3600, "workload.agree_within")
+        check_range(self.read_rate, 0.001, 10_000, "workload.read_rate")
+        check_range(self.stable_for, 0.001, 3600, "workload.stable_for")
         check_selector(self.nodes, "workload.nodes")
         for word in self.forbid:
             if word not in FORBIDDABLE:
@@ -66,12 +96,17 @@ class Workload:
         check_type(forbid := table.get("forbid", []), list, "workload.forbid")
         check_type(program := table.get("program", ""), str, "workload.program")
         agree_within = table.get("agree_within", cls.agree_within)
+        stable_for = table.get("stable_for", cls.stable_for)
+        read_rate = table.get("read_rate", cls.read_rate)
+        check_type(read_rate, (int, float), "workload.read_rate")
         return cls(
             write=parse_command(table["write"], "workload.write"),
             read=parse_command(table["read"], "workload.read"),
             rate=rate,
+            read_rate=read_rate,
             timeout=parse_seconds(table.get("timeout", cls.timeout), "workload.timeout"),
             agree_within=parse_seconds(agree_within, "workload.agree_within"),
+            stable_for=parse_seconds(stable_for, "workload.stable_for"),
             forbid=tuple(forbid),
             nodes=parse_selector(table.get("nodes", "all"), "workload.nodes"),
             program=program,

@@ -1,0 +1,241 @@
+"""Put the findings of a workload into words: its cases, its figures and its warnings."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Final, TypeAlias
+
+from simulations.reports.junit import Case, Excerpt
+from simulations.reports.text import printable
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterator, Mapping, Sequence
+
+    from simulations.cluster.results.record import Record
+    from simulations.cluster.workload.checks import Findings, Gap
+    from simulations.cluster.workload.history import Operation, Read
+    from simulations.plans.workload_table import Workload
+
+__all__ = [
+    "GROUP",
+    "HISTORY",
+    "LOST",
+    "lost_lines",
+    "warnings_of",
+    "workload_cases",
+    "workload_lines",
+]
+
+GROUP = "workload"
+HISTORY = "history.jsonl"
+LOST = "lost.txt"
+NAMED = 4
+"""How many nodes or values a sentence lists."""
+_CLAIMS: Final = {
+    "lost": "no acknowledged write is lost",
+    "never written": "only written values are read",
+    "never agree": "the nodes read the same values in the end",
+    "stale": "no read is stale",
+    "duplicate": "no value appears twice",
+}
+"""The name of each case, by the reason for which it fails."""
+LogsAround: TypeAlias = Callable[[str, float], Iterable[Excerpt]]
+"""Returns the logs of a node around a second."""
+
+
+@dataclass(frozen=True)
+class _Problem:
+    message: str
+    operations: Sequence[Operation] = ()
+    """The evidence."""
+    shown: Sequence[tuple[str, Operation]] = ()
+    """The operations whose output and logs the report shows, each with a description."""
+
+
+def workload_cases(workload: Workload, record: Record, logs: LogsAround) -> Iterator[Case]:
+    """Yield a case for each check. Without the evidence for all of them, none passes."""
+    found = record.workload
+    if found is None or found.final is None:
+        yield Case(GROUP, GROUP, "skipped", "the run ended before the final reads")
+        return
+    problems = {
+        "lost": _lost(found, saved=LOST in record.files),
+        "never written": _odd_values(found.unwritten, "that nobody had written appeared"),
+        "never agree": _disputed(found, workload),
+    }
+    if "stale" in workload.forbid:
+        problems["stale"] = _stale(found)
+    if "duplicate" in workload.forbid:
+        problems["duplicate"] = _duplicates(found)
+    undecided = _undecided(found, workload)
+    for reason, problem in problems.items():
+        name = f"{GROUP}: {_CLAIMS[reason]}"
+        if problem is not None:
+            moments = [(one.end, one.node) for one in problem.operations]
+            excerpts = list(_excerpts(problem, logs))
+            yield Case(
+                GROUP, name, "failure", problem.message, excerpts, reason=reason, moments=moments
+            )
+        elif undecided is not None:
+            yield Case(GROUP, name, "skipped", undecided.message)
+        else:
+            yield Case(GROUP, name)
+    if undecided is not None and not any(problems.values()):
+        message = f"The workload is undecided: {undecided.message}"
+        excerpts = list(_excerpts(undecided, logs))
+        yield Case(
+            GROUP, f"{GROUP}: it has a verdict", "error", message, excerpts, reason="undecided"
+        )
+
+
+def workload_lines(found: Findings, cases: Sequence[Case]) -> Iterator[str]:
+    """Yield the result: the failures among `cases` first, then the counts that these do not give."""
+    failures = {case.reason: case.message for case in cases if case.group == GROUP and case.failed}
+    yield from failures.values()
+    counts = found.to_dict()
+    if found.is_conclusive and not found.lost:
+        yield f"0 of {counts['acknowledged']} acknowledged writes were lost"
+    if counts["reads"] and "stale" not in failures:
+        stale = _stale(found)
+        yield f"{stale.message} (allowed)" if stale else f"0 of {counts['reads']} reads were stale"
+    if "duplicate" not in failures and (duplicates := _duplicates(found)):
+        yield f"{duplicates.message} (allowed)"
+    if counts["acknowledged"]:
+        line = f"The longest time without an acknowledged write was {_gap(found.gap)}"
+        node, gap = max(found.node_gaps.items(), key=lambda item: item[1])
+        if gap.seconds > found.gap.seconds + 1:
+            line += f"; on {node} alone {_gap(gap)}"
+        yield line
+    yield (
+        f"{counts['unknown']} of {len(found.history.writes)} writes had an unknown outcome, and "
+        f"{counts['failed_reads']} of {len(found.history.reads)} reads failed"
+    )
+
+
+def warnings_of(found: Findings, nodes: Collection[str]) -> Iterator[str]:
+    """Yield what weakens the verdict of a workload with clients on `nodes`."""
+    if found.final is None or not found.final.answers:
+        return  # there is no verdict
+    asked = {read.node for read in (*found.final.answers, *found.final.failures)}
+    if absent := set(nodes) - asked:
+        yield f"The final reads left out {_listed(absent)}, where the node or a program stayed down."
+    if idle := set(nodes) - {write.node for write in found.history.acknowledged()}:
+        yield f"No write was acknowledged on {_listed(idle)}."
+    last_writes = {write.node: write for write in found.history.writes if write.node in asked}
+    if not any(write.ok for write in last_writes.values()):
+        yield "Each node's last write failed, so the run does not show that writing recovers."
+    if texts := [read.text for read in found.history.reads if read.text]:
+        yield f"{_count(len(texts), 'read')} counted as failed for printing text, such as '{texts[0]}'."
+
+
+def lost_lines(found: Findings) -> Iterator[str]:
+    """Yield the lines of ``lost.txt``: the value, its node, and the second of its acknowledgement."""
+    return (f"{write.value}\t{write.node}\t{write.end:.3f}\n" for write in found.lost)
+
+
+def _lost(found: Findings, *, saved: bool) -> _Problem | None:
+    if not (lost := found.lost):
+        return None
+    total = len(found.history.acknowledged())
+    message = f"{len(lost)} of {total} acknowledged writes {_were(lost, 'lost')}"
+    if saved:
+        message += f": {LOST}"
+    [(node, _)] = Counter(write.node for write in lost).most_common(1)
+    own = [write for write in lost if write.node == node]
+    shown = [(f"the first lost write of {node}", own[0])]
+    if own[-1].end - own[0].end > 1:
+        shown.append((f"the last lost write of {node}", own[-1]))
+    return _Problem(message, lost, shown)
+
+
+def _stale(found: Findings) -> _Problem | None:
+    if not found.stale:
+        return None
+    reads = [read for read, _ in found.stale]
+    total = sum(read.ok for read in found.history.reads)
+    read, write = max(found.stale, key=lambda pair: pair[0].start - pair[1].end)
+    message = (
+        f"{len(reads)} of {total} reads {_were(reads, 'stale')}; the stalest lacked the value "
+        f"{write.value}, acknowledged {read.start - write.end:.3f} s before it began"
+    )
+    return _Problem(message, reads, [("the stalest read", read)])
+
+
+def _duplicates(found: Findings) -> _Problem | None:
+    return _odd_values(found.duplicates, "appeared more than once in a read")
+
+
+def _odd_values(first_reads: Mapping[int, Read], what: str) -> _Problem | None:
+    if not (reads := list(first_reads.values())):
+        return None
+    first = reads[0]
+    message = (
+        f"{_count(len(reads), 'value')} {what}, first on {first.node} at {first.end:.1f} s: "
+        f"{_listed(first_reads.keys())}"
+    )
+    return _Problem(message, reads, [("the first such read", first)])
+
+
+def _disputed(found: Findings, workload: Workload) -> _Problem | None:
+    if found.final is None or not found.disputed:
+        return None
+    shortest = min(found.final.answers, key=lambda read: len(read.values))
+    absent = found.disputed.difference(shortest.values)
+    message = (
+        f"The nodes never agreed within {workload.agree_within:g} s of the final heal. "
+        f"{shortest.node} lacks {_count(len(absent), 'value')} that another node has: {_listed(absent)}"
+    )
+    writes = [write for write in found.history.writes if write.value in found.disputed]
+    return _Problem(message, writes, [("the last read", shortest)])
+
+
+def _undecided(found: Findings, workload: Workload) -> _Problem | None:
+    if not (writes := found.history.writes):
+        return _Problem("no write was made")
+    if not found.history.acknowledged():
+        message = f"none of {len(writes)} writes was acknowledged (the last: {writes[-1].why})"
+        return _Problem(message, shown=[("the last write", writes[-1])])
+    if found.final is None or found.is_conclusive:
+        return None
+    if failures := found.final.failures:
+        nodes = _listed({read.node for read in failures})
+        message = f"no final read on {nodes} (the last try: {failures[0].why})"
+        return _Problem(message, shown=[("the last read", failures[0])])
+    if not found.final.answers:
+        return _Problem("no node was running for a final read")
+    return _Problem(f"the values still changed {workload.agree_within:g} s after the final heal")
+
+
+def _excerpts(problem: _Problem, logs: LogsAround) -> Iterator[Excerpt]:
+    for what, operation in problem.shown:
+        when = f"{what}, at {operation.end:.1f} s"
+        if operation.output:
+            lines = [printable(line) for line in operation.output.splitlines()]
+            yield Excerpt(f"Output of {when}", lines)
+        for excerpt in logs(operation.node, operation.end):
+            yield replace(excerpt, title=f"{excerpt.title} ({when})")
+
+
+def _were(operations: Sequence[Operation], what: str) -> str:
+    """Say where and when: ``were lost, all made on node-000 from 0.1 to 7.9 s``."""
+    first = operations[0]
+    if len(operations) == 1:
+        return f"was {what}, made on {first.node} at {first.end:.1f} s"
+    nodes = {one.node for one in operations}
+    made = "all made" if len(nodes) == 1 else "made"
+    return f"were {what}, {made} on {_listed(nodes)} from {first.end:.1f} to {operations[-1].end:.1f} s"
+
+
+def _gap(gap: Gap) -> str:
+    return f"{gap.seconds:.1f} s, from {gap.start:.1f} to {gap.end:.1f} s"
+
+
+def _count(number: int, noun: str) -> str:
+    return f"{number} {noun}" if number == 1 else f"{number} {noun}s"
+
+
+def _listed(items: Collection[str] | Collection[int]) -> str:
+    names = ", ".join(map(str, sorted(items)[:NAMED]))
+    return names if len(items) <= NAMED else f"{names} and {len(items) - NAMED} more"

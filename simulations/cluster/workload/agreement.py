@@ -1,0 +1,93 @@
+"""Decide when the final reads may stop.
+
+One round of equal reads proves little. An eventually consistent store may show a write later, and a
+late failover may still discard one. So the values must also stay the same for a while::
+
+    nodes differ, or one has no answer  <-->  all agree  --(unchanged for stable_for)-->  stable
+
+``agree_within`` bounds the time until the last change. An agreement that began by then may finish.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from simulations.cluster.workload.checks import FinalReads, lost_values
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from simulations.cluster.workload.history import History, Read
+    from simulations.plans.workload_table import Workload
+
+__all__ = ["Agreement"]
+
+PATIENCE = 3
+"""Multiplies ``stable_for`` while the missing writes may just be the end of a queue."""
+
+
+class Agreement:
+    """Follows the rounds of final reads, which begin at `now`. Add each read to `history` first."""
+
+    def __init__(self, workload: Workload, history: History, now: float) -> None:
+        self._stable_for = workload.stable_for
+        self._history = history
+        self._began_at = now
+        self._deadline = now + workload.agree_within
+        self._changed_at = now
+        self._needed = workload.stable_for
+        """Seconds for which the present values must stay the same."""
+        self._answers: dict[str, Read] = {}
+        """Each node's latest successful read."""
+        self._seen: set[int] = set()
+        for read in history.reads:
+            self._seen.update(read.values)
+        self._never_read = not any(read.ok for read in history.reads)
+
+    def add_round(self, reads: Sequence[Read], now: float) -> FinalReads | None:
+        """Take one read of each node. Return the result, or None if another round is needed."""
+        self._note(reads, now)
+        answers = list(self._answers.values())
+        stable_at = self._changed_at + self._needed
+        confirmed = {read.node for read in answers if read.start >= stable_at}
+        agree = len(answers) == len(reads) and len({read.values for read in answers}) == 1
+        if agree and len(confirmed) == len(reads):
+            return FinalReads(answers, [], stable=True, since=self._changed_at)
+        deadline = self._deadline
+        if agree and self._changed_at <= deadline:
+            deadline = max(deadline, stable_at + self._stable_for)
+        elif self._never_read:  # the command is probably wrong, and the user is waiting
+            deadline = min(deadline, self._began_at + PATIENCE * self._stable_for)
+        if any(read.start < deadline for read in reads):
+            return None
+        return FinalReads(
+            [read for read in reads if read.ok],
+            [read for read in reads if not read.ok],
+            stable=len(confirmed) == len(reads),
+            since=self._changed_at,
+        )
+
+    def _note(self, reads: Sequence[Read], now: float) -> None:
+        changed = False
+        for read in reads:
+            if not read.ok:
+                continue
+            before = self._answers.get(read.node)
+            if before is None or before.values != read.values:
+                changed = True
+                self._seen.update(read.values)
+            self._answers[read.node] = read
+            self._never_read = False
+        if changed:
+            self._changed_at = now
+            self._needed = self._stable_for * (PATIENCE if self._may_be_queued() else 1)
+
+    def _may_be_queued(self) -> bool:
+        """Whether writes are missing, but none was ever read, or overtaken by one of its node."""
+        present = set[int]().union(*(read.values for read in self._answers.values()))
+        nodes = {write.value: write.node for write in self._history.acknowledged()}
+        newest = {node: value for value, node in nodes.items() if value in present}
+        missing = lost_values(nodes, present)
+        return bool(missing) and not any(
+            value in self._seen or value < newest.get(nodes[value], 0) for value in missing
+        )

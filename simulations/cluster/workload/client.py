@@ -1,0 +1,120 @@
+"""Run the commands of a workload on one node."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from typing import TYPE_CHECKING
+
+from simulations.local.program import Program
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping, Sequence
+
+    from simulations.cluster.pool import Host, Pool
+    from simulations.cluster.workload.history import Operation, Read, Write
+    from simulations.plans.workload_table import Workload
+
+__all__ = ["WATCH_INTERVAL", "Client"]
+
+WATCH_INTERVAL = 0.05
+"""Seconds between two looks at whether a node runs. A restart takes longer."""
+KEPT_OUTPUT = 300
+"""Characters of a command's output that the history keeps. The log has all of it."""
+MAX_READ = 64 << 20
+"""Bytes that a read may print, or 8 million values. An endless one must not fill the disk."""
+_REDIRECT = ("/bin/sh", "-c", 'file=$1; shift; exec "$@" >"$file"', "read")
+"""Sends standard output to a file: whole, apart from warnings, and not through the log."""
+
+
+class Client:
+    """One write and one read at a time. Always call `close`.
+
+    Both keepers last for the whole run, so an operation costs little more than its own process.
+    """
+
+    def __init__(
+        self, workload: Workload, pool: Pool, host: Host, clock: Callable[[], float]
+    ) -> None:
+        self.host = host
+        self._pool = pool
+        self._clock = clock
+        self._program = workload.program or next(iter(host.programs), "")
+        self._printed = host.agent.folder / "workload.read"
+        self._writer = self._new_program("write", workload.write)
+        self._reader = self._new_program("read", (*_REDIRECT, str(self._printed), *workload.read))
+
+    @property
+    def is_up(self) -> bool:
+        """Whether its node runs and is not paused."""
+        return self.host.answers and self.host.paused_until <= time.monotonic()
+
+    async def prepare(self) -> None:
+        """Start the keepers, so that the first operations are on time."""
+        await asyncio.gather(self._writer.prepare(), self._reader.prepare())
+
+    async def close(self) -> None:
+        """Kill the commands."""
+        await asyncio.gather(self._writer.close(), self._reader.close())
+
+    async def write(self, write: Write, limit: float) -> None:
+        """Carry out a write within `limit` seconds, and fill in its outcome."""
+        await self._run(self._writer, write, limit, {"VALUE": str(write.value)})
+
+    async def read(self, read: Read, limit: float) -> None:
+        """Carry out a read within `limit` seconds, and fill in its outcome."""
+        await self._run(self._reader, read, limit, {})
+        if read.ok:
+            read.parse(self._printed.read_bytes())
+        self._printed.unlink(missing_ok=True)
+
+    def _new_program(self, kind: str, command: Sequence[str]) -> Program:
+        name = f"workload.{kind}"  # no program's name has a dot
+        return Program(
+            name,
+            command,
+            folder=self._pool.plan.folder,
+            log=self._pool.logs.of(self.host.name, name),
+            environment={},
+            namespace=self.host.namespace,
+        )
+
+    async def _run(
+        self, program: Program, operation: Operation, limit: float, variables: Mapping[str, str]
+    ) -> None:
+        program.environment = {**self._pool.environment(self.host, self._program), **variables}
+        program.namespace = self.host.namespace
+        operation.why = "the run was stopped"  # stays if this task is cancelled
+        began = time.monotonic()
+        try:
+            await program.start()
+            operation.why = await self._wait(program, began, limit)
+            if program.running:
+                await program.kill()
+            operation.output = program.output[-KEPT_OUTPUT:].strip()
+        except OSError as error:
+            operation.why = error.strerror or str(error)
+        finally:
+            operation.end = self._clock()
+
+    async def _wait(self, program: Program, began: float, limit: float) -> str:
+        """Wait for a command. Return why its outcome is unknown, or nothing if it succeeded."""
+        deadline = time.monotonic() + limit
+        while True:
+            if not self.host.answers:
+                return "its node was stopped"
+            if self.host.paused_until > began:
+                return "its node was paused"
+            if program is self._reader and self._printed_too_much():
+                return f"printed more than {MAX_READ >> 20} MiB"
+            if not program.running:
+                return f"exit status {program.exit_status}" if program.exit_status else ""
+            if (left := deadline - time.monotonic()) <= 0:
+                return f"still running after {limit:g} s"
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(min(left, WATCH_INTERVAL)):
+                    await program.wait()
+
+    def _printed_too_much(self) -> bool:
+        return self._printed.exists() and self._printed.stat().st_size > MAX_READ

@@ -19,6 +19,7 @@ from simulations.cluster.pool import Pool
 from simulations.cluster.results.cases import has_failed
 from simulations.cluster.results.live import Row
 from simulations.cluster.results.record import ONE_WAY, Record
+from simulations.cluster.workload.runner import WorkloadRunner
 from simulations.local.ports import Ports
 from simulations.local.scratch import ScratchFolder
 from simulations.local.wait import eventually
@@ -154,6 +155,11 @@ class _Experiment:
         self._record = Record("processes")
         self._faults = RealFaults(self._pool, self._network, self._observer, self._record, seed)
         self._expectations = Expectations(plan, self._pool, self._observer, self._record, seed)
+        self._workload: WorkloadRunner | None = None
+        if plan.workload:
+            self._workload = WorkloadRunner(
+                plan.workload, self._pool, self._record, lambda: self._observer.now, logs
+            )
         self._record.runs = self._pool.runs
         if logs is not None:
             self._record.logs = self._pool.logs.files
@@ -177,6 +183,9 @@ class _Experiment:
             self._doing = "joining"
             await self._settle(JOIN_WITHIN)
             self._record.facts["seconds to start and join"] = self._observer.now
+            if self._workload:
+                stack.push_async_callback(self._workload.close)
+                await self._workload.prepare()
             await self._expectations.prepare()
             await self._pool.begin_programs()
             yield
@@ -211,6 +220,8 @@ class _Experiment:
         record, observer = self._record, self._observer
         record.begin(host.name for host in self._pool.running())
         observer.begin(record)
+        if self._workload:
+            self._workload.begin()
         self._doing = ""
         cpu = self._pool.cpu_seconds()
         steps: set[asyncio.Task[None]] = set()
@@ -226,12 +237,8 @@ class _Experiment:
             await asyncio.gather(*steps)
             self._note_cost(cpu)
             await self._faults.heal()
-            try:
-                await self._settle(SETTLE_WITHIN)
-            except TimeoutError as error:
-                record.problems.append(str(error))
+            await self._conclude()
             record.length = observer.now
-            self._say("settled" if record.settled() else "NOT settled")
             record.facts.update(self._network.relay_counts())
         finally:
             record.length = record.length or observer.now
@@ -239,6 +246,19 @@ class _Experiment:
                 task.cancel()
             await asyncio.gather(*steps, return_exceptions=True)
         return record
+
+    async def _conclude(self) -> None:
+        """Wait for the workload's verdict, or without one until our agents' views are correct."""
+        if self._workload:
+            self._doing = "final reads"
+            self._say(self._doing)
+            await self._workload.finish()
+            return
+        try:
+            await self._settle(SETTLE_WITHIN)
+        except TimeoutError as error:
+            self._record.problems.append(str(error))
+        self._say("settled" if self._record.settled() else "NOT settled")
 
     async def _do(self, number: int, step: Step) -> None:
         if step.has_verdicts:

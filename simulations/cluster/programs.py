@@ -33,12 +33,18 @@ def search_path() -> str:
 
 def check_executables(plan: Plan) -> None:
     """Raise PlanError for the first command whose executable is missing."""
-    commands = [(f"programs[{i}]", one.command, one.name) for i, one in enumerate(plan.programs)]
+    commands = [
+        (f"programs[{i}].command", one.command, one.name) for i, one in enumerate(plan.programs)
+    ]
     commands += [
-        (step_place(i, step.label), step.command, step.program)
+        (f"{step_place(i, step.label)}.command", step.command, step.program)
         for i, step in enumerate(plan.steps)
         if step.command
     ]
+    if workload := plan.workload:
+        owner = workload.program or next((one.name for one in plan.programs), "")
+        commands.append(("workload.write", workload.write, owner))
+        commands.append(("workload.read", workload.read, owner))
     folder = plan.folder.absolute()
     paths = {one.name: one.env["PATH"] for one in plan.programs if "PATH" in one.env}
     for where, (name, *_), program in commands:
@@ -56,7 +62,7 @@ def check_executables(plan: Plan) -> None:
             problem = "it is not on the PATH" + "; each argument is an item of the list" * (
                 " " in name
             )
-        raise PlanError(f"{where}.command cannot run {name!r}: {problem}")
+        raise PlanError(f"{where} cannot run {name!r}: {problem}")
 
 
 class NodeProgram:

@@ -67,7 +67,7 @@ from simulations.plans.steps import (
     step_place,
     suggestion,
 )
-from simulations.plans.workload_table import Workload
+from simulations.plans.workload_table import Workload, default_seconds
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -244,7 +244,13 @@ class Plan:
 
     def workload_nodes(self) -> list[str]:
         """Return the names of the nodes on which the workload's commands run."""
-        return self._select_once(self.workload.nodes, "workload") if self.workload else []
+        if self.workload is None:
+            return []
+        nodes = self._select_once(self.workload.nodes, "workload")
+        for program in self.programs:
+            if program.name == self.workload.program:  # elsewhere it has no port and no folder
+                return [node for node in self.nodes_of(program) if node in nodes]
+        return nodes
 
     def _select_once(self, selector: str, seed: str) -> list[str]:
         names = self.names
@@ -338,6 +344,7 @@ class Plan:
         ]
         if "workload" in table:
             table["workload"] = Workload.parse(table["workload"])
+            table.setdefault("seconds", default_seconds(steps, table.get("chaos"), cls.seconds))
         if "chaos" in table:
             table["chaos"] = Chaos.parse(table["chaos"], table.get("seconds", cls.seconds))
         if "folder" in table and not os.path.isdir(folder := folder / table["folder"]):  # noqa: PTH112 - pathlib raises for a name that is too long

@@ -7,8 +7,10 @@ import shlex
 import signal
 from collections import Counter, deque
 from datetime import UTC, datetime
+from functools import partial
 from typing import TYPE_CHECKING
 
+from simulations.cluster.results.workload import workload_cases
 from simulations.local.program import earlier_log
 from simulations.reports.junit import Case, Excerpt
 from simulations.reports.text import shortened
@@ -35,8 +37,10 @@ _STAMP = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}")
 
 
 def cases_of(plan: Plan, record: Record) -> list[Case]:
-    """Return the cases of the plan's expectations and programs."""
-    return [*_expectations(plan, record), *_programs(record)]
+    """Return the cases of the plan's workload, expectations and programs."""
+    logs = partial(_logs, record, only={program.name for program in plan.programs})
+    workload = workload_cases(plan.workload, record, logs) if plan.workload else ()
+    return [*workload, *_expectations(plan, record), *_programs(record)]
 
 
 def has_failed(record: Record) -> bool:
@@ -54,6 +58,8 @@ def pool_case(record: Record) -> Case:
     name = "all steps work, and the nodes agree in the end"
     if record.stopped and not wrong:
         return Case("pool", name, "skipped", "the run stopped at its first failure")
+    if record.workload is not None:  # the run did not wait for our agents
+        return Case("pool", "all steps work", "failure" if wrong else "passed", "; ".join(wrong))
     if not record.stopped and not record.settled():
         wrong.append("some node did not show exactly the running nodes alive in the end")
     if not record.stopped and (missing := record.undelivered()):
@@ -152,11 +158,11 @@ def _shown(lines: Iterable[str]) -> list[str]:
     return [shortened(line.rstrip("\r\n").expandtabs(), WIDTH) for line in lines]
 
 
-def _logs(record: Record, node: str, at: float) -> Iterator[Excerpt]:
-    """Yield the lines around second `at` from each log of a node."""
+def _logs(record: Record, node: str, at: float, only: set[str] | None = None) -> Iterator[Excerpt]:
+    """Yield the lines around second `at` from each log of a node, or `only` these programs'."""
     moment, end = (_stamp(record.epoch + at + later) for later in (0.0, SECONDS_AFTER))
-    for (owner, _), path in sorted(record.logs.items()):
-        if owner != node:
+    for (owner, program), path in sorted(record.logs.items()):
+        if owner != node or (only and program not in only):
             continue
         before: deque[str] = deque(maxlen=LINES_BEFORE)
         after: list[str] = []

@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from simulations.cluster.results.outcomes import ProgramRun, Verdict
+    from simulations.cluster.workload.checks import Findings
     from simulations.plans.plan import Step
 
 __all__ = ["ONE_WAY", "Deed", "Fired", "Record", "figures"]
@@ -105,6 +106,7 @@ class Record:
         """The steps whose network fault ended without touching a packet. Only in virtual time."""
         self.verdicts: list[Verdict] = []
         self.runs: list[ProgramRun] = []
+        self.workload: Findings | None = None
         self.guests: set[str] = set()
         """Members that are not nodes of the plan, such as programs that embed the library."""
         self.logs: dict[tuple[str, str], Path] = {}
@@ -398,6 +400,7 @@ class Record:
             "files": self.files,
             "expectations": self.expectations(),
             "programs": [asdict(run) for run in self.runs],
+            "workload": self.workload.to_dict() if self.workload else None,
             "guests": sorted(self.guests),
             "logs": [
                 {"node": node, "program": program, "file": path.name}

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import asdict, dataclass, field
 from typing import TYPE_CHECKING
 
-from simulations.cluster.workload.checks import lost_values, unwritten_values
+from simulations.cluster.results.set_checks import lost_values, unwritten_values
 from simulations.consistency.locks import Acquisition, lock_problems
 from simulations.consistency.register import Operation, Outcome, is_linearizable
 

@@ -40,7 +40,22 @@ STATE_COLOURS = {
     "unknown": "#ffffff",
     "running": "#0072b2",
     "checking": "#c9b8e0",
+    "agent alive": "#e8e8e8",
+    "agent disputed": "#b5b5b5",
+    "agent failed": "#777777",
+    "agent left": "#d9d0bd",
+    "agent unknown": "#ffffff",
+    "final reads": "#f3e9b8",
 }
+STATE_TICKS = {
+    "kept": ("|", "#009e73", 6),
+    "acknowledged": ("|", "#555555", 6),
+    "unknown write": (".", "#e69f00", 7),
+    "on some nodes": ("|", "#7b3294", 13),
+    "lost": ("|", "#c00000", 13),
+    "stale": ("x", "#7b3294", 4),
+}
+"""Mark, colour and size. Later ones are drawn on top, so that one lost write shows among many."""
 STATE_MARKS = {
     "met": ("o", "#007a58"),
     "unmet": ("X", "#c00000"),
@@ -104,7 +119,8 @@ def figure_of(plot: Plot) -> Figure:
             _lanes(axes, plot)
     if plan:
         _steps(above, axes, plan)
-    figure.suptitle(fill(plot.title, 84), x=0.01, ha="left", fontweight="bold", fontsize="medium")
+    title = "\n".join(fill(line, 84) for line in plot.title.splitlines())
+    figure.suptitle(title, x=0.01, ha="left", fontweight="bold", fontsize="medium")
     if note := _note(axes, plot):
         figure.axes[0].set_title(fill(note, 110), loc="left", fontsize="small", color="#555555")
     axes.spines[["top", "right"]].set_visible(False)
@@ -128,6 +144,8 @@ def _height(plot: Plot) -> float:
 
 def _note(axes: Any, plot: Plot) -> str:
     """Return the subtitle. A single curve has no legend, so its label goes here."""
+    if isinstance(plot, Lanes):  # they always have a legend
+        return plot.note
     _, names = axes.get_legend_handles_labels()
     return "; ".join(part for part in (plot.note, *(names if len(names) == 1 else ())) if part)
 
@@ -189,6 +207,7 @@ def _lanes(axes: Any, plot: Lanes) -> None:
             seen.add(state)
             mark, colour = STATE_MARKS[state]
             axes.plot([at], [row], mark, color=colour, markersize=7, zorder=4, clip_on=False)
+    ticks = _ticks(axes, plot)
     axes.set_yticks(range(len(plot.lanes)), [lane.name for lane in plot.lanes], fontsize="small")
     axes.set_ylim(len(plot.lanes) - 0.4, -0.6)
     axes.set_xlim(0, end)
@@ -209,8 +228,25 @@ def _lanes(axes: Any, plot: Lanes) -> None:
             Patch(fill=False, hatch="/////", edgecolor="#333333", linewidth=0, label=plot.stopped)
         )
     axes.figure.legend(
-        handles=handles, loc="outside lower center", ncols=3, fontsize="small", frameon=False
+        handles=[*ticks, *handles],
+        loc="outside lower center",
+        ncols=3,
+        fontsize="small",
+        frameon=False,
     )
+
+
+def _ticks(axes: Any, plot: Lanes) -> list[Any]:
+    """Draw all ticks of a state as one line without a stroke, which is fast. Return the lines."""
+    lines = []
+    for state, (mark, colour, size) in STATE_TICKS.items():
+        points = [
+            (at, row) for row, lane in enumerate(plot.lanes) for at in lane.ticks.get(state, ())
+        ]
+        if points:
+            style = {"color": colour, "markersize": size, "markeredgewidth": 1.3, "zorder": 4}
+            lines += axes.plot(*zip(*points, strict=True), mark, label=plot.states[state], **style)
+    return lines
 
 
 # Others

@@ -135,6 +135,8 @@ class Lane:
     """Moments, each with a state that has a mark."""
     thin: bool = False
     """The lane is not a member's."""
+    ticks: Mapping[str, Sequence[float]] = field(default_factory=dict)
+    """The moments of many small operations, by their state."""
 
 
 @dataclass(frozen=True)

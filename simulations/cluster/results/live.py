@@ -9,10 +9,12 @@ from simulations.cluster.results.cases import summary
 from simulations.cluster.results.report import (
     compared,
     figure_table,
+    findings,
     step_table,
     untouched,
     verdict,
 )
+from simulations.cluster.results.story import is_about_programs
 from simulations.reports.tables import text_table
 from simulations.reports.text import printable
 
@@ -24,7 +26,7 @@ if TYPE_CHECKING:
     from simulations.plans.plan import Plan
     from simulations.reports.junit import Case
 
-__all__ = ["Row", "case_lines", "comparison_lines", "live_table", "record_lines"]
+__all__ = ["Row", "case_lines", "comparison_lines", "live_table", "record_lines", "result_lines"]
 
 BRIEF = 5
 """Lines of each output and log that the terminal shows."""
@@ -73,6 +75,41 @@ def live_table(
     return on_progress
 
 
+def result_lines(
+    record: Record, plan: Plan, cases: Sequence[Case], search: Sequence[str] = ()
+) -> Iterator[str]:
+    """Yield the whole summary of a run on processes, with the lines of the `search` that found it.
+
+    The result of the user's programs comes first, then its evidence, and our agents last.
+    """
+    found_by = ["", *map(printable, search)] if search else []
+    if not is_about_programs(record):
+        yield from (*record_lines(record, plan), *case_lines(cases), *found_by)
+        return
+    if record.workload is not None:
+        yield from ("", *map(printable, findings(record, cases)), *found_by)
+        evidence = list(_failure_lines([case for case in cases if case.excerpts]))
+    else:  # the result is in the output of the failed commands
+        yield from (*_failure_lines(cases), *found_by)
+        evidence = []
+    if remarks := list(_remarks(record, plan)):
+        yield from ("", *remarks)
+    yield from evidence
+    head, rows = step_table(record, plan)
+    if rows:
+        yield from ("", *text_table(head, rows))
+    yield from ("", *text_table(*figure_table(record)), "", summary(cases))
+
+
+def _remarks(record: Record, plan: Plan | None) -> Iterator[str]:
+    yield from (f"WARNING: {printable(line)}" for line in record.warnings)
+    yield from (f"NO EFFECT: {printable(line)}" for line in untouched(record, plan))
+    for problem in record.problems:
+        yield from map(printable, f"PROBLEM: {problem}".splitlines())
+    if record.stopped:
+        yield f"Stopped at the first failure, after {record.length:.1f} s."
+
+
 def record_lines(
     record: Record, plan: Plan | None = None, records: Sequence[Record] = ()
 ) -> Iterator[str]:
@@ -81,11 +118,8 @@ def record_lines(
         if rows:
             yield from ("", *text_table(head, rows))
     yield ""
-    yield from (f"NO EFFECT: {printable(line)}" for line in untouched(record, plan))
-    for problem in record.problems:
-        yield from map(printable, f"PROBLEM: {problem}".splitlines())
+    yield from _remarks(record, plan)
     if record.stopped:
-        yield f"Stopped at the first failure, after {record.length:.1f} s."
         return
     yield (
         "Every node showed exactly the running nodes alive in the end."
@@ -96,6 +130,10 @@ def record_lines(
 
 def case_lines(cases: Sequence[Case]) -> Iterator[str]:
     """Yield every failure and the verdict. The first failure of a step or program shows evidence."""
+    yield from (*_failure_lines(cases), "", summary(cases))
+
+
+def _failure_lines(cases: Sequence[Case]) -> Iterator[str]:
     groups = set()
     for case in cases:
         if not case.failed:
@@ -108,7 +146,6 @@ def case_lines(cases: Sequence[Case]) -> Iterator[str]:
         for excerpt in case.excerpts if first else ():
             yield f"  {printable(excerpt.title)}:"
             yield from (f"    {line}" for line in excerpt.brief(BRIEF))
-    yield from ("", summary(cases))
 
 
 def comparison_lines(comparison: Comparison) -> Iterator[str]:

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from simulations.cluster.results.cases import cases_of, expected, summary
 from simulations.cluster.results.comparison import WITHIN
 from simulations.cluster.results.record import ONE_WAY, figures
 from simulations.cluster.results.shares import compared_plots, record_plots
-from simulations.cluster.results.story import lanes
+from simulations.cluster.results.story import is_about_programs, lanes
+from simulations.cluster.results.workload import GROUP, workload_lines
 from simulations.plans.plan import ACTIONS
 from simulations.reports import plots
 from simulations.reports.document import Document
@@ -27,8 +29,15 @@ if TYPE_CHECKING:
     from simulations.reports.scenario import Plot
 
 __all__ = [
-    "MEANINGS", "compared", "comparison_document", "figure_table", "record_document", "step_table",
-    "untouched", "verdict",
+    "MEANINGS",
+    "compared",
+    "comparison_document",
+    "figure_table",
+    "findings",
+    "record_document",
+    "step_table",
+    "untouched",
+    "verdict",
 ]  # fmt: skip
 
 _FIGURES: Final = {
@@ -54,10 +63,22 @@ MEANINGS: Final = {name: label for name, (label, _) in _FIGURES.items()}
 """The report label of each figure."""
 _DONE_TO_PACKETS: Final = {"delay": "delayed", "duplicate": "duplicated", "reorder": "held back"}
 """The other network faults drop packets."""
+OURS = "These figures are about our gossip agents, which run beside your programs."
+OUTPUT_LINES = 5
+"""Lines that the report shows of a command that passed."""
 NAMED = 4
 """A step that affects more nodes than this shows a count instead of names."""
 Table: TypeAlias = tuple[Sequence[str], list[Sequence[str]]]
 """A head and rows of printable text."""
+
+
+def findings(record: Record, cases: Sequence[Case]) -> list[str]:
+    """Return the workload's result and all other failures, the most important first."""
+    own = list(workload_lines(record.workload, cases)) if record.workload else []
+    others = [case.message for case in cases if case.failed and case.group != GROUP]
+    if any(case.group == GROUP and case.result == "failure" for case in cases):
+        return [*own, *others]
+    return [*others, *own]
 
 
 def figure_table(record: Record, records: Sequence[Record] = ()) -> Table:
@@ -66,7 +87,8 @@ def figure_table(record: Record, records: Sequence[Record] = ()) -> Table:
     for count, others in (("events", ["deliveries missing"]), ("kills noticed", [])):
         if not found[count]:
             found |= dict.fromkeys([count, *others])
-    return ("what was measured", "result"), [
+    head = "measured on our agents" if is_about_programs(record) else "what was measured"
+    return (head, "result"), [
         (MEANINGS.get(name) or name.replace("_", " ").capitalize(), *_values(name, value))
         for name in dict.fromkeys([*_FIGURES, *found])
         if (value := found.get(name)) is not None
@@ -133,7 +155,7 @@ def _after(record: Record, deed: Deed, took: float | None) -> str:
     """Say how long the pool took to recover from a step."""
     if deed.step in record.failed_steps:
         return "DID NOT WORK"
-    if not deed.affects_members:
+    if not deed.affects_members or is_about_programs(record):  # it would be read as theirs
         return ""
     if took is not None:
         return f"all agreed {took:.2f} s later"
@@ -161,14 +183,21 @@ def record_document(
     cases = cases_of(plan, record) if cases is None else cases
     failures = [case.message for case in cases if case.failed]
     result = {"passed": not failures, "failures": failures, "no_effect": [*untouched(record, plan)]}
+    story = _story(plan, record, cases)
+    shares = list(record_plots(plan, record))
+    if is_about_programs(record):
+        shares = [replace(plot, title=f"Our agents in {plot.title}") for plot in shares]
     return _document(
         {"plan": plan.to_dict(), **record.to_dict(), **result},
-        [_story(plan, record), *record_plots(plan, record)],
+        [story, *shares],
         _record_lines(plan, record, again, cases, records),
     )
 
 
-def _story(plan: Plan, record: Record) -> Plot:
+def _story(plan: Plan, record: Record, cases: Sequence[Case] = ()) -> Plot:
+    if is_about_programs(record):
+        result = [shortened(line, 160) for line in findings(record, cases)[:1]]
+        return lanes(record, "\n".join([shortened(plan.name, 80), *result]), plan.steps)
     where = f"{shortened(plan.name, 80)}, {plan.nodes} {record.kind}"
     parts = {"each member as the others saw it": True, "programs": record.runs}
     parts["expectations"] = record.verdicts
@@ -189,74 +218,107 @@ def comparison_document(comparison: Comparison, again: str) -> Document:
 
 def _document(data: dict[str, Any], drawn: Sequence[Plot], text: Iterable[str]) -> Document:
     files = [(f"{plot.name}.png", plot) for plot in drawn]
-    texts = {file: markdown(plot.title.replace("[", "(").replace("]", ")")) for file, plot in files}
+    texts = {file: markdown(plot.title.translate(_ALT_TEXT)) for file, plot in files}
     images = [f"![{text}]({file})" for file, text in texts.items()] if plots.available() else []
     found: list[str] = []
+    places = {STORY: images[:1], PLOTS: images[1:]}
     for line in text:
-        if line == PLOTS:
-            found += [part for image in images for part in (image, "")]
+        if line in places:
+            found += [part for image in places[line] for part in (image, "")]
         else:
             found.append(line)
     return Document(found, files, data)
 
 
 _ON_ALL: Final = frozenset(name for name, (needs, _) in ACTIONS.items() if "nodes" not in needs)
+_ALT_TEXT: Final = str.maketrans({"[": "(", "]": ")", "\n": ": "})
+STORY = "<story>"
+"""The placeholder line that is replaced by the timeline."""
 PLOTS = "<plots>"
-"""The placeholder line that is replaced by the plots."""
+"""The placeholder line that is replaced by the other plots."""
 
 
 def _record_lines(
     plan: Plan, record: Record, again: str, cases: Sequence[Case], records: Sequence[Record]
 ) -> Iterator[str]:
-    real = record.origin == "processes"
-    how = "as processes" if real else "in virtual time"
-    yield f"# {markdown(plan.name)}: {plan.nodes} {record.kind} {how}"
-    yield ""
-    failed = [case for case in cases if case.failed]
-    if cases:
-        yield from (f"**{summary(cases)}**", "")
-    if failed:
-        yield from (*(f"* {markdown(case.message)}" for case in failed), "")
-    for line in untouched(record, plan):
-        yield from (f"**No effect:** {markdown(line)}.", "")
-    missing = record.undelivered()
-    yield (
-        f"The run stopped at its first failure, after {record.length:.1f} s."
-        if record.stopped
-        else (
-            "In the end every node showed exactly the running nodes alive"
-            if record.settled()
-            else "In the end some node did not show exactly the running nodes alive"
-        )
-        + (f", and {missing} deliveries of events were missing." if missing else ".")
-    )
-    yield ""
-    for problem in record.problems:
-        yield f"* did not work: {markdown(problem)}"
-    if record.problems:
+    about_programs = is_about_programs(record)
+    kind = "nodes" if about_programs else record.kind
+    how = "as processes" if record.origin == "processes" else "in virtual time"
+    yield from (f"# {markdown(plan.name)}: {plan.nodes} {kind} {how}", "")
+    yield from _result(plan, record, cases)
+    if not about_programs:
+        yield from _agents(record)
+        yield "Seconds are counted from the start of the plan, when all nodes had joined."
+        if len(records) > 1:
+            yield f"The last table covers {len(records)} seeds. The plots and the steps show this one:"
         yield ""
-    if real:
-        yield "The agents ran a plan and were observed through their HTTP API with blocking queries."
-    yield "Seconds are counted from the start of the plan, when all nodes had joined."
-    if len(records) > 1:
-        yield f"The last table covers {len(records)} seeds. The plots and the steps show this one:"
-    yield ""
-    yield f"Again: {code(again)}"
-    yield ""
-    yield PLOTS
+    yield from (f"Again: {code(again)}", "", STORY)
+    if not about_programs:
+        yield PLOTS
     if (steps := step_table(record, plan))[1]:
         yield from ("## Steps", "", *_markdown(steps), "")
-        yield (
-            "The nodes agree when each shows exactly the running nodes alive. That time counts from "
-            "the end of a step."
-        )
-        yield ""
-    yield from _evidence(failed)
+        if not about_programs:
+            yield (
+                "The nodes agree when each shows exactly the running nodes alive. That time counts "
+                "from the end of a step."
+            )
+            yield ""
+    yield from _evidence([case for case in cases if case.failed])
+    yield from _passed_output(plan, record)
+    yield from _files(record)
+    if about_programs:
+        yield from ("## Our agents", "", OURS, *_agents(record), "", PLOTS)
+    else:
+        yield from ("## Figures", "")
+    yield from _markdown(figure_table(record, records))
+
+
+def _result(plan: Plan, record: Record, cases: Sequence[Case]) -> Iterator[str]:
+    if cases:
+        yield from (f"**{summary(cases)}**", "")
+    if found := findings(record, cases):
+        yield from (*(f"* {markdown(line)}" for line in found), "")
+    for line in record.warnings:
+        yield from (f"**Warning:** {markdown(line)}", "")
+    for line in untouched(record, plan):
+        yield from (f"**No effect:** {markdown(line)}.", "")
+    if record.stopped:
+        yield from (f"The run stopped at its first failure, after {record.length:.1f} s.", "")
+    if record.problems:
+        yield from (*(f"* did not work: {markdown(problem)}" for problem in record.problems), "")
+
+
+def _agents(record: Record) -> Iterator[str]:
+    """Say how the agents ended, if the run waited for them, and how they were observed."""
+    if not record.stopped and record.workload is None:
+        who = "every node showed" if record.settled() else "some node did not show"
+        missing = record.undelivered()
+        events = f", and {missing} deliveries of events were missing" if missing else ""
+        yield from (f"In the end {who} exactly the running nodes alive{events}.", "")
+    if record.origin == "processes":
+        yield "The agents ran a plan and were observed through their HTTP API with blocking queries."
+
+
+def _passed_output(plan: Plan, record: Record) -> Iterator[str]:
+    """Show the start of what each successful step printed, on one of its nodes."""
+    for index, step in enumerate(plan.steps):
+        printed = (v for v in record.verdicts if v.step == index and v.met and v.output.strip())
+        if first := next(printed, None):
+            yield from (f"## Passed: {markdown(f'{step.display_name(index)} on {first.node}')}", "")
+            lines = first.output.strip().splitlines()
+            yield from (f"    {shortened(line, 300)}" for line in lines[:OUTPUT_LINES])
+            if len(lines) > OUTPUT_LINES:
+                yield "    ..."
+            yield ""
+
+
+def _files(record: Record) -> Iterator[str]:
     if record.logs:
         name = next(iter(record.logs.values())).name
         yield f"The logs of agents and programs are in this folder, such as {code(name)}."
+        if record.files:
+            yield f"It also has {', '.join(map(code, record.files))}."
         yield ""
-    yield from ("## Figures", "", *_markdown(figure_table(record, records)))
 
 
 def _evidence(failed: Sequence[Case]) -> Iterator[str]:
@@ -287,7 +349,7 @@ def _comparison_lines(comparison: Comparison, again: str) -> Iterator[str]:
     yield ""
     yield f"Again: {code(again)}"
     yield ""
-    yield PLOTS
+    yield from (STORY, PLOTS)
     yield from _markdown(compared(comparison))
     yield ""
     for problem in comparison.problems:

@@ -1,4 +1,4 @@
-"""A timeline plot of a run: steps, members as the others saw them, programs and expectations."""
+"""A timeline plot of a run: steps, writes, expectations, programs, and members as others saw them."""
 
 from __future__ import annotations
 
@@ -17,16 +17,18 @@ if TYPE_CHECKING:
     from simulations.cluster.results.record import Deed, Record
     from simulations.plans.plan import Step
 
-__all__ = ["lanes", "steps"]
+__all__ = ["is_about_programs", "lanes", "steps"]
 
 MOST_LANES = 40
 """The lane limit. Larger pools show only members that stopped or changed status."""
 BESIDE = 12
-"""Up to this many programs, or guests, get a lane each. Of more, similar ones share a lane."""
+"""Up to this many guests, or programs that stopped, get a lane each. Of more, similar ones share a lane."""
 LABEL = 40
 """Characters in the name of a lane."""
 NAMED = 3
 """A step that affects more nodes than this is labelled with a count instead of names."""
+MOST_FAULT_ROWS = 24
+"""Up to this many pairs of an action and its nodes get a row each above the user's programs."""
 STATES: Final = {
     "alive": "alive, say all others",
     "disputed": "the others disagree",
@@ -39,7 +41,24 @@ STATES: Final = {
     "checking": "an expectation is checked, or a command runs",
     "met": "met",
     "unmet": "UNMET",
+    "kept": "write kept",
+    "acknowledged": "write acknowledged, not checked",
+    "unknown write": "write with an unknown outcome",
+    "on some nodes": "write on only some nodes",
+    "lost": "write LOST",
+    "stale": "stale read",
+    "final reads": "final reads",
+    "agent alive": "our agent is seen alive",
+    "agent disputed": "our agents disagree about it",
+    "agent failed": "our agent is seen failed",
+    "agent left": "our agent has left",
+    "agent unknown": "our agent is not known",
 }
+
+
+def is_about_programs(record: Record) -> bool:
+    """Whether a run tests the user's software, so that our agents are only its background."""
+    return bool(record.runs) or record.workload is not None
 
 
 def steps(record: Record, planned: Sequence[Step] = ()) -> list[Timed]:
@@ -48,6 +67,20 @@ def steps(record: Record, planned: Sequence[Step] = ()) -> list[Timed]:
         Timed(deed.at, deed.until, _action(deed, planned), _names(deed.whom))
         for deed in sorted(record.deeds, key=lambda deed: deed.at)
     ]
+
+
+def _steps_by_nodes(record: Record, planned: Sequence[Step]) -> list[Timed]:
+    """Like `steps`, with the nodes in the name of the row, where there is always room for them."""
+    plain = steps(record, planned)
+    named = [
+        replace(
+            step,
+            what=shortened(f"{step.what} {step.whom}".strip(), LABEL),
+            whom=f"{step.until - step.at:.1f} s" if step.until > step.at else "",
+        )
+        for step in plain
+    ]
+    return named if len({step.what for step in named}) <= MOST_FAULT_ROWS else plain
 
 
 def _action(deed: Deed, planned: Sequence[Step]) -> str:
@@ -75,29 +108,71 @@ def lanes(record: Record, title: str, planned: Sequence[Step] = ()) -> Lanes:
         note = f"{len(members)} of n = {len(found)} members"
         if len(members) == len(eventful):
             note += "; the rest ran all the time, and was always said to be alive"
-    programs = _programs(record)
+    kinds = {
+        "operations": _operations(record),
+        "expectations": _expectations(record, planned),
+        "programs": _merged(_programs(record)),
+        "guests": _guests(record),
+    }
     shown = []
-    beside = len(programs) <= BESIDE
-    for member in members:
-        shown.append(member)
-        here = [key for key in programs if beside and key[1] == member.name]
-        shown += [programs.pop(key) for key in here]
-    for kind, some in (
-        ("guests", _guests(record)), ("programs", _merged(programs)), ("expectations", _expectations(record, planned))
-    ):  # fmt: skip
+    for kind, some in kinds.items():
         kept = {id(lane) for lane in sorted(some, key=_interest, reverse=True)[:MOST_LANES]}
         shown += [lane for lane in some if id(lane) in kept]
         if len(some) > MOST_LANES:
             note += f"; {MOST_LANES} of {len(some)} lanes of {kind}"
+    if is_about_programs(record):
+        shown += map(_as_background, members)
+        timed = _steps_by_nodes(record, planned)
+    else:
+        shown = [*members, *shown]
+        timed = steps(record, planned)
     return Lanes(
         "views", title, "seconds since the start of the plan",
         [replace(lane, name=shortened(lane.name, LABEL)) for lane in shown], STATES,
-        "its process did not run, or was paused", note, steps(record, planned),
+        "its process did not run, or was paused", note, timed,
     )  # fmt: skip
 
 
+def _as_background(member: Lane) -> Lane:
+    """Name a member's lane as ours, and draw it in grey: red would read as the program's failure."""
+    states = [(at, until, f"agent {state}") for at, until, state in member.states]
+    return replace(member, name=f"our agent on {member.name}", states=states, thin=True)
+
+
 def _interest(lane: Lane) -> tuple[bool, int]:
-    return any(state in {"crashed", "unmet"} for _, state in lane.marks), len(lane.states)
+    failed = "lost" in lane.ticks or any(state in {"crashed", "unmet"} for _, state in lane.marks)
+    return failed, len(lane.states)
+
+
+def _operations(record: Record) -> list[Lane]:
+    """Return a lane of writes per node, then one for each node that had stale reads."""
+    if (found := record.workload) is None:
+        return []
+    fates = dict.fromkeys(found.disputed, "on some nodes")
+    fates |= {write.value: "lost" for write in found.lost}
+    usual = "kept" if found.is_conclusive else "acknowledged"
+    writes: dict[str, dict[str, list[float]]] = {}
+    for write in found.history.writes:
+        state = fates.get(write.value, usual if write.ok else "unknown write")
+        at = write.end if write.ok else write.start
+        writes.setdefault(write.node, {}).setdefault(state, []).append(at)
+    stale: dict[str, list[float]] = {}
+    for read, _ in found.stale:
+        stale.setdefault(read.node, []).append(read.start)
+    final: dict[str, list[tuple[float, float, str]]] = {}
+    for read in found.history.reads:
+        if read.final:
+            final.setdefault(read.node, [(read.start, record.length, "final reads")])
+    shown = [
+        Lane(
+            f"writes on {node}", final.get(node, ()), _stopped(record, node), thin=True, ticks=ticks
+        )
+        for node, ticks in sorted(writes.items())
+    ]
+    return shown + [
+        Lane(f"stale reads on {node}", (), thin=True, ticks={"stale": times})
+        for node, times in sorted(stale.items())
+    ]
 
 
 def _guests(record: Record) -> list[Lane]:
@@ -144,6 +219,8 @@ def _merged(programs: dict[tuple[str, str], Lane]) -> list[Lane]:
     for (program, node), lane in programs.items():
         spans = [(round(at), round(until)) for at, until, _ in lane.states]
         shape = repr((spans, [state for _, state in lane.marks]))
+        if len(programs) <= BESIDE and (lane.stopped or lane.marks):
+            shape = node  # there is room to show each one exactly
         groups.setdefault((program, shape), []).append(node)
     return [
         replace(programs[program, nodes[0]], name=f"{shortened(program, 14)} on {_names(nodes, 2)}")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable
+from copy import copy
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final, TypeAlias
 
@@ -13,9 +14,9 @@ from simulations.reports.text import printable
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Mapping, Sequence
 
+    from simulations.cluster.results.history import Operation, Read
     from simulations.cluster.results.record import Record
-    from simulations.cluster.workload.checks import Findings, Gap
-    from simulations.cluster.workload.history import Operation, Read
+    from simulations.cluster.results.set_checks import Findings, Gap
     from simulations.plans.workload_table import Workload
 
 __all__ = [
@@ -33,6 +34,8 @@ HISTORY = "history.jsonl"
 LOST = "lost.txt"
 NAMED = 4
 """How many nodes or values a sentence lists."""
+LOG_DELAY = 1.0
+"""Seconds after an operation at which the logs are shown, to include the program's reaction."""
 _CLAIMS: Final = {
     "lost": "no acknowledged write is lost",
     "never written": "only written values are read",
@@ -41,7 +44,7 @@ _CLAIMS: Final = {
     "duplicate": "no value appears twice",
 }
 """The name of each case, by the reason for which it fails."""
-LogsAround: TypeAlias = Callable[[str, float], Iterable[Excerpt]]
+LogsAround: TypeAlias = Callable[["Record", str, float], Iterable[Excerpt]]
 """Returns the logs of a node around a second."""
 
 
@@ -50,8 +53,8 @@ class _Problem:
     message: str
     operations: Sequence[Operation] = ()
     """The evidence."""
-    shown: Sequence[tuple[str, Operation]] = ()
-    """The operations whose output and logs the report shows, each with a description."""
+    shown: tuple[str, Operation] | None = None
+    """The operation whose output and logs the report shows, after its description."""
 
 
 def workload_cases(workload: Workload, record: Record, logs: LogsAround) -> Iterator[Case]:
@@ -74,7 +77,7 @@ def workload_cases(workload: Workload, record: Record, logs: LogsAround) -> Iter
         name = f"{GROUP}: {_CLAIMS[reason]}"
         if problem is not None:
             moments = [(one.end, one.node) for one in problem.operations]
-            excerpts = list(_excerpts(problem, logs))
+            excerpts = list(_excerpts(problem, record, logs))
             yield Case(
                 GROUP, name, "failure", problem.message, excerpts, reason=reason, moments=moments
             )
@@ -84,7 +87,7 @@ def workload_cases(workload: Workload, record: Record, logs: LogsAround) -> Iter
             yield Case(GROUP, name)
     if undecided is not None and not any(problems.values()):
         message = f"The workload is undecided: {undecided.message}"
-        excerpts = list(_excerpts(undecided, logs))
+        excerpts = list(_excerpts(undecided, record, logs))
         yield Case(
             GROUP, f"{GROUP}: it has a verdict", "error", message, excerpts, reason="undecided"
         )
@@ -144,10 +147,8 @@ def _lost(found: Findings, *, saved: bool) -> _Problem | None:
         message += f": {LOST}"
     [(node, _)] = Counter(write.node for write in lost).most_common(1)
     own = [write for write in lost if write.node == node]
-    shown = [(f"the first lost write of {node}", own[0])]
-    if own[-1].end - own[0].end > 1:
-        shown.append((f"the last lost write of {node}", own[-1]))
-    return _Problem(message, lost, shown)
+    # The lines before the last loss cover the others, and the failover that ends them comes next.
+    return _Problem(message, lost, (f"the last lost write of {node}", own[-1]))
 
 
 def _stale(found: Findings) -> _Problem | None:
@@ -160,7 +161,7 @@ def _stale(found: Findings) -> _Problem | None:
         f"{len(reads)} of {total} reads {_were(reads, 'stale')}; the stalest lacked the value "
         f"{write.value}, acknowledged {read.start - write.end:.3f} s before it began"
     )
-    return _Problem(message, reads, [("the stalest read", read)])
+    return _Problem(message, reads, ("the stalest read", read))
 
 
 def _duplicates(found: Findings) -> _Problem | None:
@@ -175,7 +176,7 @@ def _odd_values(first_reads: Mapping[int, Read], what: str) -> _Problem | None:
         f"{_count(len(reads), 'value')} {what}, first on {first.node} at {first.end:.1f} s: "
         f"{_listed(first_reads.keys())}"
     )
-    return _Problem(message, reads, [("the first such read", first)])
+    return _Problem(message, reads, ("the first such read", first))
 
 
 def _disputed(found: Findings, workload: Workload) -> _Problem | None:
@@ -188,7 +189,7 @@ def _disputed(found: Findings, workload: Workload) -> _Problem | None:
         f"{shortest.node} lacks {_count(len(absent), 'value')} that another node has: {_listed(absent)}"
     )
     writes = [write for write in found.history.writes if write.value in found.disputed]
-    return _Problem(message, writes, [("the last read", shortest)])
+    return _Problem(message, writes, ("the last read", shortest))
 
 
 def _undecided(found: Findings, workload: Workload) -> _Problem | None:
@@ -196,26 +197,31 @@ def _undecided(found: Findings, workload: Workload) -> _Problem | None:
         return _Problem("no write was made")
     if not found.history.acknowledged():
         message = f"none of {len(writes)} writes was acknowledged (the last: {writes[-1].why})"
-        return _Problem(message, shown=[("the last write", writes[-1])])
+        return _Problem(message, shown=("the last write", writes[-1]))
     if found.final is None or found.is_conclusive:
         return None
     if failures := found.final.failures:
         nodes = _listed({read.node for read in failures})
         message = f"no final read on {nodes} (the last try: {failures[0].why})"
-        return _Problem(message, shown=[("the last read", failures[0])])
+        return _Problem(message, shown=("the last read", failures[0]))
     if not found.final.answers:
         return _Problem("no node was running for a final read")
     return _Problem(f"the values still changed {workload.agree_within:g} s after the final heal")
 
 
-def _excerpts(problem: _Problem, logs: LogsAround) -> Iterator[Excerpt]:
-    for what, operation in problem.shown:
+def _excerpts(problem: _Problem, record: Record, logs: LogsAround) -> Iterator[Excerpt]:
+    # The logs of our agents and of other operations would bury those of the programs.
+    programs = {(run.node, run.program) for run in record.runs}
+    narrowed = copy(record)
+    narrowed.logs = {key: path for key, path in record.logs.items() if key in programs}
+    if problem.shown is not None:
+        what, operation = problem.shown
         when = f"{what}, at {operation.end:.1f} s"
         if operation.output:
             lines = [printable(line) for line in operation.output.splitlines()]
             yield Excerpt(f"Output of {when}", lines)
-        for excerpt in logs(operation.node, operation.end):
-            yield replace(excerpt, title=f"{excerpt.title} ({when})")
+        for excerpt in logs(narrowed, operation.node, operation.end + LOG_DELAY):
+            yield replace(excerpt, title=f"{excerpt.title} (after {when})")
 
 
 def _were(operations: Sequence[Operation], what: str) -> str:

@@ -12,12 +12,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from simulations.cluster.workload.checks import FinalReads, lost_values
+from simulations.cluster.results.set_checks import FinalReads, lost_values
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from simulations.cluster.workload.history import History, Read
+    from simulations.cluster.results.history import History, Read
     from simulations.plans.workload_table import Workload
 
 __all__ = ["Agreement"]
@@ -52,7 +52,7 @@ class Agreement:
         confirmed = {read.node for read in answers if read.start >= stable_at}
         agree = len(answers) == len(reads) and len({read.values for read in answers}) == 1
         if agree and len(confirmed) == len(reads):
-            return FinalReads(answers, [], stable=True, since=self._changed_at)
+            return FinalReads(answers, [], stable=True)
         deadline = self._deadline
         if agree and self._changed_at <= deadline:
             deadline = max(deadline, stable_at + self._stable_for)
@@ -64,7 +64,6 @@ class Agreement:
             [read for read in reads if read.ok],
             [read for read in reads if not read.ok],
             stable=len(confirmed) == len(reads),
-            since=self._changed_at,
         )
 
     def _note(self, reads: Sequence[Read], now: float) -> None:

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
     from simulations.cluster.pool import Host, Pool
-    from simulations.cluster.workload.history import Operation, Read, Write
+    from simulations.cluster.results.history import Operation, Read, Write
     from simulations.plans.workload_table import Workload
 
 __all__ = ["WATCH_INTERVAL", "Client"]

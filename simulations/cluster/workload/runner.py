@@ -11,11 +11,11 @@ import itertools
 import json
 from typing import TYPE_CHECKING, TextIO
 
+from simulations.cluster.results.history import History, Read, Write
+from simulations.cluster.results.set_checks import FinalReads, check
 from simulations.cluster.results.workload import HISTORY, LOST, lost_lines, warnings_of
 from simulations.cluster.workload.agreement import Agreement
-from simulations.cluster.workload.checks import FinalReads, check
 from simulations.cluster.workload.client import WATCH_INTERVAL, Client
-from simulations.cluster.workload.history import History, Read, Write
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable

@@ -223,7 +223,7 @@ def test_guests_have_a_lane_and_are_not_wrong_views():
 
     assert record.settled()
     assert [lane.name for lane in lanes(record, "").lanes] == [
-        "node-000", "app on node-000", "node-001", "app on node-001", "guest web",
+        "app on node-000, node-001", "guest web", "our agent on node-000", "our agent on node-001",
     ]  # fmt: skip
 
 
@@ -232,10 +232,10 @@ def test_similar_programs_and_verdicts_of_many_nodes_share_lanes():
     record.runs[7] = replace(record.runs[7], ended=9.0, status=1, pauses=[(2.0, 4.0)])
     record.verdicts = [Verdict(0, node, 1.0, 2.0, met=node != "node-007") for node in record.lives]
 
-    found = {lane.name: lane for lane in lanes(record, "").lanes[30:]}
+    found = {lane.name: lane for lane in lanes(record, "").lanes[:-30]}
 
     assert list(found) == [
-        "app on 29 nodes", "app on node-007",
         "expect steps[0] on 29 nodes", "expect steps[0] on node-007",
+        "app on 29 nodes", "app on node-007",
     ]  # fmt: skip
     assert found["app on node-007"].stopped == [(2.0, 4.0), (9.0, 20.0)]

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 if TYPE_CHECKING:
     from collections.abc import Container, Iterable, Iterator, Sequence
 
-    from simulations.cluster.workload.history import History, Read, Write
+    from simulations.cluster.results.history import History, Read, Write
 
 __all__ = ["FinalReads", "Findings", "Gap", "check", "lost_values", "unwritten_values"]
 
@@ -38,8 +38,6 @@ class FinalReads:
     failures: Sequence[Read] = ()
     stable: bool = False
     """No node's values changed for long enough to trust them."""
-    since: float = 0.0
-    """When they last changed."""
 
     @property
     def is_conclusive(self) -> bool:

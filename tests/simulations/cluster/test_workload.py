@@ -1,0 +1,264 @@
+"""A plan's workload: its checks on made-up histories, and its clients on real processes."""
+
+import json
+import pickle
+import time
+
+import pytest
+
+from simulations.cluster.experiment import run_processes
+from simulations.cluster.results.cases import cases_of, pool_case
+from simulations.cluster.results.history import History, Read, Values, Write
+from simulations.cluster.results.live import result_lines
+from simulations.cluster.results.outcomes import ProgramRun, Verdict
+from simulations.cluster.results.record import Record
+from simulations.cluster.results.report import record_document
+from simulations.cluster.results.set_checks import FinalReads, check
+from simulations.cluster.results.story import lanes
+from simulations.cluster.workload.agreement import Agreement
+from simulations.plans.plan import Plan, PlanError
+from simulations.reports.page import html
+
+A, B = "node-000", "node-001"
+COMMANDS = {"write": ["true"], "read": ["true"]}
+
+
+def plan_with(**keys):
+    return Plan.parse({"nodes": 2, "workload": COMMANDS | keys})
+
+
+def wrote(value, at, why=""):
+    return Write(A, at - 0.1, at, why, value=value)
+
+
+def read(values, at, node=A):
+    if values is None:
+        return Read(node, at, at + 0.1, "exit status 1")
+    found = Read(node, at, at + 0.1)
+    found.parse("\n".join(map(str, values)).encode())
+    return found
+
+
+def judged(store, writes=None, reads=(), **keys):
+    """Read `store(node, seconds since the heal)` until there is a verdict. The heal is at second 10."""
+    plan = plan_with(**keys)
+    history = History(writes or [wrote(n, n) for n in (1, 2, 3)], list(reads))
+    agreement = Agreement(plan.workload, history, 10)
+    for now in range(10, 200):
+        latest = [read(store(node, now - 10), now, node) for node in (A, B)]
+        history.reads += latest
+        if final := agreement.add_round(latest, now + 0.1):
+            break
+    record = Record("processes")
+    record.begin([A, B])
+    record.length = now
+    record.workload = check(history, final, 10)
+    return record, cases_of(plan, record)
+
+
+def reasons(cases):
+    return [case.reason for case in cases if case.failed]
+
+
+ALL = [1, 2, 3]
+STORES = {
+    "correct": (lambda _n, _t: ALL, [], 6),
+    "loses one": (lambda _n, _t: [1, 3], ["lost"], 6),
+    "loses all": (lambda _n, _t: [], ["lost"], 16),
+    "agrees before a write shows": (lambda _, t: ALL if t >= 4 else [1, 3], [], 10),
+    "flushes its queue late": (lambda _, t: ALL if t >= 12 else [1], [], 18),
+    "fails over late": (lambda _, t: [1] if t >= 4 else ALL, ["lost"], 10),
+    "is down while it fails over": (lambda _, t: ALL if t < 2 else None if t < 20 else [1], ["lost"], 26),
+    "catches up just in time": (lambda n, t: ALL if n == A or t >= 59 else [], [], 65),
+    "stays split": (lambda n, _: [1, 2] if n == A else [1, 3], ["never agree"], 60),
+    "invents": (lambda _n, _t: [*ALL, 77], ["never written"], 6),
+    "fails every third read": (lambda _, t: ALL if t % 3 else None, [], 7),
+    "a silent node may have it": (lambda n, _: [1, 3] if n == A else None, ["undecided"], 60),
+    "dies after one answer": (lambda _, t: None if t else ALL, ["undecided"], 60),
+    "keeps changing": (lambda _, t: ALL if t % 2 else [1], ["undecided"], 60),
+    "prints an error": (lambda _n, _t: ["LOADING"], ["undecided"], 15),
+}  # fmt: skip
+
+
+@pytest.mark.parametrize(("store", "failures", "seconds"), STORES.values(), ids=STORES)
+def test_verdict_and_the_time_that_it_takes(store, failures, seconds):
+    record, cases = judged(store)
+
+    assert (reasons(cases), record.length - 10) == (failures, seconds)
+
+
+@pytest.mark.parametrize("values", [[1], [1, 2]])
+def test_an_unknown_write_may_or_may_not_appear(values):
+    _, cases = judged(lambda *_: values, [wrote(1, 1), wrote(2, 2, "timeout")], forbid=["stale"])
+
+    assert {case.result for case in cases} == {"passed"}
+
+
+def test_nothing_passes_without_an_acknowledged_write():
+    _, cases = judged(lambda *_: [], [wrote(1, 1, "exit status 7")])
+
+    assert {case.result for case in cases} == {"skipped", "error"}
+    assert "exit status 7" in cases[-1].message
+
+
+@pytest.mark.parametrize(
+    ("early", "forbid", "failures"),
+    [
+        (read([1], 1.95), ["stale"], []),  # it began before the acknowledgement, and ended after
+        (read([1], 2.01), ["stale"], ["stale"]),
+        (read([1, 1], 2.01), [], []),
+        (read([1, 1], 2.01), ["duplicate"], ["duplicate"]),
+        (read([1, 2], 1.85), [], []),
+        (read([1, 2], 1.5), [], ["never written"]),
+    ],
+)
+def test_reads_during_the_run(early, forbid, failures):
+    _, cases = judged(lambda *_: ALL, reads=[early], forbid=forbid)
+
+    assert reasons(cases) == failures
+
+
+def test_a_lost_write_makes_no_read_stale():
+    assert reasons(judged(lambda *_: [1, 3], forbid=["stale"])[1]) == ["lost"]
+
+
+@pytest.mark.parametrize(
+    ("printed", "values"),
+    [
+        (b"", []),
+        (b"\xef\xbb\xbf2\r\n\r\n  01\t\n\n-4", [-4, 1, 2]),
+        (b"1\n(1 row)\n", None),
+        (b"1 2", None),
+        (b"1_0", None),
+        (b"\xff\x00", None),
+        pytest.param(b"1" * 5000, None, id="no line ends"),
+    ],
+)
+def test_output_of_a_read(printed, values):
+    found = Read(A, 0, 1)
+
+    found.parse(printed)
+
+    assert (list(found.values) if found.ok else None) == values
+
+
+def test_short_reads_of_100_000_writes_are_checked_in_linear_time():
+    writes = [wrote(n, n) for n in range(1, 100_001)]
+    last = Read(A, 2e5, 2e5, values=Values(((2, 100_000),)))
+    history = History(writes, [*[read([2], 1e5)] * 20_000, last])
+    before = time.process_time()
+
+    found = check(history, FinalReads([last], stable=True), 1e5)
+
+    assert (len(found.lost), len(found.stale)) == (1, 20_000)
+    assert time.process_time() - before < 10  # comparing every pair takes minutes
+
+
+def test_the_result_comes_first_and_our_agents_last():
+    record, cases = judged(lambda *_: [3])
+    record.files = ["lost.txt"]
+    record.warnings = ["The machine was busy."]
+    record.did(1, 2, "partition", [A])
+    record.did(2, 3, "partition", [B])
+    plan = plan_with()
+    cases = cases_of(plan, record)
+    result = (
+        "2 of 3 acknowledged writes were lost, all made on node-000 from 1.0 to 2.0 s: lost.txt"
+    )
+
+    terminal = "\n".join(result_lines(record, plan, cases))
+    lines = record_document(plan, record, "again", cases).lines
+    story = lanes(record, "")
+
+    assert terminal.lstrip().startswith(result)
+    for text in (terminal, "\n".join(lines), html(lines, {})):
+        parts = [result, "was 7.0 s, from 3.0 to 10.0 s", "was busy", "partition", "on our agents"]
+        assert sorted(parts, key=text.index) == parts
+        assert "all agreed" not in text
+    assert cases[0].moments == [(1, A), (2, A)]
+    assert [step.what for step in story.plan] == [f"partition {A}", f"partition {B}"]
+    assert story.lanes[0].ticks == {"lost": [1, 2], "kept": [3]}
+    assert story.lanes[-1].name == f"our agent on {B}"
+
+
+def test_the_report_shows_the_output_of_a_check_that_passed():
+    plan = Plan.parse({"steps": [{"at": 0, "do": "run", "nodes": A, "command": ["true"]}]})
+    record = Record("processes")
+    record.runs = [ProgramRun("app", A, 0)]
+    record.verdicts = [Verdict(0, A, 0, 1, met=True, output="139 rows\n")]
+
+    assert "    139 rows" in record_document(plan, record, "again").lines
+
+
+@pytest.mark.parametrize(
+    ("keys", "seconds"),
+    [
+        ({}, 10),
+        ({"chaos": {"until": 20}}, 23),
+        ({"chaos": {"until": "2m"}}, 123),
+        ({"chaos": {}}, 60),
+        ({"chaos": {"until": 20}, "seconds": 40}, 40),
+        ({"steps": [{"at": 5, "do": "partition", "nodes": A, "seconds": 8}]}, 16),
+    ],
+)
+def test_a_workload_ends_soon_after_the_last_fault(keys, seconds):
+    plan = Plan.parse({"workload": COMMANDS} | keys)
+
+    assert plan.seconds == seconds
+    assert Plan.parse(plan.to_dict()) == plan
+
+
+@pytest.mark.parametrize(
+    "keys", [{"read": ["./absent"]}, {"write": ["./absent"]}, {"stable_for": 0}, {"raet": 1}]
+)
+def test_a_mistake_is_refused_before_anything_starts(keys):
+    with pytest.raises(PlanError, match=f"workload.*{next(iter(keys))}"):
+        run_processes(plan_with(**keys), pytest.fail)
+
+
+@pytest.mark.slow
+def test_clients_find_a_loss_on_processes(tmp_path):
+    write = """
+        case $GOSSIP_NODE in node-00[23]) mkdir $GOSSIP_NODE || exit; exec sleep 600; esac
+        [ $GOSSIP_NODE = node-001 ] && mkdir once 2>/dev/null && echo $VALUE >dropped && exit
+        echo $VALUE >>values
+    """
+    megabytes = "echo a warning >&2; printf '%3000000s\\r\\n' ''; cat values"
+    workload = {"write": ["sh", "-c", write], "read": ["sh", "-c", megabytes]}
+    data = {
+        "nodes": 4,
+        "seconds": 2,
+        "programs": [{"name": "app", "command": ["sh", "-c", "echo hello; exec sleep 600"]}],
+        "workload": workload | {"timeout": 60, "stable_for": 0.1},
+        "steps": [
+            {"at": 1, "do": "kill", "nodes": "node-002"},
+            {"at": 1, "do": "pause", "nodes": "node-003", "seconds": 60},
+            {"at": 1, "do": "expect", "nodes": A, "within": 60, "command": ["sh", "-c", "grep -q 'was paused' out/history.jsonl && test -s dropped -a -s values"]},
+        ],
+    }  # fmt: skip
+    plan = Plan.parse(data, tmp_path)
+
+    record = run_processes(plan, lambda _: None, logs=tmp_path / "out")
+
+    record = pickle.loads(pickle.dumps(record))  # noqa: S301 - our own
+    cases = [*cases_of(plan, record), pool_case(record)]
+    assert reasons(cases) == ["lost"]
+    assert [excerpt.title.split()[0] for excerpt in cases[0].excerpts] == ["node-001.app.log"]
+    dropped = (tmp_path / "dropped").read_text().strip()
+    assert (tmp_path / "out/lost.txt").read_text().split()[:-1] == [dropped, B]
+    lines = map(json.loads, (tmp_path / "out/history.jsonl").read_text().splitlines())
+    unknown = {(line["node"], line.get("why")) for line in lines if line["op"] == "write"}
+    assert unknown >= {("node-002", "its node was stopped"), ("node-003", "its node was paused")}
+    assert {"history.jsonl", "lost.txt"} <= set(record.files)
+    assert any("final reads left out node-002," in warning for warning in record.warnings)
+
+
+@pytest.mark.slow
+def test_writes_that_time_out_leave_the_run_undecided():
+    workload = COMMANDS | {"write": ["sleep", "600"], "timeout": 0.1}
+    plan = Plan.parse({"nodes": 1, "seconds": 1, "workload": workload})
+
+    case = cases_of(plan, run_processes(plan, lambda _: None))[-1]
+
+    assert case.result == "error"
+    assert "was acknowledged (the last: still running after 0.1 s)" in case.message

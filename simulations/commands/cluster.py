@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 from simulations.cluster.compare import compare_with_virtual
 from simulations.cluster.experiment import Interrupted, router_for, run_processes
 from simulations.cluster.results.cases import cases_of, pool_case
-from simulations.cluster.results.live import case_lines, comparison_lines, live_table, record_lines
+from simulations.cluster.results.live import case_lines, comparison_lines, live_table, result_lines
 from simulations.cluster.results.report import comparison_document, record_document
 from simulations.commands.chaos import Search
 from simulations.commands.terminal import (
@@ -291,10 +291,10 @@ def _result(
 ) -> tuple[Document, list[str]]:
     if options.json and not run.good:
         sys.stderr.writelines(f"{line}\n" for line in case_lines(run.cases))
-    lines = [*record_lines(run.record, plan), *case_lines(run.cases)]
+    lines = list(result_lines(run.record, plan, run.cases, list(search.lines()) if search else ()))
     document = _document(options, plan, run.record, run.cases, search.again if search else "")
     if search:
-        return search.added_to(document), [*lines, "", *map(printable, search.lines())]
+        return search.added_to(document), lines
     if not run.good:
         lines.append(f"again: {printable(_cluster_again(options, plan))}")
     return document, lines

@@ -7,7 +7,6 @@ import shlex
 import signal
 from collections import Counter, deque
 from datetime import UTC, datetime
-from functools import partial
 from typing import TYPE_CHECKING
 
 from simulations.cluster.results.workload import workload_cases
@@ -38,8 +37,7 @@ _STAMP = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}")
 
 def cases_of(plan: Plan, record: Record) -> list[Case]:
     """Return the cases of the plan's workload, expectations and programs."""
-    logs = partial(_logs, record, only={program.name for program in plan.programs})
-    workload = workload_cases(plan.workload, record, logs) if plan.workload else ()
+    workload = workload_cases(plan.workload, record, _logs) if plan.workload else ()
     return [*workload, *_expectations(plan, record), *_programs(record)]
 
 
@@ -158,11 +156,11 @@ def _shown(lines: Iterable[str]) -> list[str]:
     return [shortened(line.rstrip("\r\n").expandtabs(), WIDTH) for line in lines]
 
 
-def _logs(record: Record, node: str, at: float, only: set[str] | None = None) -> Iterator[Excerpt]:
-    """Yield the lines around second `at` from each log of a node, or `only` these programs'."""
+def _logs(record: Record, node: str, at: float) -> Iterator[Excerpt]:
+    """Yield the lines around second `at` from each log of a node."""
     moment, end = (_stamp(record.epoch + at + later) for later in (0.0, SECONDS_AFTER))
-    for (owner, program), path in sorted(record.logs.items()):
-        if owner != node or (only and program not in only):
+    for (owner, _), path in sorted(record.logs.items()):
+        if owner != node:
             continue
         before: deque[str] = deque(maxlen=LINES_BEFORE)
         after: list[str] = []

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from simulations.cluster.results.outcomes import ProgramRun, Verdict
-    from simulations.cluster.workload.checks import Findings
+    from simulations.cluster.results.set_checks import Findings
     from simulations.plans.plan import Step
 
 __all__ = ["ONE_WAY", "Deed", "Fired", "Record", "figures"]

@@ -11,7 +11,7 @@ from simulations.cluster.results.comparison import WITHIN
 from simulations.cluster.results.record import ONE_WAY, figures
 from simulations.cluster.results.shares import compared_plots, record_plots
 from simulations.cluster.results.story import is_about_programs, lanes
-from simulations.cluster.results.workload import GROUP, workload_lines
+from simulations.cluster.results.workload import GROUP, LOST, workload_lines
 from simulations.plans.plan import ACTIONS
 from simulations.reports import plots
 from simulations.reports.document import Document
@@ -196,7 +196,8 @@ def record_document(
 
 def _story(plan: Plan, record: Record, cases: Sequence[Case] = ()) -> Plot:
     if is_about_programs(record):
-        result = [shortened(line, 160) for line in findings(record, cases)[:1]]
+        first = findings(record, cases)[:1]
+        result = [shortened(line.removesuffix(f": {LOST}"), 160) for line in first]
         return lanes(record, "\n".join([shortened(plan.name, 80), *result]), plan.steps)
     where = f"{shortened(plan.name, 80)}, {plan.nodes} {record.kind}"
     parts = {"each member as the others saw it": True, "programs": record.runs}

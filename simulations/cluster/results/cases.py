@@ -13,6 +13,7 @@ from simulations.cluster.results.evidence import (
     output_excerpts,
     status_text,
 )
+from simulations.cluster.results.workload import workload_cases
 from simulations.reports.junit import Case
 from simulations.reports.text import shortened
 
@@ -34,8 +35,9 @@ _MEMBER = re.compile(r"^(sees|does not know) \S+")
 
 
 def cases_of(plan: Plan, record: Record) -> list[Case]:
-    """Return the cases of the plan's expectations and programs."""
-    return [*_expectations(plan, record), *_programs(record)]
+    """Return the cases of the plan's workload, expectations and programs."""
+    workload = workload_cases(plan.workload, record) if plan.workload else ()
+    return [*workload, *_expectations(plan, record), *_programs(record)]
 
 
 def has_failed(record: Record) -> bool:
@@ -53,6 +55,10 @@ def pool_case(record: Record) -> Case:
     name = "all steps work, and the nodes agree in the end"
     if record.stopped and not wrong:
         return Case("pool", name, "skipped", "the run stopped at its first failure")
+    if record.workload is not None:  # the run did not wait for our agents
+        if not wrong:
+            return Case("pool", "all steps work")
+        return Case("pool", "all steps work", "failure", "; ".join(wrong), reason="a step failed")
     if not record.stopped and not record.settled():
         wrong.append("some node did not show exactly the running nodes alive in the end")
     if not record.stopped and (missing := record.undelivered()):

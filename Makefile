@@ -81,7 +81,7 @@ performance: $(READY)  ## Measure the manual's figures again, in about 15 minute
 simulate: $(READY)  ## A large pool, slow members and real processes under faults: reports/simulate/report.md
 	@$(PY) -m simulations simulate $(SIMULATE)
 
-pictures: $(BROWSER)  ## Take the manual's pictures again; needs Chromium
+pictures: $(BROWSER)  ## Take the manual's pictures again; needs Chromium and Redis
 	@$(PY) -m tests.docs.pictures
 
 clean:  ## Remove the environment, caches and reports

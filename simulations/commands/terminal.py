@@ -45,6 +45,12 @@ PLAN_FORMAT = """a plan is a TOML file, or the same as JSON:
   until = 50                 # by then all is healed and running
   end_early = true           # most faults end before that, so others meet a recovery
 
+on processes, a plan can also test your own software (docs/plans.md and docs/workloads.md):
+  network = "isolated"       at the top: each node has its own address, and its name resolves
+  [[programs]]               name, command, ready
+  [workload]                 write, read, rate, timeout, forbid: finds lost writes and stale reads
+  nodes_from = ["./leader"]  in a step: its output replaces nodes
+
 actions, with their required and [optional] fields
 (slow, jump, deliver, poison, seed_name and reuse_address: in virtual time only;
 run, and expect with a command: on processes only):

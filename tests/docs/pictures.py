@@ -43,6 +43,17 @@ def take_timeline():
         shutil.copy(Path(folder, "views.png"), DOCS / "timeline.png")
 
 
+def take_lost_writes():
+    """The writes that Redis Sentinel loses. The README quotes this run's result."""
+    plan = DOCS / "examples" / "redis" / "plan.toml"
+    with tempfile.TemporaryDirectory() as folder:
+        command = [sys.executable, "-m", "simulations", "cluster", plan, "--out", folder]
+        subprocess.run([*command, "--seed=4", "--shrink"], check=False)
+        assert Path(folder, "lost.txt").exists()
+        shutil.copy(Path(folder, "views.png"), DOCS / "redis.png")
+
+
 if __name__ == "__main__":
     asyncio.run(take_page())
     take_timeline()
+    take_lost_writes()

@@ -1,5 +1,6 @@
 """Runs the plans in docs/examples/ as their comments say."""
 
+import json
 import os
 import shutil
 import subprocess
@@ -11,7 +12,7 @@ from xml.etree import ElementTree as ET
 import pytest
 
 from tests.support.pages import ROOT
-from tests.support.prerequisites import require_machines
+from tests.support.prerequisites import require, require_machines
 
 pytestmark = pytest.mark.system
 
@@ -23,11 +24,11 @@ def examples(tmp_path, monkeypatch):
     return shutil.copytree(ROOT / "docs" / "examples", tmp_path / "examples")
 
 
-def run_plan(folder):
+def run_plan(folder, *options):
     """Return the exit status, the output and the texts of the failures in the JUnit file."""
     command = [sys.executable, "-m", "simulations", "cluster", "--plan=plan.toml", "--junit=r.xml"]
     done = subprocess.run(
-        command, cwd=folder, capture_output=True, text=True, timeout=240, check=False
+        [*command, *options], cwd=folder, capture_output=True, text=True, timeout=240, check=False
     )
     failures = [one.text for one in ET.parse(folder / "r.xml").iter("failure")]  # noqa: S314
     return done.returncode, done.stdout + done.stderr, failures
@@ -52,3 +53,72 @@ def test_the_service_with_several_workers_passes_its_plan(examples):
     status, output, _ = run_plan(examples / "asgi_plan")
 
     assert status == 0, output
+
+
+@pytest.fixture
+def stores(examples, monkeypatch):
+    for program in ("redis-server", "etcdctl", "etcd"):
+        monkeypatch.setenv("PATH", str(Path(require(program)).parent), prepend=os.pathsep)
+    return examples
+
+
+def cut_off(folder, nodes, *, until):
+    """Replace a plan's chaos by a partition that lasts until a command on node-001 has succeeded.
+
+    A failover can take any time on a busy machine, so no drawn fault is certain to be long enough.
+    """
+    plan = folder / "plan.toml"
+    plan.write_text(f"""{plan.read_text().partition("[chaos]")[0]}
+        [[steps]]
+        at = 1
+        do = "partition"
+        {nodes}
+
+        [[steps]]
+        at = 4
+        do = "expect"
+        nodes = "node-001"
+        within = 120
+        throughout = 5
+        command = {json.dumps(["sh", "-c", until])}
+    """)
+
+
+def counts(folder):
+    return json.loads((folder / "reports/cluster/report.json").read_text())["workload"]
+
+
+@pytest.mark.timeout(260)
+def test_redis_sentinel_loses_the_writes_of_a_master_that_is_cut_off(stores):
+    redis = stores / "redis"
+    cut_off(
+        redis, 'nodes_from = ["./master.sh"]', until='[ "$(./master.sh)" != "${GOSSIP_PEERS%%:*}" ]'
+    )
+
+    status, output, _ = run_plan(redis)
+
+    assert status == 1, output
+    assert counts(redis)["lost"], output
+    assert "acknowledged writes were lost" in output
+    assert "node-000" in (redis / "reports/cluster/lost.txt").read_text()
+
+
+@pytest.mark.timeout(260)
+def test_etcd_keeps_its_writes_under_random_faults(stores):
+    status, output, _ = run_plan(stores / "etcd", "--seed=4")
+
+    assert status == 0, output
+    assert counts(stores / "etcd").items() >= {"lost": 0, "stale": 0}.items()
+
+
+@pytest.mark.timeout(260)
+def test_serializable_reads_of_etcd_are_stale(stores):
+    etcd = stores / "etcd"
+    plan = etcd / "plan.toml"
+    plan.write_text(plan.read_text().replace("--consistency=l", "--consistency=s"))
+    cut_off(etcd, 'nodes = "node-000"', until="etcdctl endpoint health")
+
+    status, output, _ = run_plan(etcd)
+
+    assert (status, counts(etcd)["lost"]) == (1, 0), output
+    assert counts(etcd)["stale"], output

@@ -81,6 +81,8 @@ def _pool_reason(record: Record) -> str:
 def summary(cases: Sequence[Case]) -> str:
     """Return the verdict in one sentence."""
     failed = sum(case.failed for case in cases)
+    if failed and all(case.reason == "undecided" for case in cases if case.failed):
+        return "UNDECIDED: the workload has no verdict, so the run does not pass."
     if failed:
         return f"FAILED: {failed} of {len(cases)} checks."
     if skipped := sum(case.result == "skipped" for case in cases):

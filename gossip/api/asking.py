@@ -267,19 +267,21 @@ class Asking:
     async def _send(
         self, line: _Line, channel: Channel, request: AskRequest, deadline: float
     ) -> AskAnswer | GossipError | None:
-        loop = asyncio.get_running_loop()
-        async with channel.turn:
+        if not channel.has_room(len(request.payload)):
             try:
-                await channel.room(len(request.payload))
+                async with channel.turn:  # the next holder runs only after the write below
+                    await channel.room(len(request.payload))
             except OSError:
                 self._retire(line)
                 return None
-            line.number = number = line.number + 1
-            request.session, request.number = channel.session, number
-            now = loop.time()
-            request.timeout_ms = max(ceil((deadline - now) * 1000), 0)
-            request.sent_ms = int((now - line.pinged_at) * 1000)
-            channel.write(request)
+        loop = asyncio.get_running_loop()
+        now = loop.time()
+        line.number = number = line.number + 1
+        request.session = channel.session
+        request.number = number
+        request.timeout_ms = max(ceil((deadline - now) * 1000), 0)
+        request.sent_ms = int((now - line.pinged_at) * 1000)
+        channel.write(request)
         received, line.sent[number] = channel.received, loop.create_future()
         try:
             return await line.sent[number]

@@ -273,6 +273,7 @@ class _Experiment:
             await asyncio.sleep(self.plan.seconds - observer.now)
             await asyncio.gather(*steps)
             self._note_cost(cpu)
+            record.healed_at = observer.now
             await self._faults.heal()
             await self._conclude()
             record.length = observer.now
@@ -303,19 +304,31 @@ class _Experiment:
 
     async def _do(self, number: int, step: Step) -> None:
         if step.nodes_from:
-            try:
-                step = await self._aiming.aim(step)
-            except AimError as error:
-                if step.has_verdicts:
-                    self._expectations.fail(number, str(error))
-                else:
-                    self._record.step_failed(number, step, str(error))
-                return
-            self._announce(step)
-        if step.has_verdicts:
+            await self._do_aimed(number, step)
+        elif step.has_verdicts:
             await self._expectations.decide(number, step)
         else:
             await self._faults.do(step, number)
+
+    async def _do_aimed(self, number: int, step: Step) -> None:
+        try:
+            step = await self._aiming.aim(step)
+        except AimError as error:
+            if step.has_verdicts:
+                self._expectations.fail(number, str(error))
+            else:
+                self._record.step_failed(number, step, str(error))
+            return
+        began = self._observer.now
+        if any(step.at < other.at <= began for other in self.plan.steps):
+            self._record.warnings.append(
+                f"{step.display_name(number)} began only at {began:.1f} s, after a later step, "
+                "because its nodes_from was slow."
+            )
+        self._announce(step)
+        await self._do(number, step)
+        # The final heal waits for this, so a slow answer does not shorten the fault or its recovery.
+        await asyncio.sleep(self.plan.seconds + (began - step.at) - self._observer.now)
 
     def _note_cost(self, before: Mapping[int, float]) -> None:
         """How much processor time was used, in percent of one core."""

@@ -28,6 +28,7 @@ TICK = 10.0
 """Seconds between two calls of `on_wait`."""
 STOP_WITHIN = 10.0
 """Seconds that a job has to clean up after SIGTERM, before it is killed."""
+_STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
 Task = TypeVar("Task")
 Result = TypeVar("Result")
 
@@ -110,8 +111,13 @@ class Jobs(Generic[Task, Result]):
             folder = self._new_folder()
             arguments = (task, folder, os.getpid())
             process = get_context("fork").Process(target=self._in_child, args=arguments)
-            process.start()
-            self._jobs.append(_Job(task, process, folder))
+            # Until the child has its own handlers, a signal would raise in its copy of our stack.
+            signal.pthread_sigmask(signal.SIG_BLOCK, _STOP_SIGNALS)
+            try:
+                process.start()
+                self._jobs.append(_Job(task, process, folder))
+            finally:
+                signal.pthread_sigmask(signal.SIG_UNBLOCK, _STOP_SIGNALS)
 
     def _new_folder(self) -> Path:
         folder = next(self._folders)
@@ -123,6 +129,7 @@ class Jobs(Generic[Task, Result]):
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
         prepare_child(parent)
         try:
+            signal.pthread_sigmask(signal.SIG_UNBLOCK, _STOP_SIGNALS)
             _result_file(folder).write_bytes(pickle.dumps(self._work(task, folder)))
         except KeyboardInterrupt:
             raise SystemExit(130) from None

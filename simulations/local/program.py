@@ -134,6 +134,11 @@ class Program:
             await self._ended.wait()
         return self.exit_status
 
+    @property
+    def has_processes(self) -> bool:
+        """Whether the command runs, or something that it started."""
+        return not self._all_ended.is_set()
+
     async def wait_for_descendants(self) -> int:
         """Wait until the command and its daemons have ended. Return the last one's exit status."""
         await self._all_ended.wait()

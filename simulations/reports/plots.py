@@ -134,7 +134,7 @@ def _height(plot: Plot) -> float:
     match plot:
         case Lanes():
             row = ROW if len(plot.lanes) <= 20 else 0.7 * ROW
-            legend = 0.4 if any(lane.thin for lane in plot.lanes) else 0.0
+            legend = 0.6 if any(lane.thin for lane in plot.lanes) else 0.0
             return 1.9 + legend + row * max(len(plot.lanes), 3)
         case Dots():
             return 1.6 + ROW * 1.3 * max(len(plot.groups) * len(plot.series), 3)
@@ -230,7 +230,7 @@ def _lanes(axes: Any, plot: Lanes) -> None:
     axes.figure.legend(
         handles=[*ticks, *handles],
         loc="outside lower center",
-        ncols=3,
+        ncols=2,  # three columns of the longest labels are wider than the picture
         fontsize="small",
         frameon=False,
     )

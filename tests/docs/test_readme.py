@@ -205,7 +205,7 @@ async def test_every_request_of_the_documentation_succeeds() -> None:
 
 
 def test_make_run_prints_what_the_readme_shows() -> None:
-    (shown,) = blocks("text", page("README"))
+    (shown,) = blocks("text", section("README", "The local cluster"))
 
     with Ports() as ports:
         port = str(ports.take())  # released again, because the command leases it itself

@@ -96,6 +96,8 @@ class Record:
         self.origin = origin
         self.length = 0.0
         """The duration in seconds, including the time to settle."""
+        self.healed_at = 0.0
+        """When the final heal began, on processes."""
         self.deeds: list[Deed] = []
         self.events: dict[str, Fired] = {}
         self.changes: list[tuple[float, str, str, int]] = []
@@ -182,10 +184,10 @@ class Record:
     def end_faults(self, end: float) -> None:
         """Let each fault last as long as it did: until a heal at most.
 
-        The final heal came at `end`, or when the last expectation was decided.
+        The final heal came at `end`, or when the last expectation or aimed step had ended.
         """
         heals = [deed.at for deed in self.deeds if deed.what == "heal"]
-        end = max([end, *(verdict.until or 0.0 for verdict in self.verdicts)])
+        end = max([end, self.healed_at, *(verdict.until or 0.0 for verdict in self.verdicts)])
         for index, deed in enumerate(self.deeds):
             heal = min((at for at in heals if at > deed.at), default=max(end, deed.at))
             endless = deed.until == deed.at and deed.action in _UNTIL_HEALED

@@ -36,6 +36,7 @@ NAMED = 4
 """How many nodes or values a sentence lists."""
 LOG_DELAY = 1.0
 """Seconds after an operation at which the logs are shown, to include the program's reaction."""
+_NO_EARLY_READ = "no read succeeded before the final heal, so stale reads could not be found"
 _CLAIMS: Final = {
     "lost": "no acknowledged write is lost",
     "never written": "only written values are read",
@@ -104,7 +105,9 @@ def workload_lines(found: Findings, cases: Sequence[Case]) -> Iterator[str]:
     if "duplicate" not in failures and (duplicates := _duplicates(found)):
         yield f"{duplicates.message} (allowed)"
     if counts["acknowledged"]:
-        line = f"The longest time without an acknowledged write was {_gap(found.gap)}"
+        is_open = found.gap.end > found.history.acknowledged()[-1].end
+        length = f"at least {_gap(found.gap)}" if is_open else _gap(found.gap)
+        line = f"The longest time without an acknowledged write was {length}"
         node, gap = max(found.node_gaps.items(), key=lambda item: item[1])
         if gap.seconds > found.gap.seconds + 1:
             line += f"; on {node} alone {_gap(gap)}"
@@ -121,7 +124,14 @@ def warnings_of(found: Findings, nodes: Collection[str]) -> Iterator[str]:
         return  # there is no verdict
     asked = {read.node for read in (*found.final.answers, *found.final.failures)}
     if absent := set(nodes) - asked:
-        yield f"The final reads left out {_listed(absent)}, where the node or a program stayed down."
+        yield (
+            f"The final reads left out {_listed(absent)}, where the node or a program stayed down. "
+            "If only one program matters, name it in workload.program."
+        )
+    if not _has_early_read(found):
+        yield f"{_NO_EARLY_READ.capitalize()}."
+    if found.lost and not _was_ever_read(found):
+        yield "No read ever showed a lost write. If the store may just be slow, raise workload.stable_for."
     if idle := set(nodes) - {write.node for write in found.history.acknowledged()}:
         yield f"No write was acknowledged on {_listed(idle)}."
     last_writes = {write.node: write for write in found.history.writes if write.node in asked}
@@ -196,6 +206,8 @@ def _undecided(found: Findings, workload: Workload) -> _Problem | None:
     if not found.history.acknowledged():
         message = f"none of {len(writes)} writes was acknowledged (the last: {writes[-1].why})"
         return _Problem(message, shown=("the last write", writes[-1]))
+    if found.is_conclusive and "stale" in workload.forbid and not _has_early_read(found):
+        return _Problem(_NO_EARLY_READ, shown=("the first read", found.history.reads[0]))
     if found.final is None or found.is_conclusive:
         return None
     if failures := found.final.failures:
@@ -205,6 +217,16 @@ def _undecided(found: Findings, workload: Workload) -> _Problem | None:
     if not found.final.answers:
         return _Problem("no node was running for a final read")
     return _Problem(f"the values still changed {workload.agree_within:g} s after the final heal")
+
+
+def _has_early_read(found: Findings) -> bool:
+    return any(read.ok and not read.final for read in found.history.reads)
+
+
+def _was_ever_read(found: Findings) -> bool:
+    """Whether a read has shown one of the lost writes."""
+    lost = {write.value for write in found.lost}
+    return any(not lost.isdisjoint(read.values) for read in found.history.reads)
 
 
 def _excerpts(problem: _Problem, record: Record) -> Iterator[Excerpt]:

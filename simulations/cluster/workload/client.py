@@ -90,7 +90,7 @@ class Client:
         try:
             await program.start()
             operation.why = await self._wait(program, began, limit)
-            if program.running:
+            if program.has_processes:
                 await program.kill()
             operation.output = program.output[-KEPT_OUTPUT:].strip()
         except OSError as error:
@@ -108,13 +108,17 @@ class Client:
                 return "its node was paused"
             if program is self._reader and self._printed_too_much():
                 return f"printed more than {MAX_READ >> 20} MiB"
-            if not program.running:
-                return f"exit status {program.exit_status}" if program.exit_status else ""
+            if program.exit_status:
+                return f"exit status {program.exit_status}"
+            # The next operation kills what this one leaves behind, which might lose its write.
+            if not program.has_processes:
+                return ""
             if (left := deadline - time.monotonic()) <= 0:
-                return f"still running after {limit:g} s"
+                where = "" if program.running else " in the background"
+                return f"still running{where} after {limit:g} s"
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(min(left, WATCH_INTERVAL)):
-                    await program.wait()
+                    await program.wait_for_descendants()
 
     def _printed_too_much(self) -> bool:
         return self._printed.exists() and self._printed.stat().st_size > MAX_READ

@@ -46,6 +46,8 @@ def judged(store, writes=None, reads=(), **keys):
     agreement = Agreement(plan.workload, history, 10)
     for now in range(10, 200):
         latest = [read(store(node, now - 10), now, node) for node in (A, B)]
+        for one in latest:
+            one.final = True
         history.reads += latest
         if final := agreement.add_round(latest, now + 0.1):
             break
@@ -89,7 +91,8 @@ def test_verdict_and_the_time_that_it_takes(store, failures, seconds):
 
 @pytest.mark.parametrize("values", [[1], [1, 2]])
 def test_an_unknown_write_may_or_may_not_appear(values):
-    _, cases = judged(lambda *_: values, [wrote(1, 1), wrote(2, 2, "timeout")], forbid=["stale"])
+    writes = [wrote(1, 1), wrote(2, 2, "timeout")]
+    _, cases = judged(lambda *_: values, writes, [read([1], 3)], forbid=["stale"])
 
     assert {case.result for case in cases} == {"passed"}
 
@@ -106,6 +109,7 @@ def test_nothing_passes_without_an_acknowledged_write():
     [
         (read([1], 1.95), ["stale"], []),  # it began before the acknowledgement, and ended after
         (read([1], 2.01), ["stale"], ["stale"]),
+        (read(None, 2.01), ["stale"], ["undecided"]),
         (read([1, 1], 2.01), [], []),
         (read([1, 1], 2.01), ["duplicate"], ["duplicate"]),
         (read([1, 2], 1.85), [], []),
@@ -262,3 +266,17 @@ def test_writes_that_time_out_leave_the_run_undecided():
 
     assert case.result == "error"
     assert "was acknowledged (the last: still running after 0.1 s)" in case.message
+
+
+@pytest.mark.slow
+def test_neither_a_write_nor_an_aimed_fault_is_cut_short(tmp_path):
+    write = ["sh", "-c", "(sleep 0.3; echo $VALUE >>values) &"]
+    workload = {"write": write, "read": ["cat", "values"], "timeout": 60, "stable_for": 0.1}
+    late = {"at": 0, "do": "pause", "seconds": 1, "nodes_from": ["sh", "-c", f"sleep 2; echo {B}"]}
+    plan = Plan.parse({"nodes": 2, "seconds": 1, "workload": workload, "steps": [late]}, tmp_path)
+
+    record = run_processes(plan, lambda _: None)
+
+    record.end_faults(plan.seconds)
+    assert reasons(cases_of(plan, record)) == []
+    assert record.deeds[0].until - record.deeds[0].at == pytest.approx(1, abs=0.5)

@@ -176,7 +176,13 @@ def test_the_result_comes_first_and_our_agents_last():
 
     assert terminal.lstrip().startswith(result)
     for text in (terminal, "\n".join(lines), html(lines, {})):
-        parts = [result, "was 7.0 s, from 3.0 to 10.0 s", "was busy", "partition", "on our agents"]
+        parts = [
+            result,
+            "was at least 7.0 s, from 3.0 to 10.0 s",
+            "was busy",
+            "partition",
+            "on our agents",
+        ]
         assert sorted(parts, key=text.index) == parts
         assert "all agreed" not in text
     assert cases[0].moments == [(1, A), (2, A)]

@@ -60,6 +60,16 @@ def pytest_collection_finish():
     gc.set_threshold(GARBAGE)
 
 
+def pytest_runtest_logstart():
+    """Run a full collection that is nearly due now, rather than among the next test's agents.
+
+    A large simulation leaves millions of objects. Freeing them on a busy machine can take longer
+    than an agent waits for a connection.
+    """
+    if gc.get_count()[2] >= gc.get_threshold()[2] - 2:
+        gc.collect()
+
+
 def pytest_runtest_setup(item):
     """Cases change interfaces and routes, so they must not run in the machine's own network."""
     if item.path.name.endswith("_cases.py") and OWN_NETWORK not in os.environ:

@@ -166,7 +166,7 @@ async def test_an_interrupted_or_killed_run_leaves_no_process_namespace_or_folde
     assert len(inodes) == 4, "three machines and their router"
     for pid in [process.pid, *children]:  # or another test's namespace could get a freed number
         request.addfinalizer(partial(os.close, os.open(f"/proc/{pid}/ns/net", os.O_RDONLY)))
-    assert len(list((scratch / "tmp").iterdir())) == 1
+    assert len(list((scratch / "tmp").iterdir())) == 2, "one for the run, one for a search's logs"
 
     process.send_signal(how)
     await process.communicate()

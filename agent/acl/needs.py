@@ -10,7 +10,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from agent.acl.rights import Need, Rights
-from agent.acl.rules import Policy
+from agent.config.rule_language import Policy
 from agent.model.entries import (
     CheckEntry,
     Deregistration,

@@ -15,7 +15,7 @@ from hmac import compare_digest
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 from agent.acl.rights import ANONYMOUS, AclError, Rights
-from agent.acl.rules import Policy, Rules, parse_rules
+from agent.config.rule_language import Policy, Rules, parse_rules
 from agent.decode import Body
 from agent.logs.lines import Value
 from agent.model.entries import DENIED, NOT_FOUND

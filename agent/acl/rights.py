@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from agent.acl.rules import Policy, Rules, comparable
+from agent.config.rule_language import Policy, Rules, comparable
 from gossip.errors import GossipError
 
 __all__ = ["ANONYMOUS", "MANAGE", "AclError", "Need", "Rights"]

@@ -97,7 +97,7 @@ def _check_rules(context: Context, text: str) -> None:
     """Name the rules that the server would ignore, and refuse them if one is a ``deny``."""
     if not text:
         return
-    from agent.acl.rules import RuleError, parse_rules  # noqa: PLC0415 - slow to import
+    from agent.config.rule_language import RuleError, parse_rules  # noqa: PLC0415 - slow to import
 
     try:
         rules = parse_rules(text)

@@ -12,7 +12,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from agent.acl.rights import MANAGE, AclError, Need, Rights
-from agent.acl.rules import Policy
+from agent.config.rule_language import Policy
 from agent.http.endpoint import Call, Forwards, Reply, Route
 from agent.model.entries import DENIED
 

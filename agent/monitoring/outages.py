@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from agent.acl.needs import may_read
 from agent.acl.rights import Need
-from agent.acl.rules import Policy
+from agent.config.rule_language import Policy
 from agent.model.entries import Status, folded
 from agent.monitoring.conclusions import (
     DATACENTER_PROBLEMS,

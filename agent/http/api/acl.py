@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any
 
 from agent.acl.resolver import RESOLVE_PATH
 from agent.acl.rights import ANONYMOUS, AclError
-from agent.acl.rules import parse_rules
 from agent.config.acl_rules import ROOT_IDS
+from agent.config.rule_language import parse_rules
 from agent.decode import Body
 from agent.http.access import MANAGEMENT, OPEN
 from agent.http.answers import json_text

@@ -6,7 +6,7 @@ from operator import attrgetter
 from typing import Any
 
 from agent.acl.rights import Need, Rights
-from agent.acl.rules import Policy
+from agent.config.rule_language import Policy
 from agent.decode import Body, DecodeError
 from agent.http.access import OPEN, Access, in_path, lists, reads
 from agent.http.answers import row_json

@@ -9,8 +9,8 @@ from urllib.parse import quote, urlencode
 
 from agent.acl.needs import may_read
 from agent.acl.rights import Need, Rights
-from agent.acl.rules import Policy
 from agent.config.blocks import MAX_BODY
+from agent.config.rule_language import Policy
 from agent.forward.messages import RAW_HEADERS
 from agent.http.access import Access, in_path, writes
 from agent.http.answers import json_text

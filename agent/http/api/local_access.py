@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from agent.acl.needs import to_write
 from agent.acl.rights import Need, Rights
-from agent.acl.rules import Policy
+from agent.config.rule_language import Policy
 from agent.decode import Body
 from agent.http.access import Access, own_node
 from agent.http.error_responses import HttpError

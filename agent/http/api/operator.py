@@ -11,7 +11,7 @@ import re
 from typing import TYPE_CHECKING
 
 from agent.acl.rights import Need, Rights
-from agent.acl.rules import Policy
+from agent.config.rule_language import Policy
 from agent.decode import Body
 from agent.http.access import Access
 from agent.http.api.key_operations import KEYRING_PATH, METHODS, error_text, operate

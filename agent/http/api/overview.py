@@ -7,7 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from agent.acl.rights import Need
-from agent.acl.rules import Policy
+from agent.config.rule_language import Policy
 from agent.http.access import own_node, reads
 from agent.http.api.readable import READABLE
 from agent.http.endpoint import Call, Forwards, Methods, Reply, Route

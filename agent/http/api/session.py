@@ -6,7 +6,7 @@ import uuid
 from typing import TYPE_CHECKING, Any
 
 from agent.acl.rights import Need, Rights
-from agent.acl.rules import Policy
+from agent.config.rule_language import Policy
 from agent.decode import Body, DecodeError
 from agent.durations import format_duration, parse_duration
 from agent.http.access import Access

@@ -13,7 +13,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from agent.acl.rights import Need, Rights
-from agent.acl.rules import Policy
+from agent.config.rule_language import Policy
 from agent.events.recent import event_index
 from agent.events.rendering import render_event
 from agent.http.access import Access, authorize, own_node

@@ -15,6 +15,7 @@ from datetime import UTC, datetime
 from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
+from agent.acl.own_tokens import OwnTokens
 from agent.acl.resolver import TokenResolver
 from agent.events.merged_events import BACKLOG
 from agent.events.recent import EventBuffer
@@ -120,6 +121,7 @@ class Agent:
         forwarder: sends requests to those servers.
         cache: their answers to ``?cached`` reads.
         acl: resolves tokens to permissions.
+        own_tokens: the tokens of ``http_tokens``.
         tls: certificates for connections between agents, if configured.
         sync: keeps the catalog in step with `local`.
         absence: announces that this agent is expected back, or holds notifications about it.
@@ -209,6 +211,7 @@ class Agent:
         )
         self.cache = Cache(lambda: self.config.acl_ttl)
         self.acl = TokenResolver(lambda: self.config, lambda: self.serving_store, self.forwarder)
+        self.own_tokens = OwnTokens(config.http_tokens)
         catalog = ForwardedCatalog(self.forwarder, lambda: self.config)
         self.sync = Syncer(
             self.local,

@@ -7,7 +7,7 @@ from typing import NamedTuple
 from agent.config.rule_language import Policy, Rules, comparable
 from gossip.errors import GossipError
 
-__all__ = ["ANONYMOUS", "MANAGE", "AclError", "Need", "Rights"]
+__all__ = ["ALL_NODES", "ANONYMOUS", "MANAGE", "AclError", "Need", "Rights"]
 
 ANONYMOUS = "anonymous"
 """ID of the token for requests without one. It always exists, at first without rules."""
@@ -35,6 +35,7 @@ class Need(NamedTuple):
         return f"{self.resource}:{self.level.name.lower()} on {self.name}"
 
 
+ALL_NODES = Need("node", Policy.READ, tree=True)
 MANAGE = Need("acl", Policy.WRITE)
 """Only management tokens have this permission, whatever the default policy."""
 

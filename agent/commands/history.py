@@ -45,6 +45,10 @@ def run(context: Context) -> int:
             event = f"{rollout['Name']} {short_payload(rollout['Payload'])}".strip()
             state = "finished" if rollout["Finished"] else f"not finished, ID {rollout['ID']}"
             lines.append((rollout["Start"], "-", "rollout", f"{event}: {state}"))
+        for mark in found.get("Events", ()):
+            for token in mark.get("Tokens", ()) if "member" not in query else ():
+                text = f"{mark['Name']}: fired with the token {token}"
+                lines.append((mark["Time"], "-", "event", text))
         lines.sort(key=lambda line: str(line[0]))
         rows = [*begins, *((local_moment(start), *rest) for start, *rest in lines)]
     except (KeyError, TypeError):

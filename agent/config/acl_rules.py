@@ -22,6 +22,7 @@ _CHOICES = {
 
 def acl_problems(config: UncheckedConfig) -> Iterator[tuple[str, str]]:
     """Yield the key and the reason for each setting that cannot be used."""
+    yield from (("http_tokens", problem) for problem in _http_token_problems(config))
     if not config.acl_datacenter:
         return
     if not re.fullmatch(r"[a-z0-9_-]+", config.acl_datacenter):
@@ -37,8 +38,29 @@ def acl_problems(config: UncheckedConfig) -> Iterator[tuple[str, str]]:
         yield "rpc_addr", "Serf's RPC has no tokens and would bypass the ACLs: leave it out"
 
 
+def _http_token_problems(config: UncheckedConfig) -> Iterator[str]:
+    tokens = config.http_tokens
+    if tokens is None:
+        return
+    if config.acl_datacenter:
+        yield (
+            "excludes acl_datacenter, because these tokens would bypass the ACLs that the servers"
+            " keep: use `gossip acl create` instead"
+        )
+    if len({token.name for token in tokens}) < len(tokens):
+        yield "two tokens have the same name"
+    if any(config.secrets.count(token.secret) > 1 for token in tokens):
+        # Other secrets, such as acl_token, are sent to other agents.
+        yield "a token shares its secret with another token or setting: give it its own"
+
+
 def acl_warnings(config: UncheckedConfig) -> Iterator[str]:
     """Yield a warning for each setting that protects or permits less than it seems to."""
+    if config.http_tokens is not None:
+        if config.rpc_addr and not config.rpc_auth:
+            yield "http_tokens do not protect Serf's RPC: set rpc_auth, or leave rpc_addr out"
+        if config.http_config.allow_write_http_from:
+            yield "allow_write_http_from has no effect: with http_tokens, other machines need a token"
     if not config.acl_datacenter:
         if config.acl_default_policy == "deny" or config.acl_master_token:
             yield "ACLs are off, so their settings have no effect: acl_datacenter turns them on"

@@ -33,6 +33,7 @@ class Kind(Enum):
     CHECKS = "tuple[CheckDefinition, ...]"
     WATCHES = "tuple[Plan, ...]"
     RECEIVERS = "tuple[Receiver, ...]"
+    HTTP_TOKENS = "tuple[HttpToken, ...]"
 
 
 @dataclass(slots=True)

@@ -109,7 +109,8 @@ class UncheckedConfig(AgentSettings):
     def secrets(self) -> tuple[str, ...]:
         """The values to redact from all output. Some may be empty."""
         texts = (attrgetter(s.key)(self) for s in DECLARED if s.secret and s.kind is Kind.TEXT)
-        return (*texts, *secrets_in(self.services, self.checks, self.watches, self.notify))
+        tokens = (token.secret for token in self.http_tokens or ())
+        return (*texts, *tokens, *secrets_in(self.services, self.checks, self.watches, self.notify))
 
     @property
     def gossip_keys(self) -> tuple[bytes, ...]:

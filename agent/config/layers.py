@@ -15,6 +15,7 @@ from agent.config.consul_keys import CONSUL_FLAGS, judge, known_keys
 from agent.config.declaration import Kind
 from agent.config.dns import is_dns_key
 from agent.config.files import MAX_FILE, DocumentError, read_document
+from agent.config.http_tokens import http_token
 from agent.config.receivers import usable_receiver
 from agent.config.serf_files import DEFAULTS, WITHOUT_EFFECT, is_serf_file, names_serf, translate
 from agent.config.spellings import SETTINGS
@@ -215,6 +216,8 @@ class Layers:
 
 
 def _has_secret(setting: Setting, value: Any) -> bool:
+    if setting.kind is Kind.HTTP_TOKENS:
+        return False  # the secrets are in files of their own
     if setting.kind in _DEFINITIONS:
         return any(secrets_in(**{setting.key: value}))
     return setting.secret and bool(value)
@@ -280,6 +283,7 @@ _DEFINITIONS: Mapping[Kind, Callable[[Body], Any]] = {
     Kind.CHECKS: check_definition,
     Kind.WATCHES: watch_definition,
     Kind.RECEIVERS: usable_receiver,
+    Kind.HTTP_TOKENS: http_token,
 }
 _DEFINED = frozenset(setting.key for setting in SETTINGS.values() if setting.kind in _DEFINITIONS)
 _FILE_SETTINGS = frozenset(key for key, setting in SETTINGS.items() if setting.file)
@@ -302,6 +306,7 @@ _EXPECTED = {
     Kind.SERVICES: "a list of services",
     Kind.CHECKS: "a list of checks",
     Kind.WATCHES: "a list of watches",
+    Kind.HTTP_TOKENS: "a list of tokens",
     Kind.RECEIVERS: "a list of URLs or receivers",
 }
 

@@ -104,6 +104,7 @@ def parse(argv: Sequence[str], secrets: SecretFlags | None = None) -> AgentConfi
     for text in parsed.list("hcl"):
         layers.add_text(text.encode("utf-8", "surrogateescape"), "hcl", "flag -hcl")
     secrets.files += map(str, layers.secret_files)
+    secrets.files += (token.secret_file for token in layers.values.get("http_tokens", ()))
     layers.add_flags(parsed.values)
     notes = skipped + layers.notes
     if lines := secrets.further_lines.get("notify"):

@@ -32,6 +32,7 @@ from agent.version import PROTOCOL
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from agent.config.http_tokens import HttpToken
     from agent.model.definitions import CheckDefinition, ServiceDefinition
     from agent.model.receivers import Receiver
     from agent.model.watches import Plan
@@ -344,6 +345,13 @@ class AgentSettings:
 
     http_config: HttpConfig = block(
         HttpConfig(), reloadable=True, heading="HTTP interface and Serf's RPC"
+    )
+    http_tokens: tuple[HttpToken, ...] | None = setting(
+        None,
+        "[Tokens that need no server](deploy-from-ci.md), each with `name`, `secret_file` and"
+        " `rules`. If this is set, even to an empty list, clients on other machines need one.",
+        secret=True,
+        reloadable=True,
     )
     limits: Limits = block(Limits(), reloadable=True)
     session_ttl_min: float = setting(

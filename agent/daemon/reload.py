@@ -87,10 +87,16 @@ async def take_over(agent: Agent, config: AgentConfig) -> list[str]:
     old = agent.config
     changed = list(_changed(old, config))
     applied = old.replace(**{key: getattr(config, key) for key in RELOADABLE})
+    restart = [key for key in changed if key.partition(".")[0] not in RELOADABLE]
+    if old.http_tokens is not None and applied.http_tokens is None:
+        # Deleting the file with the last token must not let everybody read.
+        applied = applied.replace(http_tokens=())
+        restart.append("http_tokens")
     agent.local.check_references(applied)
     if (applied.tags, applied.expect_back) != (old.tags, old.expect_back):
         await agent.announce(applied)
     agent.config = applied
+    agent.own_tokens.follow(applied.http_tokens)
     agent.use_certificates(tls)
     agent.local.follow(applied)
     if applied.node_meta != old.node_meta:
@@ -98,7 +104,7 @@ async def take_over(agent: Agent, config: AgentConfig) -> list[str]:
     agent.lan.follow(SeedSettings.of(applied), applied.reconnect_timeout)
     if agent.wan is not None:
         agent.wan.follow(SeedSettings.of(applied, "_wan"), applied.reconnect_timeout_wan)
-    return [key for key in changed if key.partition(".")[0] not in RELOADABLE]
+    return restart
 
 
 def _changed(old: Any, new: Any, prefix: str = "") -> Iterator[str]:

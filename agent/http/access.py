@@ -110,7 +110,10 @@ async def run_authorized(route: Route, call: Call) -> Reply:
 
 async def authorize(access: Access, call: Call, *, local: bool) -> None:
     """Store the token's rights in the call, or raise `AclError`. `local` routes never forward."""
-    rights = await call.agent.acl.rights(call.token, local=local)
+    if call.own_token is not None:
+        rights = call.own_token.rights
+    else:
+        rights = await call.agent.acl.rights(call.token, local=local)
     for need in await access.needs(call, rights) if access.needs else ():
         if not rights.grants(need):
             raise AclError(f"{DENIED}: Missing {need}" if access.explains else DENIED)

@@ -11,7 +11,7 @@ from agent.forward.messages import TOKEN_HEADER, Answer
 from agent.http.access import OPEN
 from agent.http.endpoint import Call
 from agent.http.error_responses import HttpError
-from agent.http.query import blocking, token_of, unquote
+from agent.http.query import blocking, unquote
 from agent.http.reading import WAIT
 from agent.secrets.credentials import digest
 
@@ -90,7 +90,7 @@ async def _key(route: Route, call: Call, target: str) -> str:
 def _fetcher(call: Call, target: str) -> Fetch:
     """Return a function that repeats the request, also after its client has gone."""
     agent, token, from_client, dispatch = call.agent, call.token, call.from_client, call.dispatch
-    headers = {TOKEN_HEADER: token} if token_of(call.parameters, call.headers) else {}
+    headers = {TOKEN_HEADER: token} if call.given_token else {}
 
     async def fetch(index: int, wait: float) -> Answer:
         query = f"&index={index}&wait={wait:.3f}s" if index else ""

@@ -9,6 +9,7 @@ and this agent's own watches. They all pass these steps, in this order:
     redirect to the clean path        yes      -                     -
     blocked endpoints                 yes      if sent for a client  -
     find the route, check the method  yes      yes                   yes
+    admission by ``http_tokens``      yes      -                     -
     origin and network of a write     yes      -                     -
     secret routes need sealing        -        yes                   -
     parse and check the parameters    yes      yes                   yes
@@ -20,7 +21,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import replace
 from functools import partial
 from time import perf_counter
@@ -34,12 +35,13 @@ from agent.forward.forwarder import MovedError, NotSentError, is_leaderless
 from agent.forward.messages import Answer
 from agent.http.access import OPEN, run_authorized
 from agent.http.access_log import redact
+from agent.http.admission import NOT_FORWARDED, admit
 from agent.http.answers import Renderer
 from agent.http.cached import answer_cached, is_cached
 from agent.http.endpoint import EVERY_DATACENTER, NOTHING, Forwards
 from agent.http.error_responses import HttpError, escaped
 from agent.http.guard import Caller, Guard
-from agent.http.query import blocking, check_scope, parse_parameters, repeated_selector, token_of
+from agent.http.query import blocking, check_scope, parse_parameters, repeated_selector
 from agent.http.reading import JITTER, confirm_read, store_of, with_own_name
 from agent.http.routing import Router, Target
 from agent.model.definitions import DefinitionError
@@ -118,9 +120,8 @@ class Dispatcher:
             if caller is not None and call.method == "OPTIONS":
                 return Answer(200, headers=self.router.allow(route))
             route = self.router.check_method(route, call.method)
-            if caller is not None and route.writes:
-                self.guard.check_write(caller, by_get=route.changes_by_get(call.method))
-                call.local = caller.on_this_machine
+            if caller is not None:
+                self._check_client(route, call, caller, target)
             if unsealed and route.secret:
                 return Answer(403, IN_THE_CLEAR.encode())
             if target.query:
@@ -130,8 +131,10 @@ class Dispatcher:
             began = perf_counter()
             try:
                 if name := repeated_selector(target.query, call.parameters, route.combines):
-                    return await self._run_with_repeat(route, call, name)
-                return await self._run(route, call)
+                    answer = await self._run_with_repeat(route, call, name)
+                else:
+                    answer = await self._run(route, call)
+                return self._revocable(answer, call, caller)
             finally:
                 if caller is not None:
                     seconds = perf_counter() - began
@@ -141,6 +144,26 @@ class Dispatcher:
         except Exception:
             log.exception("request failed method=%s url=%s", call.method, redact(call.target))
             return Answer(500, b"Internal error")
+
+    def _check_client(self, route: Route, call: Call, caller: Caller, target: Target) -> None:
+        """Apply ``http_tokens``, and the guard's rules for writes."""
+        if self._agent.config.http_tokens is not None:
+            call.parameters = parse_parameters(target.query) if target.query else {}
+            admit(route, call, caller)
+        if route.writes:
+            by_get = route.changes_by_get(call.method)
+            self.guard.check_write(caller, by_get=by_get, has_token=call.own_token is not None)
+            call.local = caller.on_this_machine
+
+    def _revocable(self, answer: Answer, call: Call, caller: Caller | None) -> Answer:
+        """Make a stream end at the reload that takes its client's access away."""
+        if answer.lines is None or caller is None:
+            return answer
+        if call.own_token is not None:
+            return replace(answer, lines=call.own_token.lease.stream(answer.lines))
+        if caller.on_this_machine:
+            return answer
+        return replace(answer, lines=self._agent.own_tokens.tokenless.stream(answer.lines))
 
     def _checked_target(self, call: Call, caller: Caller | None) -> Target:
         """Parse the request target, and apply the guard's rules for host names and paths."""
@@ -180,7 +203,8 @@ class Dispatcher:
             (route.blocks and call.waits) or (route.waits and route.waits(call))
         ):
             with self._gate.blocking_slot():
-                return await self._serve(route, call)
+                async with call.own_token.lease.held() if call.own_token else nullcontext():
+                    return await self._serve(route, call)
         if not route.writes:
             return await self._serve(route, call)
         # A write runs to completion even if its client disconnects.
@@ -232,7 +256,7 @@ class Dispatcher:
             ):
                 return answer
             await (store_of(call).confirm() if route.writes else confirm_read(call))
-        has_acls = self._agent.config.acl_datacenter
+        has_acls = self._agent.config.acl_datacenter or call.own_token
         reply = await (run_authorized(route, call) if has_acls else route.handler(call))
         if reply.lines is not None:
             return Answer(200, headers=reply.headers, lines=reply.lines)
@@ -290,6 +314,8 @@ class Dispatcher:
         return None
 
     async def _forward(self, route: Route, call: Call, datacenter: str, server: str = "") -> Answer:
+        if call.own_token is not None:
+            raise AclError(NOT_FORWARDED)
         wait = route.waits(call) if route.waits else 0.0
         if route.blocks:
             query = blocking(call.parameters)  # rejects invalid parameters before forwarding
@@ -338,7 +364,7 @@ class Dispatcher:
         needs_token = reads_token and call.token not in {"", ANONYMOUS}
         if self._agent.config.acl_datacenter and (route.has_tokens or needs_token):
             raise AclError(NEEDS_TLS)
-        if token_of(call.parameters, call.headers) and not self._warned_about_dropped_token:
+        if call.given_token and not self._warned_about_dropped_token:
             self._warned_about_dropped_token = True
             log.warning("%s", UNVERIFIED_SERVERS)
 

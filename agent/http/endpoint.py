@@ -18,6 +18,7 @@ if TYPE_CHECKING:
         Sequence,
     )
 
+    from agent.acl.own_tokens import OwnToken
     from agent.acl.rights import Rights
     from agent.agent import Agent
     from agent.forward.messages import Answer
@@ -130,6 +131,7 @@ class Call:
         paced: set with `matches`. Runs the work that applies it; see `agent.http.filters.pacing`.
         rights: the rights of the request's token; None while ACLs are off.
         shows: the predicate for items that the token may see; None allows all.
+        own_token: the one of ``http_tokens`` that the client was admitted with.
         dispatch: answers another request, as the listener of this one would.
     """
 
@@ -147,14 +149,19 @@ class Call:
     paced: Paced | None = None
     rights: Rights | None = None
     shows: Callable[[Any], bool] | None = None
+    own_token: OwnToken | None = None
     monitor: Monitor = field(init=False)
     dispatch: Callable[[Call], Awaitable[Answer]] = field(init=False)
 
     @property
+    def given_token(self) -> str:
+        """The client's token, to store or forward. It is never the secret of `own_token`."""
+        return "" if self.own_token else token_of(self.parameters, self.headers)
+
+    @property
     def token(self) -> str:
         """The effective token. ``acl_token`` is the default, except for forwarded requests."""
-        given = token_of(self.parameters, self.headers)
-        return given or ("" if self.hops else self.agent.config.acl_token)
+        return self.given_token or ("" if self.hops else self.agent.config.acl_token)
 
     @property
     def waits(self) -> bool:

@@ -82,11 +82,13 @@ class Caller:
         remote: the client's IP address; None on a Unix socket.
         local: our IP address on this connection; None on a Unix socket.
         headers: the request headers, with case-insensitive keys.
+        over_tls: the connection is TLS. No header can claim this.
     """
 
     remote: str | None
     local: str | None
     headers: Mapping[str, str]
+    over_tls: bool = False
 
     @property
     def on_this_machine(self) -> bool:
@@ -195,10 +197,11 @@ class Guard:
         if path.startswith(self._blocked):
             raise HttpError(403, BLOCKED_BY.format(node=node) if node else BLOCKED)
 
-    def check_write(self, caller: Caller, *, by_get: bool = False) -> None:
+    def check_write(self, caller: Caller, *, by_get: bool = False, has_token: bool = False) -> None:
         """Reject a write from another site or network.
 
         `by_get` marks a write made with GET, which any page can make a browser send.
+        `has_token` marks a client with one of ``http_tokens``, which may be in any network.
 
         Raises:
             HttpError: 403.
@@ -208,7 +211,7 @@ class Guard:
             raise HttpError(403, CROSS_SITE)
         # A proxy on the Unix socket counts as coming from loopback.
         sender = _LOOPBACK if caller.remote is None else caller.remote
-        if not caller.on_this_machine and not self._is_listed(sender):
+        if not (has_token or caller.on_this_machine or self._is_listed(sender)):
             header = proxy_header(headers)
             text = PROXIED.format(header=header, proxy=sender) if header else NOT_LOCAL
             raise HttpError(403, text)

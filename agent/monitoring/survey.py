@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import quote
 
 from agent.acl.needs import may_read
+from agent.acl.rights import ALL_NODES
 from agent.decode import Body
 from agent.forward.forwarder import is_leaderless
 from agent.model.entries import Status
@@ -174,8 +175,10 @@ class Survey:
         # The agent's master token is valid only here, and must not leave this agent.
         stays_here = bool(master) and compare_digest(digest(token), digest(master))
         sent = "" if stays_here or not can_be_sent(token) else token
+        # Without ACLs, the rights are those of ``http_tokens``, which no server applies.
+        is_own_token = sent == token and bool(self._agent.config.acl_datacenter)
         await asyncio.gather(
-            self._add_catalog(report, sent, deadline, is_own_token=sent == token),
+            self._add_catalog(report, sent, deadline, is_own_token=is_own_token),
             self._add_federation(report, sent, deadline),
         )
         if began_at >= reader.last_at:  # a later report may have overtaken this one
@@ -212,9 +215,15 @@ class Survey:
             if self._agent.config.server:
                 report.federation = self.federation(report.rights)
             elif any(server.ours for server in self._servers.of(self._servers.datacenter)):
+                self._check_federation_readable(report.rights)
                 report.federation = await self._ask_federation(token, deadline)
         except GossipError as error:
             report.federation_error = shorten(str(error), MAX_ERROR)
+
+    def _check_federation_readable(self, rights: Rights | None) -> None:
+        """Without ACLs a server names all nodes, so ask it only for a token that may read all."""
+        if rights and not self._agent.config.acl_datacenter and not rights.grants(ALL_NODES):
+            raise GossipError("the token may not read all nodes")
 
     async def _ask_catalog(self, token: str, deadline: float) -> CatalogFacts:
         own = self._agent.config.node_name

@@ -21,7 +21,7 @@ from agent.http.endpoint import Call, Methods, Reply, Route, Rows
 from agent.http.error_responses import HttpError
 from agent.http.filters.fields import CHECK
 from agent.http.guard import proxy_header
-from agent.http.query import parse_truth, token_of
+from agent.http.query import parse_truth
 from agent.local.maintenance import maintain_node
 from agent.model.definitions import check_definition, status_of
 from agent.model.entries import Status
@@ -67,7 +67,7 @@ async def register(call: Call) -> Reply:
     definition = check_definition(body)
     body.refuse_unknown()
     check_scripts(call, [definition])
-    token = definition.token or token_of(call.parameters, call.headers)
+    token = definition.token or call.given_token
     await call.agent.local.register_check(replace(definition, token=token))
     await call.agent.sync.wait_synced()
     return Reply()
@@ -109,7 +109,7 @@ async def maintenance(call: Call) -> Reply:
         call.agent.local,
         enable=enable,
         reason=reason_of(call),
-        token=token_of(call.parameters, call.headers),
+        token=call.given_token,
     )
     if seconds or not enable:
         await call.agent.absence.hold(seconds)

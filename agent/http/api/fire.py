@@ -24,12 +24,12 @@ from agent.events.selectors import FILTERS, MEMBER_SELECTORS
 from agent.forward.forwarder import NO_SERVERS
 from agent.forward.messages import TOKEN_HEADER
 from agent.http.access import in_path, writes
+from agent.http.admission import record_firing
 from agent.http.answers import to_json
 from agent.http.api.fire_options import fire_options, prepare_fire
 from agent.http.api.fire_selection import Selection, may_read, select
 from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
 from agent.http.error_responses import HttpError, TooLargeError
-from agent.http.query import token_of
 from agent.http.unsupported import REMOTE_EXEC
 from agent.overload import BusyError
 from gossip.errors import GossipError, LimitError
@@ -103,6 +103,8 @@ async def fire(call: Call) -> Reply:
         if options.receipts:
             _reserve_receipts(call, slots, selection.awaited if selection else 1)
         fired = await _fire_here(call, options, payload, selection)
+        if not fired.repeat:
+            record_firing(call, fired.event.id)
         owing = _owing(call, fired) if fired.repeat and (selection or options.receipts) else None
         if selection and owing is not None:
             selection = selection.without(await _excluded(call, fired), owing)
@@ -335,7 +337,7 @@ async def _datacenters(call: Call, deadline: float) -> list[str]:
 
 async def _again(call: Call, method: str, target: str) -> Answer:
     """Dispatch another request with the client's token and body."""
-    headers = {TOKEN_HEADER: call.token} if token_of(call.parameters, call.headers) else {}
+    headers = {TOKEN_HEADER: call.token} if call.given_token else {}
     again = Call(
         call.agent, method, target, headers, call.read_body,
         hops=call.hops, from_client=call.from_client,

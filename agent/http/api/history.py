@@ -37,7 +37,10 @@ async def history(call: Call) -> Reply:
     entries = await listed(tracker, since, visible_members(call), call.get("member"))
     events = [
         {"Name": name, "Time": timestamp(at), "Count": count}
-        for name, at, count in sorted(tracker.ledger.marks.values(), key=lambda mark: mark.at)
+        | ({"Tokens": tokens} if tokens else {})
+        for name, at, count, tokens in sorted(
+            tracker.ledger.marks.values(), key=lambda mark: mark.at
+        )
         if at // 60 >= since // 60
         if rights is None or rights.management or rights.reads("event", name)
     ]

@@ -6,8 +6,7 @@ import asyncio
 from functools import partial
 from typing import TYPE_CHECKING
 
-from agent.acl.rights import Need
-from agent.config.rule_language import Policy
+from agent.acl.rights import ALL_NODES
 from agent.http.access import own_node, reads
 from agent.http.api.readable import READABLE
 from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
@@ -23,7 +22,6 @@ __all__ = ["pool_of", "report_for", "routes", "visible_members"]
 
 SLICE = 256
 """Coordinates per turn of the event loop."""
-_ALL_NODES = Need("node", Policy.READ, tree=True)
 
 
 def routes() -> tuple[Route, ...]:
@@ -84,6 +82,6 @@ def pool_of(call: Call) -> Pool:
 
 def visible_members(call: Call) -> Shows:
     """Return the test for the members that the token may read; None if it may read all."""
-    if call.rights is None or call.rights.grants(_ALL_NODES):
+    if call.rights is None or call.rights.grants(ALL_NODES):
         return None
     return partial(call.rights.reads, "node")

@@ -13,6 +13,7 @@ from agent.events.rendering import render_receipt
 from agent.events.rollouts.steps import Steps, UsedIdError, recall
 from agent.events.selectors import FILTERS, MEMBER_SELECTORS
 from agent.http.access import in_path, lists, writes
+from agent.http.admission import record_firing
 from agent.http.api.fire_options import read_selection
 from agent.http.api.fire_selection import matching, may_read, require_node_read
 from agent.http.endpoint import Call, Methods, Reply, Route
@@ -113,12 +114,16 @@ async def _take(call: Call, body: Body) -> dict[str, Any]:
     steps = Steps(agent.cluster, sender, agent.rollouts, event, body.unsigned("Age"))
     match body.text("Step"):
         case "start":
-            return {"Age": await steps.start()}
+            age = await steps.start()
+            record_firing(call, ident, "start")
+            return {"Age": age}
         case "look":
             return await _look(call, steps, body)
         case "send":
             kind = Step.ABSENT if body.truth("Absent") else Step.TURN
-            return {"Repeats": await steps.send(members, kind)}
+            repeats = await steps.send(members, kind)
+            record_firing(call, ident, "send")
+            return {"Repeats": repeats}
         case "stop":
             await steps.stop(body.unsigned("Failures"))
             return {}

@@ -18,7 +18,7 @@ from agent.http.api.local_access import (
 from agent.http.endpoint import Call, Methods, Reply, Route, Rows
 from agent.http.error_responses import HttpError
 from agent.http.filters.fields import SERVICE
-from agent.http.query import parse_truth, token_of
+from agent.http.query import parse_truth
 from agent.local.maintenance import UnknownServiceError, maintain_service
 from agent.model.definitions import service_definition
 
@@ -55,7 +55,7 @@ async def register(call: Call) -> Reply:
     body.refuse_unknown()
     replace_checks = _replaces_checks(call)
     check_scripts(call, definition.checks)
-    if token := definition.token or token_of(call.parameters, call.headers):
+    if token := definition.token or call.given_token:
         definition = replace(
             definition,
             token=token,
@@ -94,7 +94,7 @@ async def maintenance(call: Call) -> Reply:
             call.rest,
             enable=enable,
             reason=reason_of(call),
-            token=token_of(call.parameters, call.headers),
+            token=call.given_token,
         )
     except UnknownServiceError as error:
         raise HttpError(404, str(error)) from None

@@ -47,6 +47,8 @@ class Mark(NamedTuple):
     name: str
     at: float
     events: int
+    tokens: tuple[str, ...] = ()
+    """The names of those ``http_tokens`` that fired such an event through this agent."""
 
 
 @dataclass(slots=True, eq=False)

@@ -19,6 +19,7 @@ from agent.monitoring.incidents.stored import (
     append,
     entry_line,
     line,
+    mark_line,
 )
 from gossip.system.files import write_private
 
@@ -83,15 +84,21 @@ class Ledger:
         self.put(entry := Entry(key, Kind.NOT_SEEN, "", start, end, subject=why))
         return entry
 
-    def mark(self, name: str) -> None:
-        """Count a user event that arrives now."""
+    def mark(self, name: str, *, token: str = "") -> None:
+        """Count a user event that arrives now, or else note the name of the `token` that fired one."""
         at = self._machine.wall()
         key = name, at // 60
-        if old := self.marks.get(key):
-            self.marks[key] = self._unsaved_marks[key] = Mark(name, old.at, old.events + 1)
+        old = self.marks.get(key)
+        _, first_at, events, tokens = old or Mark(name, at, 0)
+        if not token:
+            events += 1
+        elif token not in tokens:
+            tokens = (*tokens, token)
+        new = Mark(name, first_at, events, tokens)
+        self.marks[key] = self._unsaved_marks[key] = new
+        if old and old.tokens == tokens:
             return
-        self.marks[key] = self._unsaved_marks[key] = Mark(name, at, 1)
-        self._mark_bytes += _mark_size(name)
+        self._mark_bytes += _mark_size(new) - (_mark_size(old) if old else 0)
         if self._mark_bytes > MAX_MARK_BYTES:
             if self.horizon.marks <= self.horizon.entries:
                 log.warning("the history drops its oldest event marks bytes=%d", MAX_MARK_BYTES)
@@ -125,7 +132,7 @@ class Ledger:
     def _drop_mark(self, key: tuple[str, float]) -> None:
         mark = self.marks.pop(key)
         self._unsaved_marks.pop(key, None)
-        self._mark_bytes -= _mark_size(mark.name)
+        self._mark_bytes -= _mark_size(mark)
         self.horizon, self._file_bytes = self.horizon._replace(marks=mark.at), 0
 
     def _keep(self, entry: Entry, text: bytes) -> None:
@@ -161,7 +168,7 @@ class Ledger:
         for entry, text in stored.entries.values():
             self._keep(entry, text)
         self.marks = {(mark.name, mark.at // 60): mark for mark in stored.marks}
-        self._mark_bytes = sum(_mark_size(name) for name, _ in self.marks)
+        self._mark_bytes = sum(map(_mark_size, self.marks.values()))
         if stored.damaged or stored.ending is Gap.DAMAGED:
             log.warning("the history is damaged; the loss is marked path=%s", Value(path))
         elif stored.is_current:
@@ -202,7 +209,7 @@ class Ledger:
             work = partial(append, self._path, data, self._file_bytes, sync=has_entries)
             self._file_bytes += len(data)
         else:
-            marks = (line("mark", mark) for mark in self.marks.values())
+            marks = (mark_line(mark) for mark in self.marks.values())
             head = HEADER, line("horizon", self.horizon)
             data = b"".join((*head, *self._lines.values(), *marks, line(ending, seen)))
             work, self._file_bytes = partial(write_private, self._path, data), len(data)
@@ -223,7 +230,7 @@ class Ledger:
 
     def _encode(self) -> bytes:
         """Return the lines of what has changed, and enforce the size."""
-        lines = [line("mark", mark) for mark in self._unsaved_marks.values()]
+        lines = [mark_line(mark) for mark in self._unsaved_marks.values()]
         for entry in list(self._unsaved.values()):
             lines.append(entry_line(entry))
             self._keep(entry, lines[-1])
@@ -262,6 +269,6 @@ class Ledger:
             self.put(entry)
 
 
-def _mark_size(name: str) -> int:
+def _mark_size(mark: Mark) -> int:
     """Return no less than the length of a mark's line."""
-    return len(json.dumps(name)) + 50
+    return len(json.dumps(mark.name)) + sum(len(token) + 5 for token in mark.tokens) + 50

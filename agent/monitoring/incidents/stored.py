@@ -4,11 +4,12 @@ The first line is ``gossip-history 2``. Each other line is a CRC-32 in hex, a sp
 
     ["horizon", [entries, why, marks]]    comes first
     ["entry", {...}]                      replaces the earlier entry with that number
-    ["mark", [name, at, events]]          replaces the earlier mark of that name and minute
+    ["mark", [name, at, events, tokens]]  replaces the earlier mark of that name and minute
     ["seen", at], ["stopped", at]         all up to this time is above; ends each write
 
 So whatever is cut off or damaged lies between two known times, and becomes a gap.
 Version 1 lacks the kind `missing`, and the fields of an entry from `side` on.
+A mark without tokens has only three items, as in version 1.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ from gossip.swim.evidence import Change, Probe, State, Tcp, Way
 if TYPE_CHECKING:
     from pathlib import Path
 
-__all__ = ["HEADER", "MAX_FILE_BYTES", "Stored", "append", "entry_line", "line"]
+__all__ = ["HEADER", "MAX_FILE_BYTES", "Stored", "append", "entry_line", "line", "mark_line"]
 
 VERSION = 2
 HEADER = b"gossip-history %d\n" % VERSION
@@ -40,6 +41,11 @@ def line(kind: str, value: object) -> bytes:
     """Encode one record."""
     data = json.dumps([kind, value], separators=(",", ":")).encode()
     return b"%08x %s\n" % (crc32(data), data)
+
+
+def mark_line(mark: Mark) -> bytes:
+    """Encode a mark."""
+    return line("mark", mark if mark.tokens else mark[:-1])
 
 
 def entry_line(entry: Entry) -> bytes:
@@ -109,7 +115,8 @@ class Stored:
             entry = _entry(value)
             self.entries[entry.number] = entry, text
         elif kind == "mark":
-            self.marks.append(Mark(*value))
+            mark = Mark(*value)
+            self.marks.append(mark._replace(tokens=tuple(mark.tokens)))
         elif kind == "horizon":
             self.horizon = Horizon(value[0], Gap(value[1]), value[2])
             self.seen = self.horizon.entries

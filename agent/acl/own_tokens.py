@@ -1,0 +1,113 @@
+"""The tokens of ``http_tokens`` that are in force, and the end of their requests at a reload."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import aclosing, asynccontextmanager
+from typing import TYPE_CHECKING
+
+from agent.acl.rights import AclError, Rights
+from agent.config.rule_language import parse_rules
+from agent.model.entries import DENIED, NOT_FOUND
+from agent.secrets.credentials import digest
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, AsyncIterator, Sequence
+
+    from agent.config.http_tokens import HttpToken
+
+__all__ = ["Lease", "OwnToken", "OwnTokens"]
+
+REVOKED = (
+    f"{DENIED}: the token was revoked or changed during this request, which may have taken effect"
+)
+
+
+class Lease:
+    """A permission to keep requests open, until it is revoked."""
+
+    def __init__(self) -> None:
+        self._is_revoked = False
+        self._waits: set[asyncio.Timeout] = set()
+
+    def revoke(self) -> None:
+        """Interrupt all holders. Idempotent."""
+        self._is_revoked = True
+        while self._waits:
+            self._waits.pop().reschedule(0)
+
+    def check(self) -> None:
+        """Raise `AclError` if the lease is revoked."""
+        if self._is_revoked:
+            raise AclError(REVOKED)
+
+    @asynccontextmanager
+    async def held(self) -> AsyncIterator[None]:
+        """Run a block, which a revocation interrupts with `AclError`."""
+        self.check()
+        wait = asyncio.timeout(None)
+        try:
+            async with wait:
+                self._waits.add(wait)
+                yield
+        except TimeoutError:
+            if not wait.expired():
+                raise
+        finally:
+            self._waits.discard(wait)
+        self.check()
+
+    async def stream(self, lines: AsyncGenerator[str]) -> AsyncGenerator[str]:
+        """Pass lines on until the revocation."""
+        async with aclosing(lines):
+            while True:
+                try:
+                    async with self.held():
+                        line = await anext(lines, None)
+                except AclError:
+                    return
+                if line is None:
+                    return
+                yield line
+                del line  # the next one may be long in coming
+
+
+class OwnToken:
+    """One token in force. What its rules do not name is denied."""
+
+    def __init__(self, definition: HttpToken) -> None:
+        self.definition = definition
+        self.rights = Rights(parse_rules(definition.rules), allow=False)
+        self.lease = Lease()
+
+
+class OwnTokens:
+    """The tokens of one agent.
+
+    Attributes:
+        tokenless: held by the streams of other machines while no token is required.
+    """
+
+    def __init__(self, definitions: Sequence[HttpToken] | None) -> None:
+        self.tokenless = Lease()
+        self._by_digest: dict[bytes, OwnToken] = {}
+        self.follow(definitions)
+
+    def follow(self, definitions: Sequence[HttpToken] | None) -> None:
+        """Apply the setting. A token that has changed in any way is revoked and made anew."""
+        if definitions is None:
+            return
+        self.tokenless.revoke()
+        old = {token.definition: token for token in self._by_digest.values()}
+        self._by_digest = {
+            digest(one.secret): old.pop(one, None) or OwnToken(one) for one in definitions
+        }
+        for token in old.values():
+            token.lease.revoke()
+
+    def find(self, secret: str) -> OwnToken:
+        """Return the token with this secret, or raise `AclError`."""
+        token = self._by_digest.get(digest(secret))
+        if token is None:
+            raise AclError(NOT_FOUND)
+        return token

@@ -56,11 +56,8 @@ def _http_token_problems(config: UncheckedConfig) -> Iterator[str]:
 
 def acl_warnings(config: UncheckedConfig) -> Iterator[str]:
     """Yield a warning for each setting that protects or permits less than it seems to."""
-    if config.http_tokens is not None:
-        if config.rpc_addr and not config.rpc_auth:
-            yield "http_tokens do not protect Serf's RPC: set rpc_auth, or leave rpc_addr out"
-        if config.http_config.allow_write_http_from:
-            yield "allow_write_http_from has no effect: with http_tokens, other machines need a token"
+    if config.http_tokens is not None and config.http_config.allow_write_http_from:
+        yield "allow_write_http_from has no effect: with http_tokens, other machines need a token"
     if not config.acl_datacenter:
         if config.acl_default_policy == "deny" or config.acl_master_token:
             yield "ACLs are off, so their settings have no effect: acl_datacenter turns them on"

@@ -6,6 +6,7 @@ The rules of an admitted token are then checked by `agent.http.access`, like tho
 from __future__ import annotations
 
 import logging
+from functools import partial
 from typing import TYPE_CHECKING
 
 from agent.acl.rights import AclError
@@ -16,6 +17,9 @@ from agent.logs.lines import Value
 from agent.model.entries import DENIED
 
 if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from agent.acl.own_tokens import Lease
     from agent.http.endpoint import Call, Route
     from agent.http.guard import Caller
 
@@ -50,11 +54,18 @@ def admit(route: Route, call: Call, caller: Caller) -> None:
         if not (is_local or caller.over_tls):  # first, so that plain HTTP confirms no guess
             raise AclError(NEEDS_HTTPS)
         call.own_token = call.agent.own_tokens.find(secret)
+        call.read_body = partial(_read_body, call.own_token.lease, call.read_body)
         if route.access is OPEN and route.path not in FOR_ANY_TOKEN:
             raise AclError(NO_RULE)
     is_elsewhere = not set(call.all("dc")) <= {"", call.agent.config.datacenter}
     if is_elsewhere or route.forwards not in _ANSWERED_HERE:
         raise AclError(NOT_FORWARDED)
+
+
+async def _read_body(lease: Lease, read: Callable[[int], Awaitable[bytes]], limit: int) -> bytes:
+    """Keep a slow upload from taking effect after its token is revoked."""
+    async with lease.held():
+        return await read(limit)
 
 
 def record_firing(call: Call, ident: str, step: str = "") -> None:

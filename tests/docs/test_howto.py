@@ -142,6 +142,22 @@ HOW_TOS = [
         shows={"gossip event": "1 handled", "cat installed-version": "v2"},
     ),
     HowTo(
+        "deploy-from-ci",
+        "Set it up",
+        shows={
+            "gossip event": "web-1 handled",
+            "gossip receipts": "v2",
+            "! gossip event": "Permission denied",
+            "! curl": "needs one of http_tokens",
+            "cat installed-version": "v2",
+            "gossip history": "deploy: fired with the token ci",
+        },
+        after="! gossip event reboot\n"
+        "! curl --noproxy '*' --cacert $CONSUL_CACERT $CONSUL_HTTP_ADDR/v1/agent/members\n"
+        "# on 10.0.0.1\nunset CONSUL_HTTP_ADDR CONSUL_HTTP_TOKEN_FILE\n"
+        "cat installed-version\ngossip history\n",
+    ),
+    HowTo(
         "monitoring",
         "Members",
         before=PAIR,

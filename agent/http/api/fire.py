@@ -103,8 +103,7 @@ async def fire(call: Call) -> Reply:
         if options.receipts:
             _reserve_receipts(call, slots, selection.awaited if selection else 1)
         fired = await _fire_here(call, options, payload, selection)
-        if not fired.repeat:
-            record_firing(call, fired.event.id)
+        _record(call, fired)
         owing = _owing(call, fired) if fired.repeat and (selection or options.receipts) else None
         if selection and owing is not None:
             selection = selection.without(await _excluded(call, fired), owing)
@@ -168,6 +167,11 @@ async def _fire_here(
         )
         # All parts are fired, also if the client stops waiting.
         return await (asyncio.shield(firing) if more else firing)
+
+
+def _record(call: Call, fired: Fired) -> None:
+    if not fired.repeat:
+        record_firing(call, fired.event.id)
 
 
 def _filters(call: Call) -> dict[str, str]:

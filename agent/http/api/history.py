@@ -36,7 +36,8 @@ async def history(call: Call) -> Reply:
     since = now - seconds
     entries = await listed(tracker, since, visible_members(call), call.get("member"))
     events = [
-        {"Name": name, "Time": timestamp(at), "Count": count}
+        # A token may have fired an event that did not arrive here in that minute.
+        {"Name": name, "Time": timestamp(at), "Count": count or 1}
         | ({"Tokens": tokens} if tokens else {})
         for name, at, count, tokens in sorted(
             tracker.ledger.marks.values(), key=lambda mark: mark.at

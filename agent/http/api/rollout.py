@@ -83,7 +83,7 @@ async def plan(call: Call) -> Reply:
         {
             "Members": members,
             "Unknown": sorted(unknown),
-            "Agent": cluster.config.name,
+            "Agent": cluster.config.name if may_read(call, cluster.config.name) else "",
             "Failures": known.failures if known else 0,
         }
     )

@@ -15,7 +15,9 @@ __all__ = ["FORMATS", "MAX_FILE", "DocumentError", "config_files", "read_documen
 FORMATS = ("json", "hcl")
 MAX_FILE = 4 * 1024 * 1024
 """Size limit in bytes, far above any real configuration."""
-_LISTS = frozenset({"checks", "notify", "paths", "segments", "services", "upstreams", "watches"})
+_LISTS = frozenset(
+    {"checks", "http_tokens", "notify", "paths", "segments", "services", "upstreams", "watches"}
+)
 """Keys that keep a list of one object. Elsewhere it is unwrapped, as in Consul."""
 
 

@@ -249,3 +249,7 @@ def test_a_mistake_is_refused_without_showing_the_secret(tmp_path, mistake, reas
     with pytest.raises(AgentConfigError, match=reason) as caught:
         configured(tmp_path, **{"content": CI.secret.encode()} | mistake)
     assert "secret-of" not in str(caught.value)
+
+
+def test_an_empty_list_still_requires_a_token(tmp_path):
+    assert configured(tmp_path, b"", copies=0).http_tokens == ()

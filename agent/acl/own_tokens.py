@@ -100,7 +100,7 @@ class OwnTokens:
         self.tokenless.revoke()
         old = {token.definition: token for token in self._by_digest.values()}
         self._by_digest = {
-            digest(one.secret): old.pop(one, None) or OwnToken(one) for one in definitions
+            digest(one.secret): old.pop(one) if one in old else OwnToken(one) for one in definitions
         }
         for token in old.values():
             token.lease.revoke()

@@ -18,7 +18,7 @@ from agent.http.dispatcher import Dispatcher
 from agent.http.endpoint import Call
 from agent.http.gate import GateLimits
 from agent.http.guard import Caller
-from agent.http.listener import Listener, local_ip, remote_ip
+from agent.http.listener import ACCEPTED, Listener, local_ip, remote_ip
 from agent.http.sending import BASE_HEADERS, TEXT, send_lines
 from agent.net.listeners import listen_unix, remove_socket, serve
 from agent.overload import BusyError
@@ -113,7 +113,8 @@ class HttpServer(Listener):
         call = Call(
             self._agent, request.method, request.raw_path, headers, self._body_reader(request)
         )
-        caller = Caller(remote_ip(request), local_ip(request), headers)
+        over_tls = request.get_extra_info(ACCEPTED) is not None  # only `tls_layer` sets it
+        caller = Caller(remote_ip(request), local_ip(request), headers, over_tls)
         answer = await self.dispatcher.dispatch(call, caller)
         if answer.lines is not None:
             return await self._send_lines(request, answer.lines, answer.headers)

@@ -67,7 +67,7 @@ class Ports:
         flag="dns-port",
         value="port",
     )
-    https: int = setting(-1, "Only reported: no HTTPS is served.")
+    https: int = setting(-1, "Port of the HTTPS interface. Needs `cert_file`.")
     rpc: int = setting(-1, "Only reported: Serf's RPC listens at `rpc_addr`.")
 
 
@@ -78,6 +78,12 @@ class Addresses:
     http: str = setting(
         "",
         "IP addresses or `unix:///path` for the HTTP interface, separated by spaces.",
+        default_text="-client",
+        normalise=bound_places,
+    )
+    https: str = setting(
+        "",
+        "IP addresses for HTTPS, separated by spaces.",
         default_text="-client",
         normalise=bound_places,
     )

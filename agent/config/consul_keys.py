@@ -33,10 +33,8 @@ WITHOUT_EFFECT: Mapping[str, tuple[str, ...]] = {
     "no HTTPS, gRPC or Consul RPC is served": (
         "addresses.grpc",
         "addresses.grpc_tls",
-        "addresses.https",
         "ports.grpc",
         "ports.grpc_tls",
-        "ports.https",
         "ports.rpc",
         "rpc",
         "tls.grpc",

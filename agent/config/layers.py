@@ -43,7 +43,7 @@ _BLOCKS = frozenset(
     for end, character in enumerate(key)
     if character == "."
 )
-_UNSERVED = ("ports.https", "ports.rpc")
+_UNSERVED = ("ports.rpc",)
 """Settings that are reported and otherwise do nothing."""
 _DOTTED = "telemetry.disable_compat_1.9"
 """The only key whose own name contains a dot."""

@@ -6,7 +6,9 @@ response carries the security headers for browsers.
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
+import logging
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -20,7 +22,7 @@ from agent.http.gate import GateLimits
 from agent.http.guard import Caller
 from agent.http.listener import Listener, local_ip, remote_ip
 from agent.http.sending import BASE_HEADERS, TEXT, send_lines
-from agent.net.listeners import listen_unix, remove_socket, serve
+from agent.net.listeners import listen_tcp, listen_unix, remove_socket, serve
 from agent.overload import BusyError
 
 if TYPE_CHECKING:
@@ -34,6 +36,8 @@ if TYPE_CHECKING:
     from agent.monitoring.monitor import Monitor
 
 __all__ = ["HttpServer"]
+
+log = logging.getLogger(__name__)
 
 
 class HttpServer(Listener):
@@ -88,9 +92,45 @@ class HttpServer(Listener):
                     continue
                 await self._listen_tcp(bind, config.ports.http, v6_only=v6_only)
                 self._monitor.http_port = self.addresses[0][1]
+            if config.ports.https >= 0:
+                await self._listen_https()
         except BaseException:
             await self.close()
             raise
+
+    async def _listen_https(self) -> None:
+        """Serve HTTPS behind the same gate. Problems only warn: older releases ignored the port."""
+        config = self._agent.config
+        if not config.tls.cert_file:
+            log.warning("ports.https has no effect without cert_file and key_file")
+            return
+        from agent.http.tls_layer import TlsLayer  # noqa: PLC0415 - only needed with TLS
+
+        def make_protocol() -> asyncio.Protocol:
+            tls = self._agent.tls
+            if tls is None or tls.incoming is None:  # a reload removed the certificate
+                return asyncio.Protocol()
+            return TlsLayer(
+                tls.incoming,
+                self._make_protocol,
+                lambda why: log.debug("handshake failed error=%s", why),
+            )
+
+        ips = [
+            ip
+            for ip in (config.addresses.https or config.client_addr).split()
+            if not ip.startswith(UNIX)
+        ]
+        for ip in ips:
+            try:
+                sock = listen_tcp(
+                    ip, config.ports.https, v6_only=any(":" not in one for one in ips)
+                )
+            except (OSError, ValueError) as error:
+                log.warning("cannot bind ports.https: %s", error)
+                continue
+            self._sockets.append(await serve(lambda: self.gate(make_protocol), sock))
+            log.info("HTTPS listens address=%s port=%d", *sock.getsockname()[:2])
 
     async def _listen_on(self, sock: socket.socket, path: Path) -> None:
         self._paths.append(path)

@@ -127,9 +127,9 @@ class Gate:
         self._blocked: set[asyncio.Task[object] | None] = set()
         self._by_transport: dict[asyncio.BaseTransport, Connection] = {}
 
-    def __call__(self) -> Connection:
+    def __call__(self, make_protocol: Callable[[], asyncio.Protocol] | None = None) -> Connection:
         """Make the protocol of a connection that was just accepted."""
-        return Connection(self)
+        return Connection(self, make_protocol)
 
     def __len__(self) -> int:
         return len(self._by_transport)
@@ -277,6 +277,7 @@ class Connection(asyncio.Protocol):
         "_gate",
         "_inner",
         "_loop",
+        "_make_protocol",
         "_paused",
         "_receive_at",
         "_silent",
@@ -292,7 +293,10 @@ class Connection(asyncio.Protocol):
 
     transport: asyncio.Transport
 
-    def __init__(self, gate: Gate) -> None:
+    def __init__(
+        self, gate: Gate, make_protocol: Callable[[], asyncio.Protocol] | None = None
+    ) -> None:
+        self._make_protocol = make_protocol or gate.make_protocol
         self._gate = gate
         self._loop = asyncio.get_running_loop()
         self._inner: asyncio.Protocol | None = None
@@ -381,7 +385,7 @@ class Connection(asyncio.Protocol):
         if self.transport.is_closing():
             return
         if self._inner is None:
-            self._inner = self._gate.make_protocol()
+            self._inner = self._make_protocol()
             self._inner.connection_made(self.transport)
         if self._state is _State.IDLE:
             self._state = _State.RECEIVING

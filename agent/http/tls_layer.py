@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
     from agent.tls.contexts import Tls
 
-__all__ = ["FirstByte"]
+__all__ = ["FirstByte", "TlsLayer"]
 
 log = logging.getLogger(__name__)
 
@@ -92,7 +92,7 @@ class FirstByte(_Layer):
 
     def _choose(self, first: int) -> asyncio.Protocol:
         if first == HANDSHAKE and self._tls.incoming is not None:
-            return _TlsLayer(self._tls.incoming, self._make_protocol, self._refuse)
+            return TlsLayer(self._tls.incoming, self._make_protocol, self._refuse)
         if not self._tls.settings.verify_incoming:
             return self._make_protocol()
         self._refuse("no TLS")
@@ -106,7 +106,7 @@ class FirstByte(_Layer):
         log.warning("refused reason=tls from=%s error=%s", peer[0], Value(reason))
 
 
-class _TlsLayer(_Layer):
+class TlsLayer(_Layer):
     """The server's side of one TLS connection.
 
     This layer buffers nothing. Decrypted data is passed on at once. Encrypted data waits in the
@@ -201,7 +201,7 @@ class _TlsLayer(_Layer):
 class _TlsTransport(asyncio.Transport):
     """The transport that aiohttp writes to."""
 
-    def __init__(self, layer: _TlsLayer, accepted: asyncio.Transport) -> None:
+    def __init__(self, layer: TlsLayer, accepted: asyncio.Transport) -> None:
         super().__init__()
         self._layer = layer
         self._accepted = accepted

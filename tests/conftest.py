@@ -34,12 +34,14 @@ def ports():
 
 @pytest.fixture(scope="session", autouse=True)
 def children_start_quickly():
-    """Spare child processes two steps that no test needs. Each takes about a quarter of a second."""
+    """Spare child processes steps that no test needs. Each takes a quarter of a second or more."""
     with pytest.MonkeyPatch.context() as patch:
         # Importing aiohttp parses the system's CA file twice. Tests bring their own authorities.
         patch.setenv("SSL_CERT_FILE", os.devnull)
         # This plugin imports all of Hypothesis at the end of every run.
         patch.setenv("PYTEST_ADDOPTS", "-p no:hypothesispytest", prepend=" ")
+        # This one imports all of Schemathesis at the start.
+        patch.setenv("PYTEST_ADDOPTS", "-p no:schemathesis", prepend=" ")
         yield
 
 

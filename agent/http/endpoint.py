@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import enum
 from dataclasses import dataclass, field
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
 from agent.http.query import parse_all, token_of
@@ -293,3 +294,9 @@ class Route:
     def changes_by_get(self, method: str) -> bool:
         """Whether a request with this method changes state although it is a GET."""
         return self.methods is Methods.CONTROL and method == "GET"
+
+    @property
+    def description(self) -> str:
+        """The handler's docstring as one line of Markdown."""
+        handler = self.handler.func if isinstance(self.handler, partial) else self.handler
+        return " ".join((handler.__doc__ or "").replace("``", "`").split())

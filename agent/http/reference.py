@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from functools import partial
 from typing import TYPE_CHECKING
 
 from agent.http.api.routes import ROUTES
@@ -40,6 +39,7 @@ OURS = frozenset(
         "/v1/internal/rollout/plan/",
         "/v1/internal/rollout/step/",
         "/v1/internal/store",
+        "/v1/openapi.json",
     }
 )
 """The paths that Consul lacks. A test compares this with a genuine agent."""
@@ -91,6 +91,8 @@ def _tables() -> Iterator[str]:
 
 
 def _row(route: Route) -> tuple[str, ...]:
+    if not route.description:
+        raise ValueError(f"the handler of {route.path} has no docstring")
     methods = route.methods.allowed(strict=True)
     older = [one for one in route.methods.allowed(strict=False) if one not in {*methods, "HEAD"}]
     takes = {
@@ -101,7 +103,7 @@ def _row(route: Route) -> tuple[str, ...]:
     return (
         f"`{route.path}{_rest(route.path)}`",
         ", ".join(methods) + (f" ({', '.join(older)})" if older else ""),
-        _description(route),
+        route.description,
         route.access.text,
         ", ".join(name for name, taken in takes.items() if taken),
         _FORWARDED[route.forwards],
@@ -113,14 +115,6 @@ def _rest(path: str) -> str:
     if path == "/" or not path.endswith("/"):
         return ""
     return next(rest for start, rest in _RESTS.items() if path.startswith(start))
-
-
-def _description(route: Route) -> str:
-    """Return the handler's docstring as one line of Markdown."""
-    handler = route.handler.func if isinstance(route.handler, partial) else route.handler
-    if not handler.__doc__:
-        raise ValueError(f"the handler of {route.path} has no docstring")
-    return " ".join(handler.__doc__.replace("``", "`").split())
 
 
 def _paths(paths: list[str]) -> str:

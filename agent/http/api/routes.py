@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from functools import cache, partial
 from importlib import import_module
+from itertools import chain
 from typing import TYPE_CHECKING
 
 from agent.http.access import OPEN
@@ -58,13 +59,28 @@ async def _root(_call: Call) -> Reply:
     return Reply(text="Consul Agent")
 
 
-_AT_START = (
+async def _openapi(_call: Call) -> Reply:
+    """Describe the routes of events and membership in [OpenAPI 3.1](#openapi)."""
+    # Imported here, so that only an agent that is asked for it loads the schemas.
+    from agent.http.openapi.document import document  # noqa: PLC0415
+    from agent.http.openapi.operations import GROUPS  # noqa: PLC0415
+
+    described = tuple(chain.from_iterable(GROUPS.values()))
+    routes = list(_AT_START)
+    for module, beginnings in MODULES.items():
+        if any(beginning.startswith(described) for beginning in beginnings):
+            routes += _routes_of(module)
+    return Reply(document(routes))
+
+
+_AT_START: tuple[Route, ...] = (
     Route("/", Methods.READ, _root, OPEN),
+    Route("/v1/openapi.json", Methods.READ, _openapi, OPEN),
     *agent.routes(),
     *fire.routes(),
     *event.routes(),
 )
-"""These work even after the package was replaced, so the agent can still be told to leave."""
+"""Loaded at the start, so the agent can be told to leave even after the package was replaced."""
 
 
 @cache

@@ -30,6 +30,7 @@ CASES = [
         for path in (
             "/",
             "/ui/",
+            "openapi.json",
             "status/leader",
             "status/peers",
             "catalog/datacenters",

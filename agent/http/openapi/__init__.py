@@ -1,0 +1,1 @@
+"""The OpenAPI description of the routes of events and membership."""

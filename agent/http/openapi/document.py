@@ -1,0 +1,121 @@
+"""Builds the OpenAPI 3.1 document from the route table."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING
+
+from agent.forward.messages import TOKEN_HEADER
+from agent.http.endpoint import Forwards
+from agent.http.openapi.operations import FLAG, GROUPS, JSON, OPERATIONS, WAIT, Operation, parameter
+from agent.http.openapi.schemas import COUNT, SCHEMAS, TEXT, Schema
+from agent.version import VERSION
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from agent.http.endpoint import Route
+
+__all__ = ["document"]
+
+_ERRORS = {
+    "400": "A parameter or the body is invalid.",
+    "403": "The token is missing, unknown or too weak, or the caller may not use this route.",
+    "404": "There is no such object or path.",
+    "421": "The `Host` header is not a name of this agent.",
+    "429": "A limit is reached. Try again later.",
+    "500": "The operation failed. As in Consul, some invalid requests get this status too.",
+}
+_PAYLOAD_ERRORS = {
+    "408": "The body arrived too slowly.",
+    "409": "The ID belongs to a rollout.",
+    "413": "The body is too large.",
+    "501": "The request needs a feature that only Consul has.",
+}
+_SECURITY = {
+    "bearer": {"type": "http", "scheme": "bearer"},
+    "tokenHeader": {"type": "apiKey", "in": "header", "name": TOKEN_HEADER},
+    "tokenParameter": {
+        "type": "apiKey",
+        "in": "query",
+        "name": "token",
+        "description": "Prefer a header: proxies log URLs.",
+    },
+}
+_MANUAL_LINK = re.compile(r"\[([^]]+)\]\([^)]+\)")
+
+
+def document(routes: Iterable[Route]) -> Schema:
+    """Describe those routes that belong to `GROUPS`. Raise `KeyError` if one has no operation."""
+    paths: dict[str, Schema] = {}
+    for route in routes:
+        tags = [name for name, beginnings in GROUPS.items() if route.path.startswith(beginnings)]
+        if not tags:
+            continue
+        for operation in OPERATIONS[route.path]:
+            methods = paths.setdefault(route.path + operation.rest, {})
+            for method in route.methods.allowed(strict=True):
+                methods[method.lower()] = {"tags": tags} | _operation(route, operation)
+    return {
+        "openapi": "3.1.0",
+        "info": {"title": "gossip-agent: events and membership", "version": VERSION},
+        # The empty alternative: whether a token is needed depends on the agent's configuration.
+        "security": [*({name: []} for name in _SECURITY), {}],
+        "paths": dict(sorted(paths.items())),
+        "components": {"schemas": SCHEMAS, "securitySchemes": _SECURITY},
+    }
+
+
+def _operation(route: Route, operation: Operation) -> Schema:
+    text = f"{route.description}\n\nPermission: {route.access.text}."
+    described: Schema = {
+        "operationId": operation.name,
+        "description": _MANUAL_LINK.sub(r"\1", text),
+        "parameters": _parameters(route, operation),
+        "responses": _responses(route, operation),
+    }
+    if route.body:
+        payload = {"application/octet-stream": TEXT | {"format": "binary"}}
+        described["requestBody"] = {"content": _content(payload)}
+    return described
+
+
+def _parameters(route: Route, operation: Operation) -> list[Schema]:
+    found = list(operation.parameters)
+    if route.blocks:
+        found += [parameter("index", COUNT, "Wait for `X-Consul-Index` to change from this."), WAIT]
+    if route.filters:
+        found.append(parameter("filter", TEXT, "An expression in Consul's filter language."))
+    if route.forwards is Forwards.DATACENTER:
+        text = "The datacenter, or `*` for all." if route.fans_out else "The datacenter."
+        found.append(parameter("dc", TEXT, text))
+    if JSON in operation.content:
+        found.append(parameter("pretty", FLAG, "Indent the JSON."))
+    return found
+
+
+def _responses(route: Route, operation: Operation) -> Schema:
+    headers = dict(operation.headers)
+    if route.blocks:
+        headers["X-Consul-Index"] = "The `index` for the next blocking query."
+    success: Schema = {"description": "Success."}
+    if headers:
+        success["headers"] = {
+            name: {"description": text, "schema": TEXT} for name, text in headers.items()
+        }
+    if operation.content:
+        success["content"] = _content(operation.content)
+    responses = {"200": success}
+    if operation.rest:
+        responses["301"] = {"description": "The path has empty or dot segments."}
+    errors = _ERRORS | _PAYLOAD_ERRORS if route.body else _ERRORS
+    for status, text in errors.items():
+        responses[status] = {"description": text, "content": _content({"text/plain": TEXT})}
+    if operation.partial_failure:
+        content = _content({JSON: operation.content[JSON]})
+        responses["502"] = {"description": operation.partial_failure, "content": content}
+    return dict(sorted(responses.items()))
+
+
+def _content(schemas: dict[str, Schema]) -> Schema:
+    return {media_type: {"schema": schema} for media_type, schema in schemas.items()}

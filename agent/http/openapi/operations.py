@@ -1,0 +1,189 @@
+"""The parameters and responses of each described route.
+
+Methods, descriptions, permissions, blocking, filters and forwarding come from the route table.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from agent.http.openapi.schemas import BOOLEAN, COUNT, TEXT, TEXTS, Schema, array, ref
+
+__all__ = ["FLAG", "GROUPS", "JSON", "OPERATIONS", "WAIT", "Operation", "parameter"]
+
+GROUPS = {
+    "events": ("/v1/event/",),
+    "membership": (
+        "/v1/agent/members",
+        "/v1/agent/join",
+        "/v1/agent/leave",
+        "/v1/agent/force-leave",
+        "/v1/agent/history",
+        "/v1/agent/changes",
+    ),
+}
+"""The beginnings of the described paths. Each such route needs an entry in `OPERATIONS`."""
+JSON = "application/json"
+FLAG = TEXT | {"enum": ["true"]}
+"""A parameter that counts by its presence. It is no boolean, because ``false`` turns it on too."""
+
+
+@dataclass(frozen=True, slots=True)
+class Operation:
+    """One use of a route.
+
+    Attributes:
+        name: the name of the method in a generated client.
+        rest: the template of the path after a prefix route.
+        content: the schemas of a successful response, by media type.
+        headers: the descriptions of its headers, by name.
+        partial_failure: the meaning of a 502 that has the same JSON as a success.
+    """
+
+    name: str
+    parameters: tuple[Schema, ...] = ()
+    content: dict[str, Schema] = field(default_factory=dict)
+    rest: str = ""
+    headers: dict[str, str] = field(default_factory=dict)
+    partial_failure: str = ""
+
+
+def parameter(name: str, schema: Schema, description: str, place: str = "query") -> Schema:
+    """Describe an optional parameter."""
+    return {"name": name, "in": place, "description": description, "schema": schema}
+
+
+def _in_path(name: str, description: str) -> Schema:
+    return parameter(name, TEXT | {"minLength": 1}, description, "path") | {"required": True}
+
+
+_DURATION = r"([0-9]+(\.[0-9]+)?(ns|us|ms|s|m|h))+"
+WAIT = parameter(
+    "wait",
+    TEXT | {"pattern": f"^{_DURATION}$"},
+    "How long to wait, such as `30s`. Capped at `10m`.",
+)
+_WAN = parameter("wan", FLAG, "Use the WAN pool.")
+_EVENT = _in_path("name", "The event's name.")
+_NODE = _in_path("node", "The member's name.")
+_NAME = parameter("name", TEXT, "Only events of this name.")
+_DETAILED = parameter("detailed", FLAG, "Return entries of the feed.")
+_SELECTORS = (
+    parameter("member", TEXTS, "Select members by their exact names."),
+    parameter("where", TEXTS, "Each `key=value` must equal a member's tag."),
+    parameter("member-tag", TEXTS, "Each `key=expression` must match a member's tag."),
+    parameter("node", TEXT, "A regular expression for node names."),
+    parameter("service", TEXT, "A regular expression for service names."),
+    parameter("tag", TEXT, "A regular expression for the tags of that service."),
+)
+_FIRE = (
+    parameter("id", TEXT | {"format": "uuid"}, "The event's ID. A retry with it fires nothing."),
+    parameter(
+        "receipts",
+        TEXT | {"enum": ["true", "false", "handled"]},
+        "Wait until each member has received the event, or handled it.",
+    ),
+    parameter("progress", BOOLEAN, "With `receipts`: send lines of counts, and then the answer."),
+    parameter("large", BOOLEAN, "Permit a payload of up to 1 MiB."),
+    parameter("serf", BOOLEAN, "Fire a plain Serf event."),
+    parameter("coalesce", BOOLEAN, "Let a newer Serf event of this name replace this one."),
+)
+_RESUME = (
+    parameter("id", TEXT, "Resume after the message with this ID."),
+    parameter("Last-Event-ID", TEXT, "Like `id`, and takes precedence.", "header"),
+)
+_STREAM = {"text/event-stream": TEXT}
+_CHANGES = {JSON: array(ref("Change"))}
+
+OPERATIONS: dict[str, list[Operation]] = {
+    "/v1/event/fire/": [
+        Operation(
+            "fireEvent",
+            (_EVENT, *_SELECTORS, *_FIRE, WAIT),
+            {JSON: ref("FiredEvent"), "application/x-ndjson": TEXT},
+            rest="{name}",
+            partial_failure="With `?dc=*`: at least one of `Datacenters` has an `Error`.",
+        )
+    ],
+    "/v1/event/list": [
+        Operation(
+            "listEvents", (_NAME, _DETAILED), {JSON: array({"anyOf": [ref("Entry"), ref("Event")]})}
+        )
+    ],
+    "/v1/event/feed": [
+        Operation(
+            "readEventFeed",
+            (
+                _NAME,
+                parameter("after", TEXT, "A cursor, `oldest` or `now`."),
+                parameter("limit", COUNT | {"minimum": 1}, "The most entries on a page."),
+                WAIT,
+            ),
+            {JSON: ref("FeedPage")},
+        )
+    ],
+    "/v1/event/receipts/": [
+        Operation("listLastRuns", (_EVENT, *_SELECTORS), {JSON: ref("LastRuns")}, rest="{name}")
+    ],
+    "/v1/event/stream": [Operation("streamEvents", (_NAME, _DETAILED, *_RESUME), _STREAM)],
+    "/v1/agent/members": [
+        Operation(
+            "listMembers",
+            (
+                _WAN,
+                parameter("segment", TEXT, "Only members with this `segment` tag, or `_all`."),
+                parameter("without-receipts", FLAG, "Only members that give no receipts."),
+            ),
+            {JSON: array(ref("Member"))},
+        )
+    ],
+    "/v1/agent/members/": [
+        Operation("listMemberChanges", (_NODE, _WAN), _CHANGES, rest="{node}/history"),
+        Operation(
+            "explainMember",
+            (_NODE, _WAN, parameter("ask", FLAG, "Ask other members for their view.")),
+            {JSON: ref("Explanation")},
+            rest="{node}/explain",
+        ),
+    ],
+    "/v1/agent/members/stream": [Operation("streamMembers", (_WAN, *_RESUME), _STREAM)],
+    "/v1/agent/changes": [
+        Operation(
+            "listChanges",
+            (_WAN, parameter("since", COUNT, "Only changes after this index.")),
+            _CHANGES,
+            headers={"X-Changes-Gap": "`true` if the journal does not reach back to `since`."},
+        )
+    ],
+    "/v1/agent/join/": [
+        Operation(
+            "join",
+            (_in_path("address", "A member's host, or `host:port`."), _WAN),
+            rest="{address}",
+        )
+    ],
+    "/v1/agent/leave": [Operation("leave")],
+    "/v1/agent/force-leave/": [
+        Operation(
+            "forceLeave",
+            (_NODE, _WAN, parameter("prune", FLAG, "Remove the member from the list.")),
+            rest="{node}",
+            headers={"X-Node-Found": "`true` if any member knows the name, else `false`."},
+        )
+    ],
+    "/v1/agent/history": [
+        Operation(
+            "readHistory",
+            (
+                parameter(
+                    "since",
+                    TEXT | {"pattern": f"^([0-9]{{1,5}}d|{_DURATION})$"},
+                    "How far back, such as `12h` or `7d`.",
+                ),
+                parameter("member", TEXT, "Only what concerns this member."),
+            ),
+            {JSON: ref("History")},
+        )
+    ],
+}
+"""By the path in the route table."""

@@ -1,0 +1,215 @@
+"""JSON Schemas of the responses.
+
+Objects allow further fields, and states are plain strings, so that a generated client keeps working
+with a later release. The tests forbid further fields, so each new one has to be added here.
+"""
+
+from __future__ import annotations
+
+from typing import Any, TypeAlias
+
+__all__ = ["BOOLEAN", "COUNT", "SCHEMAS", "TEXT", "TEXTS", "Schema", "array", "ref"]
+
+Schema: TypeAlias = dict[str, Any]
+
+
+def ref(name: str) -> Schema:
+    """Refer to one of `SCHEMAS`."""
+    return {"$ref": f"#/components/schemas/{name}"}
+
+
+def array(items: Schema) -> Schema:
+    """Describe a list."""
+    return {"type": "array", "items": items}
+
+
+def _object(required: dict[str, Schema], **optional: Schema) -> Schema:
+    return {"type": "object", "required": list(required), "properties": required | optional}
+
+
+def _by_name(values: Schema) -> Schema:
+    return {"type": "object", "additionalProperties": values}
+
+
+def _nullable(schema: Schema) -> Schema:
+    return {"anyOf": [schema, {"type": "null"}]}
+
+
+TEXT: Schema = {"type": "string"}
+TEXTS = array(TEXT)
+BOOLEAN: Schema = {"type": "boolean"}
+COUNT: Schema = {"type": "integer", "minimum": 0}
+_NUMBER: Schema = {"type": "number"}
+_TIME = TEXT | {"format": "date-time"}
+_EVENT = {
+    "ID": TEXT,
+    "Name": TEXT,
+    "Payload": _nullable(TEXT | {"contentEncoding": "base64"}),
+    "NodeFilter": TEXT,
+    "ServiceFilter": TEXT,
+    "TagFilter": TEXT,
+    "Version": COUNT,
+    "LTime": COUNT,
+}
+_SENDER = {"Cursor": _nullable(TEXT), "Origin": _nullable(TEXT), "Run": _nullable(TEXT)}
+_VERDICT = {"Complete": BOOLEAN, "Reason": TEXT | {"description": "Empty if complete."}}
+_RECEIPT = {
+    "State": TEXT | {"examples": ["received", "handled", "failed", "filtered", "down"]},
+    "Exit": _nullable({"type": "integer"}),
+}
+_RECEIPT_DETAILS = {"Stderr": TEXT, "Newer": TEXT}
+_FIRE_DETAILS = {"Selection": ref("Selection"), "AlreadyFired": BOOLEAN, "Differs": TEXTS}
+
+SCHEMAS: dict[str, Schema] = {
+    "Member": _object(
+        {
+            "Name": TEXT,
+            "Addr": TEXT,
+            "Port": COUNT,
+            "Tags": _by_name(TEXT),
+            "Status": COUNT | {"description": "1 alive, 2 leaving, 3 left or 4 failed."},
+            "ProtocolMin": COUNT,
+            "ProtocolMax": COUNT,
+            "ProtocolCur": COUNT,
+            "DelegateMin": COUNT,
+            "DelegateMax": COUNT,
+            "DelegateCur": COUNT,
+        }
+    ),
+    "Event": _object(_EVENT),
+    "FiredEvent": _object(
+        _EVENT,
+        Joining=BOOLEAN,
+        Receipts=_nullable(ref("Receipts")),
+        Datacenters=_by_name(ref("DatacenterResult")),
+        **_FIRE_DETAILS,
+    ),
+    "DatacenterResult": _object(
+        {"Error": TEXT, "ID": TEXT, "Receipts": _nullable(ref("Receipts"))}, **_FIRE_DETAILS
+    ),
+    "Selection": _object(
+        {
+            "Members": COUNT,
+            "Events": COUNT,
+            "Unreachable": _by_name(TEXT),
+            "Away": TEXTS,
+            "AwayUnreachable": _by_name(TEXT),
+            "Unknown": TEXTS,
+            "Warnings": TEXTS,
+        }
+    ),
+    "Receipts": _object(_VERDICT, Members=_by_name(ref("Receipt"))),
+    "Receipt": _object(_RECEIPT, **_RECEIPT_DETAILS),
+    "LastRuns": _object(
+        {
+            "Name": TEXT,
+            **_VERDICT,
+            "Members": _by_name({"oneOf": [ref("LastRun"), ref("NoRun")]}),
+            "Unknown": TEXTS,
+            "Unfinished": _nullable(_object({"ID": TEXT, "Payload": TEXT})),
+        }
+    ),
+    "LastRun": _object(
+        {
+            **_RECEIPT,
+            "ID": TEXT,
+            "Rollout": BOOLEAN,
+            "LTime": COUNT,
+            "Payload": TEXT,
+            "Size": COUNT,
+            "At": _TIME,
+        },
+        **_RECEIPT_DETAILS,
+    ),
+    "NoRun": _object({"State": TEXT, "Remark": TEXT}),
+    "FeedPage": _object({"Entries": array(ref("Entry")), "Cursor": TEXT}),
+    "Entry": {"oneOf": [ref("EventEntry"), ref("MissedEntry"), ref("GapEntry")]},
+    "EventEntry": _object(
+        {
+            "Kind": TEXT | {"const": "event"},
+            **_EVENT,
+            **_SENDER,
+            "Seq": _nullable(COUNT),
+            "FiredAt": _nullable(_TIME),
+        }
+    ),
+    "MissedEntry": _object(
+        {
+            "Kind": TEXT | {"const": "missed"},
+            **_SENDER,
+            "First": _nullable(COUNT),
+            "Last": _nullable(COUNT),
+            "Count": _nullable(COUNT),
+        }
+    ),
+    "GapEntry": _object(
+        {"Kind": TEXT | {"const": "gap"}, "Cursor": _nullable(TEXT), "Count": _nullable(COUNT)}
+    ),
+    "History": _object(
+        {
+            "Node": TEXT,
+            "Now": _TIME,
+            "Since": _TIME,
+            "Entries": array(ref("HistoryEntry")),
+            "Rollouts": array(ref("Rollout")),
+            "Events": array(ref("EventCount")),
+            "EventsSince": _TIME,
+        }
+    ),
+    "Rollout": _object(
+        {"Name": TEXT, "ID": TEXT, "Payload": TEXT, "Start": _TIME, "Finished": BOOLEAN}
+    ),
+    "EventCount": _object({"Name": TEXT, "Time": _TIME, "Count": COUNT}, Tokens=TEXTS),
+    "HistoryEntry": _object(
+        {
+            "ID": TEXT,
+            "Kind": TEXT,
+            "Incident": BOOLEAN,
+            "Pool": TEXT,
+            "Members": TEXTS,
+            "Start": _TIME,
+            "End": _nullable(_TIME),
+            "Ending": _nullable(TEXT),
+            "Unreachable": TEXTS,
+            "Text": TEXT,
+            "Reason": TEXT,
+            "Next": TEXT,
+        }
+    ),
+    "Change": _object(
+        {
+            "Index": COUNT,
+            "Time": _TIME,
+            "Since": _TIME,
+            "Member": TEXT,
+            "Incarnation": COUNT,
+            "Before": TEXT,
+            "After": TEXT,
+            "Accusers": TEXTS,
+            "Way": TEXT,
+            "Source": TEXT,
+            "Probe": _nullable(ref("Probe")),
+            "Score": COUNT,
+            "Stalled": _NUMBER,
+            "Text": TEXT,
+            "Next": TEXT,
+        }
+    ),
+    "Probe": _object({"Seconds": _NUMBER, "Relays": TEXTS, "Nacks": TEXTS, "TCP": TEXT}),
+    "Explanation": _object(
+        {
+            "Member": TEXT,
+            "Observer": TEXT,
+            "State": TEXT,
+            "Since": _TIME,
+            "For": TEXT,
+            "Earlier": COUNT,
+            "Changes": array(ref("Change")),
+            "Notes": TEXTS,
+            "Flaps": COUNT,
+            "Problems": TEXTS,
+            "Next": TEXT,
+            "Past": array(ref("HistoryEntry")),
+        }
+    ),
+}

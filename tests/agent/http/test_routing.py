@@ -148,6 +148,7 @@ METHODS = {
     "/v1/agent/members/": "GET,HEAD",
     "/v1/agent/changes": "GET,HEAD",
     "/v1/agent/history": "GET,HEAD",
+    "/v1/openapi.json": "GET,HEAD",
     "/v1/agent/self": "GET,HEAD",
     "/v1/agent/host": "GET,HEAD",
     "/v1/agent/record": "GET,HEAD",

@@ -12,8 +12,10 @@ import pytest
 from jsonschema import Draft202012Validator
 from openapi_spec_validator import OpenAPIV31SpecValidator
 
+from agent.config.schema import Ports
 from agent.http.api.routes import ROUTES
 from agent.http.openapi.document import document
+from tests.page.steps import handling
 from tests.support.agents import eventually, running
 from tests.support.loopback_only import OWN_NETWORK
 from tests.support.processes import output_of
@@ -66,9 +68,10 @@ async def agent():
     assert os.environ.get(OWN_NETWORK) == "empty"
     assert [name for _, name in socket.if_nameindex()] == ["lo"]
     async with (
-        running(server=True, bootstrap=True) as one,
-        running("two", event_handlers=("user:deploy=echo broken >&2; exit 3",)) as two,
+        running(server=True, bootstrap=True, ports=Ports(http=0, serf_lan=0, server=0)) as one,
+        handling("two", "echo broken >&2; exit 3") as two,
     ):
+        await one.monitor.start()  # the history
         address = f"127.0.0.1:{one.agent.cluster.local_member().port}"
         await checked(two, "/v1/agent/join/{address}", address=address)
         async with running("gone") as gone:
@@ -76,7 +79,7 @@ async def agent():
             await checked(gone, "/v1/agent/leave")
         await eventually(lambda: len(one.agent.cluster.members()) == 3)
         fired = await checked(one, FIRE, "receipts=handled", name="deploy")
-        assert "two" in fired["Receipts"]["Members"]
+        assert fired["Receipts"]["Members"]["two"]["Exit"] == 3
         yield one
 
 

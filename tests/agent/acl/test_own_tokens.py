@@ -108,7 +108,7 @@ async def test_no_route_gives_a_weak_token_anything(settings):
             if answer.status != 403:
                 allowed.add(route.path)
                 assert route.access is OPEN or b"hidden" not in answer.body, target
-        assert allowed - FILTERED - {"/v1/openapi.json"} == {"/v1/status/leader", "/ui/"}
+        assert allowed - FILTERED == {"/v1/status/leader", "/ui/", "/v1/openapi.json"}
 
 
 async def test_no_header_makes_plain_http_count_as_https():

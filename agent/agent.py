@@ -62,7 +62,7 @@ if TYPE_CHECKING:
     from agent.config.schema import AgentConfig
     from agent.leadership.leader import Leader
     from agent.leadership.shared import SharedServer
-    from agent.model.entries import NodeEntry
+    from agent.model.entries import NodeEntry, ServiceEntry
     from agent.pools.coordinate_table import CoordinateTable
     from agent.pools.coordinates import DatacenterCoordinates
     from agent.pools.servers import Server
@@ -160,7 +160,7 @@ class Agent:
         )
         screening = Screening(
             config.node_name,
-            lambda: (one.entry for one in self.local.services.values()),
+            self._services,
             outcome_of=outcome_of,
             sends_stderr=lambda: self.config.event_handler_send_stderr,
             on_new_leader=lambda: self.sync.compare_soon(),  # noqa: PLW0108 - `sync` is made later
@@ -195,6 +195,8 @@ class Agent:
         self.pools: list[Pool] = [self.lan, *([self.wan] if self.wan else [])]
         self._server_port: int | None = None
         self.local = LocalState(config, config.local_dir)
+        self.local.on_service_change = self.cluster.keeper.recheck
+        self.cluster.keeper.services = self._services
         self.cluster.reports.sources += (self.rollouts.report, self._report)
         self.servers = Servers(
             self.cluster, self.wan.cluster if self.wan else None, config.datacenter
@@ -355,6 +357,9 @@ class Agent:
             return lambda _name: True
         rights = await self.acl.rights(token or self.config.acl_token, local=True)
         return lambda name: rights.management or rights.reads("event", name)
+
+    def _services(self) -> Iterator[ServiceEntry]:
+        return (one.entry for one in self.local.services.values())
 
     def _note_rollout(self, event: FiredEvent) -> None:
         self.rollouts.note(event)

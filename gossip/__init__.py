@@ -73,6 +73,7 @@ if TYPE_CHECKING:
     from gossip.sync import SyncCluster, SyncReplies, SyncSubscription
     from gossip.wire.query_outcome import QueryOutcome, QueryState
     from gossip.wire.receipt import Receipt, ReceiptState
+    from gossip.wire.retained import RetainedEvent
 
 __all__ = [
     "AnswerLostError",
@@ -121,6 +122,7 @@ __all__ = [
     "ReceiptState",
     "Receipts",
     "RecordError",
+    "RetainedEvent",
     "RotationStep",
     "Subscription",
     "SyncCluster",
@@ -142,6 +144,7 @@ _HOMES = {
     "gossip.api.workers": {"Workers"},
     "gossip.config": {"Config"},
     "gossip.consul_events": {"FiredEvent", "read_event"},
+    "gossip.wire.retained": {"RetainedEvent"},
     "gossip.errors": {
         "AnswerLostError",
         "AskError",

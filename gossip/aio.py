@@ -21,13 +21,14 @@ from gossip.api.admission import Admission
 from gossip.api.answering import MAX_ANSWERING, Answering
 from gossip.api.asking import Asking
 from gossip.api.event_feed import EventFeed
-from gossip.api.firing import Firing
+from gossip.api.firing import Firing, Sent
 from gossip.api.insight import PoolInsight
 from gossip.api.member_data import DATA_QUERY, DATA_TAG, MemberData, without_digest
 from gossip.api.owner_calls import ask_owner
 from gossip.api.publishing import Publisher
 from gossip.api.queries import HANDLER_THREADS, QueryHandlers, QueryReplies
 from gossip.api.reports import MAX_ASKED, MAX_ASKERS, Reports
+from gossip.api.retained.keeper import Keeper
 from gossip.api.retry import Joiner
 from gossip.api.subscriptions import Subscription
 from gossip.arguments import (
@@ -39,6 +40,8 @@ from gossip.arguments import (
     checked_text,
 )
 from gossip.config import Config
+from gossip.consul_events import INTERNAL_PREFIX as CONSUL_PREFIX
+from gossip.consul_events import serf_event
 from gossip.driver.driver import Driver
 from gossip.driver.history import JoinHistory
 from gossip.driver.keyring_file import KeyringFile
@@ -46,7 +49,15 @@ from gossip.driver.notices import NoticeLog
 from gossip.driver.own_address import OwnAddress
 from gossip.driver.snapshot_file import SnapshotWriter
 from gossip.errors import AskError, ConfigError, GossipError, LimitError, RecordError, config_error
-from gossip.events import EventsMissed, Member, MemberFailed, MemberStatus, QueryReceived, UserEvent
+from gossip.events import (
+    EventsMissed,
+    Member,
+    MemberFailed,
+    MemberJoined,
+    MemberStatus,
+    QueryReceived,
+    UserEvent,
+)
 from gossip.recording.recorder import Recorder
 from gossip.serf.incoming_queries import INTERNAL_PREFIX, NOTIFY_QUERY
 from gossip.serf.leave import Lifecycle
@@ -56,6 +67,7 @@ from gossip.system.machine import machine_of
 from gossip.wire.address import normal_ip, parse_ip
 from gossip.wire.keyring import Keyring
 from gossip.wire.receipt import Receipt, ReceiptState
+from gossip.wire.retained import EventSelector, RetainedEvent
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -98,6 +110,7 @@ class Cluster(PoolInsight):
         event_log: file that stores recent user events with their payloads. After a restart no event
             is repeated, and cursors stay valid. None keeps the log in memory only. The handlers of
             `on_event` keep their places in a folder beside it, whose name adds ``.cursors``.
+            Retained events are in a file whose name adds ``.retained``.
         keyring_file: file that stores the keys, as in Serf and Consul. An existing file overrides
             the configured keys; a missing one is created from them. None keeps keys in memory only.
         workers: makes this one of a service's worker processes. `start` then takes a free port and
@@ -180,6 +193,8 @@ class Cluster(PoolInsight):
         """Set before `start`: whether other members may `ask` this one. The agent turns it off."""
         self.reports = self._new_reports()
         """What members say about their runs, services and checks. It is for the agent."""
+        self.keeper = self._new_keeper()
+        """Keeps the retained events. The agent uses it directly."""
         self._notices = NoticeLog(self._clock, self._stats)
         self._data = MemberData(
             config.name, self.member, self._announce_tags, self._asking.ask, self._stats
@@ -236,6 +251,7 @@ class Cluster(PoolInsight):
             keyring = await self._keyring()
             event_log = await self._load_files(machine)  # before anything is sent or received
             await self._load_cursors()
+            await self.keeper.open()
             port = await self._bind(machine)
             if self._closed:
                 raise GossipError("the cluster was closed while it started")
@@ -272,6 +288,7 @@ class Cluster(PoolInsight):
         if self._recorder is not None:
             self._recorder.attach(self._node, self._clock())
         self._context = copy_context()
+        self.keeper.start(machine, self._context)
         self._start_handlers()
         self.joiner.start(self._node, self._history, machine)
         self._start_calls()
@@ -310,6 +327,7 @@ class Cluster(PoolInsight):
         await self.joiner.close()
         await self._asking.close()
         await self._answering.close()
+        await self.keeper.close()
         await self.reports.close()
         await self.query_handlers.close()
         if self._keyring_file is not None:
@@ -465,7 +483,13 @@ class Cluster(PoolInsight):
         return MemberStatus.NONE if member is None else member.status
 
     async def fire(
-        self, name: str, payload: bytes = b"", *, coalesce: bool = True, large: bool = False
+        self,
+        name: str,
+        payload: bytes = b"",
+        *,
+        coalesce: bool = True,
+        large: bool = False,
+        retain: bool = False,
     ) -> int:
         """Fire a user event to every member, ourselves included; returns its Lamport time.
 
@@ -478,12 +502,32 @@ class Cluster(PoolInsight):
             coalesce: of several events with this name in quick succession, an agent's handler may
                 run only for the last. This is on by default, as in Serf. Pass False if each counts.
             large: permit a payload of up to 1 MiB. Serf and Consul get no event beyond their limit.
+            retain: have the pool keep it instead of the earlier retained event of this name.
+                `latest` handlers that come later then run it too.
 
         Raises:
-            LimitError: name and payload exceed the limit; nothing was sent.
+            LimitError: name and payload exceed the limit, or it cannot be retained; nothing was sent.
             GossipError: the cluster is closed.
         """
-        return (await self.firing.send(name, payload, coalesce=coalesce, large=large)).ltime
+        sent = await self._send(name, payload, coalesce=coalesce, large=large, retain=retain)
+        return sent.ltime
+
+    async def retained(self) -> list[RetainedEvent]:
+        """Return the pool's retained events, oldest first. After a join, this waits up to 5 s for them."""
+        self._usable()
+        await self.keeper.up_to_date()
+        return self.keeper.table.events()
+
+    async def forget(self, event: str | RetainedEvent) -> bool:
+        """Stop retaining an event, and return whether it was retained.
+
+        A name means the event without a selector, as `fire` makes it. For one that an agent has
+        fired with selectors, pass its item of `retained`.
+        """
+        self._usable()
+        if isinstance(event, RetainedEvent):
+            return bool(await self.keeper.forget(event.name, event.selector))
+        return bool(await self.keeper.forget(checked_text("event name", event), EventSelector()))
 
     async def deliver(
         self,
@@ -494,6 +538,7 @@ class Cluster(PoolInsight):
         coalesce: bool = False,
         large: bool = False,
         handled: bool = False,
+        retain: bool = False,
     ) -> Receipts:
         """`fire` an event, and return what became of it at each member.
 
@@ -509,7 +554,7 @@ class Cluster(PoolInsight):
         if checked_seconds("timeout", timeout) == inf:
             raise ValueError(f"timeout {timeout} is not a positive number of seconds")
         with self.firing.receipt_slot():
-            sent = await self.firing.send(name, payload, coalesce=coalesce, large=large)
+            sent = await self._send(name, payload, coalesce=coalesce, large=large, retain=retain)
             collection = self.firing.collect((sent.series, sent.seq, bool(handled)), timeout)
         with collection:
             await collection.wait()
@@ -536,7 +581,8 @@ class Cluster(PoolInsight):
                 it may block but must not use the cluster. An exception is logged, and makes the
                 event's receipt `failed`.
             on_missed: is called in the same way, with the number of events that were lost.
-            latest: skip an event if a newer one of this name has arrived.
+            latest: skip an event if a newer one of this name has arrived, and run the retained
+                event unless the handler has run that one or a newer one.
             services: the tags of this member's services by name, for the filters of an event.
             send_error: add an exception's text to the receipt. By default it has only the class.
 
@@ -793,6 +839,27 @@ class Cluster(PoolInsight):
             raise GossipError("the cluster may be used only on the event loop that started it")
         return node
 
+    async def _send(
+        self, name: str, payload: bytes, *, coalesce: bool, large: bool, retain: bool
+    ) -> Sent:
+        if not retain:
+            sent = await self.firing.send(name, payload, coalesce=coalesce, large=large)
+            self.keeper.note_unretained(name)
+            return sent
+        self._usable()
+        if not checked_text("event name", name) or name.startswith(CONSUL_PREFIX):
+            raise ValueError(
+                f"a retained event needs a name that does not begin with {CONSUL_PREFIX}"
+            )
+        payload = checked_payload("event payload", payload)
+        await self.keeper.up_to_date()
+        with self.keeper.room_for(name, payload, EventSelector()):
+            sent = await self.firing.begin(name, payload, coalesce=coalesce, large=large)
+            ident = serf_event(name, payload, sent.ltime).id
+            await self.keeper.retain(RetainedEvent(name, payload, ident, sent.ltime))
+        await self.firing.stored()
+        return sent
+
     def _new_worker(self, workers: Workers) -> WorkerLife:
         from gossip.api.workers import WorkerLife  # noqa: PLC0415 - agents never need it
 
@@ -816,7 +883,7 @@ class Cluster(PoolInsight):
 
         if self._event_handlers is None:
             self._event_handlers = EventHandlers(
-                self, self._cursors_path, lambda: self._left is not None, self._stats
+                self, self.keeper, self._cursors_path, lambda: self._left is not None, self._stats
             )
             self.reports.sources.append(self._event_handlers.report)
         return self._event_handlers
@@ -856,6 +923,7 @@ class Cluster(PoolInsight):
 
     def _announce_tags(self, tags: Mapping[str, str]) -> None:
         self.node.set_tags(tags, self._clock())
+        self.keeper.recheck()
         self._driver.wake()
 
     async def _keyring(self) -> Keyring | None:
@@ -879,6 +947,12 @@ class Cluster(PoolInsight):
             max_channels=MAX_ASKED,
         )
         return Reports(asking, answering, is_leaving=lambda: self._left is not None)
+
+    def _new_keeper(self) -> Keeper:
+        path = self._event_log_path and Path(f"{self._event_log_path}.retained")
+        keeper = Keeper(self, self.reports, path, self._stats)
+        self.joiner.on_seeds = keeper.note_seeds
+        return keeper
 
     def _start_calls(self) -> None:
         codec, nonce = self.node.membership.stream_codec, self._machine.nonce
@@ -912,6 +986,8 @@ class Cluster(PoolInsight):
             self.query_handlers.receive(event)
         elif isinstance(event, MemberFailed):
             self._asking.member_failed(event.member.name)
+        elif isinstance(event, MemberJoined):
+            self.keeper.note_join(event.member.name)
 
     def _publish(self, node: Node) -> None:
         """Deliver the node's output to subscribers, handlers and waiting callers."""
@@ -922,6 +998,8 @@ class Cluster(PoolInsight):
             self._journal_changes.check()
         if notices := node.take_notices():
             self._notices.write(notices)
+        for summary in node.take_summaries():
+            self.keeper.see(summary)
         self._check_changes()
         if node.lifecycle is Lifecycle.LEFT and self._left and not self._left.done():
             self._left.set_result(None)

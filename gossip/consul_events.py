@@ -42,6 +42,8 @@ if TYPE_CHECKING:
 __all__ = [
     "EVENT_PREFIX",
     "INTERNAL_PREFIX",
+    "SERF_ID",
+    "SERF_VERSION",
     "VERSION",
     "EventError",
     "FiredEvent",

@@ -369,6 +369,8 @@ class SyncCluster:
     force_leave = _waiting(Cluster.force_leave)
     fire = _waiting(Cluster.fire)
     deliver = _waiting(Cluster.deliver)
+    retained = _waiting(Cluster.retained)
+    forget = _waiting(Cluster.forget)
     respond = _waiting(Cluster.respond)
     ask = _waiting(Cluster.ask)
     ask_owner = _waiting(Cluster.ask_owner)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from http.client import HTTPMessage
 
-from agent.commands.support.base import HTTP_FLAGS, Command, CommandError
+from agent.commands.support.base import HTTP_FLAGS, Command, CommandError, printable
 from agent.commands.support.client import DEFAULT_TIMEOUT, ApiError, Response, segment
 from agent.commands.support.requests import heading
 from agent.commands.support.selection import (
@@ -29,9 +29,17 @@ __all__ = ["COMMAND"]
 WAIT = "10s"
 INCOMPLETE = 2
 """The exit status if the event was fired, but not everything that was asked for is confirmed."""
+RETAINED = "Retained: new machines will get this event."
+NOT_RETAINED = (
+    "Not retained: a newer event is, or this ID was forgotten or used for another payload."
+)
 TOO_OLD_FOR_TAGS = "nothing was fired: only a gossip-agent from 0.4.0 on selects members by tag"
 TOO_OLD_FOR_EXACT = (
     "nothing was fired: -where and -member need gossip-agent 0.5.0, "
+    "on this agent and on the servers that forward the request"
+)
+TOO_OLD_TO_RETAIN = (
+    "nothing was fired: -retain needs gossip-agent 0.5.0, "
     "on this agent and on the servers that forward the request"
 )
 
@@ -45,6 +53,10 @@ def run(context: Context) -> int:
     if len(args) > 1:
         raise UsageError(["too many arguments: after the name there is one payload"])
     query = _delivery(flags) | _query(flags)
+    if flags.on("forget"):
+        from agent.commands.support.retained import forget  # noqa: PLC0415 - rarely needed
+
+        return forget(context, name, args, query)
     if not ("dc" in query and _guard(query)):  # then each datacenter's answer has the warnings
         warn_of_partial_matches(context, query)
     if "batch" in flags.values:
@@ -83,11 +95,25 @@ def _report(context: Context, query: dict[str, object], event: dict[str, Any]) -
         if has_receipts and not context.json:
             context.note(lines.pop())
         lines += results
+    is_good &= _note_retention(context, query, event)
     if context.json:
         context.print_json(event)
     else:
         context.print("\n".join(lines))
     return 0 if is_good else INCOMPLETE
+
+
+def _note_retention(context: Context, query: dict[str, object], event: dict[str, Any]) -> bool:
+    """Say what new machines will get. Return False if the event should be retained, and is not."""
+    is_good = True
+    for datacenter, result in (event.get("Datacenters") or {"": event}).items():
+        note = result.get("Warning", "")
+        if "retain" in query and not result.get("Error"):
+            is_good &= bool(result.get("Retained"))
+            note = RETAINED if result.get("Retained") else NOT_RETAINED
+        if note:
+            context.note(printable(f"{datacenter}: {note}" if datacenter else note))
+    return is_good
 
 
 def _payload(context: Context, args: list[str]) -> bytes:
@@ -121,6 +147,8 @@ def _fire(context: Context, name: str, query: dict[str, object], payload: bytes)
         if guard and refuses_selectors(error, guard):
             is_exact = query.keys() & {"where", "member"}
             cause = TOO_OLD_FOR_EXACT if is_exact else TOO_OLD_FOR_TAGS
+            if "retain" in query:
+                cause = TOO_OLD_TO_RETAIN
             raise ApiError(cause, status=error.status) from None
         if "?large" in str(error):
             raise ApiError(str(error).replace("?large", "-large"), status=error.status) from None
@@ -153,8 +181,7 @@ def _delivery(flags: ParsedFlags) -> dict[str, object]:
         from uuid import uuid4  # noqa: PLC0415 - rarely needed
 
         query["id"] = str(uuid4())  # known even if no answer comes
-    if flags.on("large"):
-        query["large"] = "true"
+    query |= {flag: "true" for flag in ("large", "retain") if flags.on(flag)}
     return query
 
 
@@ -218,6 +245,12 @@ COMMAND = Command(
             value="duration",
         ),
         Flag("dry-run", "With -batch, print the batches and fire nothing."),
+        Flag(
+            "retain",
+            "Keep the event for the `latest` handlers of members that come later. It replaces the "
+            "one of the same name and selectors. A rollout is retained once it has succeeded.",
+        ),
+        Flag("forget", "Fire nothing, and forget the retained event of this name and selectors."),
         Flag("serf", "Fire a plain Serf event; -serf=false fires a Consul event."),
         Flag(
             "coalesce",
@@ -252,6 +285,7 @@ COMMAND = Command(
         ("gossip event deploy 1609030", "Fire an event with a payload."),
         ("gossip event -wait=30s -handled deploy v2", "Learn whose handler failed."),
         ("gossip event -where=app=web -batch=2 deploy v2", "Two at a time, until one fails."),
+        ("gossip event -retain -where=app=web deploy v2", "New web servers will run it too."),
         ("gossip event -member=web-1 -member=web-2 restart", "Address two members."),
         ("gossip event -serf deploy 1609030", "Run the handlers of Serf agents."),
         ("gossip event -name=level -- -3", "A payload that begins with a dash follows --."),

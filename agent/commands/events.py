@@ -44,6 +44,10 @@ def run(context: Context) -> int:
     query: dict[str, object] = {}
     if name := context.flags.text("name"):
         query["name"] = name
+    if context.flags.on("retained"):
+        from agent.commands.support.retained import list_retained  # noqa: PLC0415 - rarely needed
+
+        return list_retained(context, query)
     after = context.flags.text("after")
     if not after and "after" in context.flags.values:  # as from a variable that is not set
         raise UsageError([f"flag -after: it needs a cursor, now or {OLDEST}"])
@@ -234,6 +238,7 @@ COMMAND = Command(
             f"-after=now, -after={OLDEST}.",
             value="cursor",
         ),
+        Flag("retained", "List the retained events instead, which new machines get."),
         Flag("detailed", "Show the origin also if the output is not a terminal."),
         Flag("time", "Show when each event was fired also if the output is not a terminal."),
         *HTTP_FLAGS,

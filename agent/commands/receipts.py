@@ -8,7 +8,7 @@ from agent.commands.support.base import HTTP_FLAGS, Command, CommandError, colum
 from agent.commands.support.client import ApiError, segment
 from agent.commands.support.moments import spoken_moment
 from agent.commands.support.payloads import short_payload
-from agent.commands.support.receipts import ending_of, last_line
+from agent.commands.support.receipts import ending_of, last_line, listed
 from agent.commands.support.requests import heading
 from agent.commands.support.selection import SELECTOR_FLAGS, selector_query, warn_of_partial_matches
 from agent.flags import Flag, UsageError
@@ -104,11 +104,16 @@ def _wrapped(names: list[str]) -> list[str]:
 
 def _conclusion(answer: Mapping[str, Any]) -> Iterator[str]:
     yield from (f'There is no member "{name}".' for name in answer["Unknown"])
+    for event in answer["Retained"]:
+        payload = short_payload(event["Payload"]) or event["ID"]
+        yield f"Retained for {event['Flags'] or 'all members'}: {payload}"
+    if answer["Behind"]:
+        yield f"Behind the retained event: {listed(answer['Behind'])}"
     if rollout := answer["Unfinished"]:
         payload = short_payload(rollout["Payload"])
         subject = f"The rollout of {payload}" if payload else "The last rollout"
         yield f"{subject} did not finish. Its ID is {rollout['ID']}"
-    elif not (answer["Complete"] or answer["Unknown"]):
+    elif not (answer["Complete"] or answer["Unknown"] or answer["Behind"]):
         yield f"{answer['Reason'].capitalize()}."
 
 
@@ -118,8 +123,8 @@ COMMAND = Command(
     "Asks each member which event of this name it ran last, and how that ended. Members keep this "
     "in their data directories, so it works at any agent, days later and after restarts.\n\n"
     "Exits with 0 if at least one member has run such an event, all that have are `handled` on the "
-    "same event or rollout, and no member is down or silent. Otherwise it exits with 2, and with 1 "
-    "on an error.",
+    "same event or rollout, and no member is down, silent or behind the retained event. Otherwise "
+    "it exits with 2, and with 1 on an error.",
     flags=(
         *SELECTOR_FLAGS,
         Flag("datacenter", "Ask the members of this datacenter.", value="name", aliases=("dc",)),

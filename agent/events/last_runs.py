@@ -6,12 +6,14 @@ stopped it, because machines also leave for good, and stay in the member list fo
 
 from __future__ import annotations
 
+import asyncio
 from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
 from agent.events.absence import AWAY, known_members, left_within, status_of
 from agent.events.rollouts.records import MAX_REPORTED, merged
 from gossip.api.reports import NoReport
+from gossip.api.retained.table import selects
 from gossip.consul_events import EVENT_PREFIX, EventError, FiredEvent, fired_event, is_for_us
 from gossip.errors import WireError
 from gossip.events import MemberStatus
@@ -26,6 +28,7 @@ if TYPE_CHECKING:
     from gossip.aio import Cluster
     from gossip.events import Member
     from gossip.wire.report import Rollout, Run
+    from gossip.wire.retained import RetainedEvent
 
 __all__ = ["LastRun", "LastRuns", "survey"]
 
@@ -47,10 +50,14 @@ class LastRun(NamedTuple):
 
 
 class LastRuns(NamedTuple):
-    """The state of each member, and the rollout that stopped among them, if one did."""
+    """The state of each member, and the rollout that stopped among them, if one did.
+
+    `behind` names the members that have run neither their retained event nor a newer one.
+    """
 
     members: dict[str, LastRun]
     unfinished: Rollout | None
+    behind: frozenset[str] = frozenset()
 
     @property
     def reason(self) -> str:
@@ -59,6 +66,8 @@ class LastRuns(NamedTuple):
         events = {last.run.rank[1] for last in self.members.values() if last.run}
         if not states <= _HARMLESS:
             return "some members have failed, or cannot confirm what they ran"
+        if self.behind:
+            return "some members are behind the retained event"
         if not events:
             return "no member has run this event" if states else "no member is selected"
         if len(events) > 1:
@@ -89,10 +98,31 @@ async def survey(
     away = [name for name, last in members.items() if last.state == IS_AWAY]
     for name in _left_after(cluster, away, _ages(witnesses) | logged):
         members[name] = LastRun(ReceiptState.LEFT, remark="it left after the last event was fired")
+    behind = await _behind(cluster, question.name, selected, reports)
     for rollout in await _unfinished(cluster, records, reports, newest):
         if _add_turns(cluster, records, selector, rollout, members):
-            return LastRuns(members, rollout)
-    return LastRuns(members, None)
+            return LastRuns(members, rollout, behind)
+    return LastRuns(members, None, behind)
+
+
+async def _behind(
+    cluster: Cluster, name: str, selected: list[Member], reports: Mapping[str, Report]
+) -> frozenset[str]:
+    """Ask both sides: only a member knows its services, but it may not know the event yet."""
+    behind = {one.name for one in selected if one.name in reports and reports[one.name].is_behind}
+    for event in cluster.keeper.table.events(name):
+        for member in selected:
+            report = reports.get(member.name)
+            if report and report.has_handler and not _has_run(report, event):
+                if selects(event, member, ()):
+                    behind.add(member.name)
+                await asyncio.sleep(0)
+    return frozenset(behind)
+
+
+def _has_run(report: Report, event: RetainedEvent) -> bool:
+    last = report.last
+    return last is not None and (last.rank >= event.rank or last.rollout == event.id)
 
 
 def _last_run(member: Member, report: Report | NoReport | None) -> LastRun:

@@ -10,8 +10,8 @@ import re
 from dataclasses import replace
 from os.path import commonprefix
 from typing import TYPE_CHECKING
-from uuid import UUID, uuid5
 
+from gossip.api.handlers.ids import part_id
 from gossip.consul_events import EVENT_PREFIX, encode_event
 from gossip.events import UserEvent
 from gossip.patterns import MAX_PATTERN
@@ -40,11 +40,6 @@ def name_order(name: str) -> tuple[list[str | int], str]:
     """The key that sorts names with their numbers by value: web-2 comes before web-10."""
     pieces = re.split("([0-9]{1,18})", name)
     return [int(piece) if index % 2 else piece for index, piece in enumerate(pieces)], name
-
-
-def part_id(ident: str, part: str) -> str:
-    """Derive the ID of a part. A retry, also by a later release, must get the same one."""
-    return str(uuid5(UUID(ident), part))
 
 
 def filter_room(event: FiredEvent, limit: int) -> int:

@@ -14,10 +14,12 @@ __all__ = [
     "EXACT_GUARD",
     "FILTERS",
     "MEMBER_SELECTORS",
+    "RETAIN_GUARD",
     "TAG_GUARD",
     "Selector",
     "SelectorError",
     "guard_for",
+    "in_order",
     "one_filter",
 ]
 
@@ -27,6 +29,7 @@ MEMBER_SELECTORS = ("member-tag", "where", "member")
 """The parameters that the firing agent applies to its member list."""
 TAG_GUARD = "(member-tag needs gossip-agent 0.4.0"
 EXACT_GUARD = "(where and member need gossip-agent 0.5.0"
+RETAIN_GUARD = "(retain needs gossip-agent 0.5.0"
 MAX_SHOWN = 10
 """Values that one warning names."""
 _PLAIN_WORD = re.compile(r"(?!\.)[^\\+*?()|\[\]{}^$]+")  # it may have inner dots, as host names do
@@ -144,6 +147,15 @@ def _uncombined(pattern: str) -> list[str]:
     return [pattern]
 
 
+def in_order(pattern: str) -> str:
+    """Sort the alternatives that `one_filter` combined. Any other pattern stays as it is."""
+    try:
+        alternatives = _uncombined(pattern)
+        return one_filter("node", sorted(alternatives)) if len(set(alternatives)) > 1 else pattern
+    except SelectorError:
+        return pattern
+
+
 def _warning(flag: str, values: set[str], exact_flag: str) -> str:
     shown = ", ".join(f'"{value}"' for value in sorted(values)[:MAX_SHOWN])
     if len(values) > MAX_SHOWN:
@@ -156,7 +168,10 @@ def guard_for(parameters: Container[str]) -> str:
 
     An agent that ignores a selector would fire at all members. So the request has a *guard*, an
     invalid pattern, as its first ``?node=``. Only a release that knows the selector skips that value.
+    The same keeps an earlier release from firing an event that it would not retain.
     """
+    if "retain" in parameters:
+        return RETAIN_GUARD
     if "where" in parameters or "member" in parameters:
         return EXACT_GUARD
     return TAG_GUARD if "member-tag" in parameters else ""

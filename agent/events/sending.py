@@ -46,6 +46,7 @@ class Fired(NamedTuple):
     `repeat` is the event that was not fired, because `event` already had its name and ID.
     `parts` are the further events of a selection; see `agent.events.parts`.
     `origin` is the sender of an event that was found in the log.
+    `ltime` is its Lamport time, which `event` lacks as in Consul.
     """
 
     event: FiredEvent
@@ -54,6 +55,7 @@ class Fired(NamedTuple):
     repeat: FiredEvent | None = None
     parts: tuple[Fired, ...] = ()
     origin: str | None = None
+    ltime: int = 0
 
 
 class EventSender:
@@ -116,7 +118,7 @@ class EventSender:
                 ]
             finally:
                 self._named.pop(key).set()
-        return Fired(event, sent.series, sent.seq, parts=tuple(parts))
+        return Fired(event, sent.series, sent.seq, parts=tuple(parts), ltime=sent.ltime)
 
     async def _fire_part(self, first: FiredEvent, number: int, node: str, *, large: bool) -> Fired:
         event = replace(first, id=part_id(first.id, str(number)), node_filter=node)
@@ -133,7 +135,7 @@ class EventSender:
             raise EventError(f"Names of Serf events cannot begin with {INTERNAL_PREFIX!r}")
         with self._counted():
             sent = await self._send(name, payload, coalesce=coalesce, large=large)
-        return Fired(serf_event(name, payload, sent.ltime), sent.series, sent.seq)
+        return Fired(serf_event(name, payload, sent.ltime), sent.series, sent.seq, ltime=sent.ltime)
 
     async def excluded(self, event: FiredEvent) -> list[str]:
         """Return the names of the members that an event's node filter excludes."""
@@ -183,7 +185,11 @@ class EventSender:
         copies = list(self._ids.copies(EVENT_PREFIX + name, ident.encode()))[::-1]
         if first := min(copies, key=lambda copy: copy.run is None, default=None):
             return Fired(
-                replace(fired_event(first), ltime=0), first.run, first.seq, origin=first.origin
+                replace(fired_event(first), ltime=0),
+                first.run,
+                first.seq,
+                origin=first.origin,
+                ltime=first.ltime,
             )
         return None
 

@@ -81,6 +81,7 @@ class LocalState:
     def __init__(self, config: AgentConfig, data_dir: Path | None) -> None:
         self.services: dict[str, LocalService] = {}
         self.changes = LocalChanges()
+        self.on_service_change: Callable[[], None] = lambda: None
         self.reaped = self.refused = 0
         self._config = config
         self._runners = Runners()
@@ -390,6 +391,7 @@ class LocalState:
     def _note(self, service_id: str) -> None:
         self.changes.note(Kind.SERVICE, service_id)
         self._waiters.wake(service_id)
+        self.on_service_change()
 
     def _remove_check(self, check_id: str) -> dict[Key, None]:
         self.checks.remove(check_id)

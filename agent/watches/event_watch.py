@@ -99,7 +99,7 @@ async def _next_run(
             part = _json(taken.event)
             size += len(part) + 1
             if size > MAX_BYTES and events:
-                reader.undo_take()
+                reader.undo_take(taken)
                 break
             events.append(taken)
             parts.append(part)

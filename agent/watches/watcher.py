@@ -29,6 +29,7 @@ from agent.watches.query_handler import QueryHandlers
 from agent.watches.script import run_handler
 from agent.watches.serf_handlers import ID_VARIABLE
 from agent.watches.webhook import call_handler
+from gossip.api.handlers.catch_up import CatchUp
 from gossip.api.handlers.cursors import UNKNOWN, ProgressFiles
 from gossip.api.handlers.event_reader import EventReader, warn_missed
 from gossip.api.handlers.holdup import BUSY, NOT_STARTED, REFUSED
@@ -272,7 +273,10 @@ class Watches:
             assert self._cluster and self._journal  # noqa: S101, PT018 - such plans require the pool
             feed = self._cluster.feed
             first = feed.position(feed.start if self._starting else feed.end) or 0
-            reader = EventReader(self._cluster, file, runner, first, journal=self._journal)
+            catch_up = CatchUp(self._cluster.keeper, runner, self._cluster.keeper.services)
+            reader = EventReader(
+                self._cluster, file, runner, first, journal=self._journal, catch_up=catch_up
+            )
         one = _Running(runner, file, reader)
         runner.task = self._tasks.spawn(self._run(runner, reader))
         runner.task.add_done_callback(lambda _: self._end(one))

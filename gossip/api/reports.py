@@ -1,7 +1,8 @@
 """Asks members for their reports, and gives this member's; see `gossip.wire.report`.
 
 A receipt is about an event that both sides still have in their logs. A report needs no log, so it
-can say days later what a member ran. It is a call over TCP, on channels that carry nothing else.
+can say days later what a member ran. It is a call over TCP, on channels that reach no handler of
+the application.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ if TYPE_CHECKING:
 
     from gossip.api.answering import Answering
     from gossip.api.asking import Asking
+    from gossip.api.queries import QueryHandler
     from gossip.driver.streams import Streams
     from gossip.events import QueryReceived
     from gossip.system.machine import Machine
@@ -62,7 +64,16 @@ class Reports:
         self._answering = answering
         self._is_leaving = is_leaving
         self._slots = asyncio.Semaphore(MAX_ASKED)
-        answering.internal[REPORT_QUERY] = self._answer
+        self.answer(REPORT_QUERY, self._answer)
+
+    def answer(self, query: str, handler: QueryHandler) -> None:
+        """Answer one of the library's own calls on these channels."""
+        self._answering.internal[query] = handler
+
+    async def call(self, member: str, query: str, payload: bytes) -> bytes:
+        """Make such a call, or raise `AskError`."""
+        async with self._slots:
+            return await self._asking.ask(member, query, payload, TIMEOUT)
 
     def start(self, codec: StreamCodec, machine: Machine, streams: Streams) -> None:
         """Allow questions in both directions."""
@@ -79,8 +90,7 @@ class Reports:
     async def ask(self, member: str, question: Question) -> Report | NoReport:
         """Return the report of a member, which may be this one."""
         try:
-            async with self._slots:
-                answer = await self._asking.ask(member, REPORT_QUERY, _encode(question), TIMEOUT)
+            answer = await self.call(member, REPORT_QUERY, _encode(question))
             report = from_data(Report, json.loads(answer))
         except (AskUnsupportedError, NoHandlerError):
             return NoReport.UNSUPPORTED

@@ -64,12 +64,14 @@ class Joiner:
         default_ports: set before `start`, the ports of a seed that names none. By default, ours.
         is_wanting: returns whether the program misses a member that the seeds may lead to. They
             are then tried as often as by a lone member.
+        on_seeds: gets the seeds of each join, before any is dialed.
     """
 
     def __init__(self, usable: Callable[[], Node], wake: Callable[[], None]) -> None:
         self.log = logger
         self.default_ports: Sequence[int] = ()
         self.is_wanting: Callable[[], bool] = lambda: False
+        self.on_seeds: Callable[[Sequence[str]], None] = lambda _seeds: None
         self._usable = usable
         self._wake = wake
         self._kept: dict[str, bool] = {}  # whether to ignore old events, by seed
@@ -126,6 +128,7 @@ class Joiner:
         """
         node = self._usable()
         seeds = _checked(addresses)
+        self.on_seeds(seeds)
         ignore_old = ignore_old_events and self._is_newcomer(at_start=at_start)
         lookups = await self._look_up(seeds)
         targets = dict.fromkeys(at for lookup in lookups.values() for at in lookup.addresses)
@@ -193,6 +196,7 @@ class Joiner:
             paced: dial nothing between the attempts.
         """
         self._usable()
+        self.on_seeds(seeds)
         call = dict.fromkeys(seeds, ignore_old_events)
         ignore_old = ignore_old_events and self._is_newcomer(at_start=at_start)
         self._calls.append(call)
@@ -217,6 +221,7 @@ class Joiner:
     def keep(self, seeds: Iterable[str]) -> None:
         """Stay joined to these seeds instead of the earlier ones."""
         self._kept = dict.fromkeys(seeds, True)
+        self.on_seeds(list(self._kept))
         if self._kept or self._is_seeking:
             self._update_seeds()
 

@@ -298,6 +298,8 @@ def _name_tuples(item: object) -> None:
         item.held.update({seq: Held(*held) for seq, held in item.held.items()})
     elif isinstance(item, StateSync):
         item.stamps.update({at: (Stamp(*one[0]), *one[1:]) for at, one in item.stamps.items()})
+        if not hasattr(item, "pool"):  # before release 0.5.0
+            item.pool = item.retained = 0
 
 
 def _fill(item: Any, values: list[Any]) -> None:

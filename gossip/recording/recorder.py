@@ -77,6 +77,7 @@ _OTHER_INPUTS: dict[str, _Arguments] = {
     "report_query": lambda ltime, query_id, flags, now: (now, ltime, query_id, flags),
     "skip_old_events": lambda skip, now: (now, skip),
     "set_tags": lambda tags, now: (now, dict(tags)),
+    "set_retained": lambda pool, digest, ltime, now: (now, pool, digest, ltime),
     "set_reconnect_timeout": lambda seconds, now: (now, seconds),
     **dict.fromkeys(ADDRESS_INPUTS, lambda addr, now: (now, addr)),
 }  # fmt: skip

@@ -17,6 +17,7 @@ from gossip.errors import WireError
 from gossip.events import MemberStatus
 from gossip.serf.coordinates import distance
 from gossip.serf.members import describe_member
+from gossip.serf.retained import MAX_SUMMARIES, Summary
 from gossip.swim.members import Status
 from gossip.wire.address import join_host_port
 from gossip.wire.failures import FailureRequest
@@ -164,6 +165,8 @@ class SerfDelegate:
             sender=node.config.name,
             digest=node.event_log.runs.digest,
             failures=node.failures.digest if node.failures else 0,
+            pool=node.retained.pool,
+            retained=node.retained.digest,
         ).encode()
 
     def merge_remote_state(self, data: bytes, job: Job, *, join: bool, ignore_old: bool) -> None:
@@ -197,6 +200,10 @@ class SerfDelegate:
             others = (name for name in others if not node.failures.is_old(name))
         if has_peer := any(others):
             node.stats["states_merged"] += 1
+        if has_peer and state.sender != own and (state.pool or node.retained.pool):
+            is_alone = len(state.status_ltimes) - (own in state.status_ltimes) == 1
+            summary = Summary(state.sender, state.pool, state.retained, is_alone)
+            node.summaries = (*node.summaries, summary)[-MAX_SUMMARIES:]
         node.user_events.merge(state, now, ignore_old=ignore_old, has_peer=has_peer)
 
     def ack_payload(self) -> bytes:

@@ -33,6 +33,7 @@ from gossip.serf.outgoing_queries import OpenQuery, QueryManager, Question
 from gossip.serf.pool_coordinates import PoolCoordinates
 from gossip.serf.rejoin import Rejoin
 from gossip.serf.repair import PATIENCE, PATIENCE_TICKS, Requests
+from gossip.serf.retained import Summary
 from gossip.serf.ring import EventRing
 from gossip.serf.tags import encode_own_tags, is_capable, is_our_kind
 from gossip.serf.upkeep import Upkeep
@@ -106,6 +107,10 @@ class Node:
 
     failures: Failures | None = None
     """None in the flight record of a release without them."""
+    retained = Summary("", 0, 0)
+    """What our push/pulls say about retained events."""
+    summaries: tuple[Summary, ...] = ()
+    """What those of other members said; see `take_summaries`."""
 
     def __init__(
         self,
@@ -416,6 +421,11 @@ class Node:
         """Change how long failed members are kept."""
         self.members.reconnect_timeout = seconds
 
+    def set_retained(self, pool: int, digest: int, ltime: int, _now: float) -> None:
+        """Change `retained`. Later events must be newer than `ltime`, that of the newest retained one."""
+        self.retained = Summary(self.config.name, pool, digest)
+        self.witness(self.event_clock, ltime)
+
     def move(self, addr: bytes, now: float) -> bool:
         """Change the advertised address. Return False if other members know the old one.
 
@@ -458,6 +468,13 @@ class Node:
     def take_notices(self) -> list[str]:
         """Lines for the operator's log."""
         return self.membership.take_notices()
+
+    def take_summaries(self) -> tuple[Summary, ...]:
+        """What other members said about retained events, if either side has any."""
+        summaries = self.summaries
+        if summaries:
+            self.summaries = ()
+        return summaries
 
     def take_events(self) -> list[Emitted]:
         """Return and clear the pending events, oldest first."""

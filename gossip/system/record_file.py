@@ -88,6 +88,10 @@ class RecordFile(Generic[T]):
         self._room = -1
         self._write()
 
+    async def written(self) -> None:
+        """Wait until the writes that have begun have succeeded or failed."""
+        await self._idle.wait()
+
     async def close(self) -> None:
         """Write what is left, and then no more. Idempotent."""
         if self._retry is not None:

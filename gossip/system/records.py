@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from base64 import b64decode, b64encode
 from enum import Enum
 from functools import cache
 from math import isfinite
@@ -31,7 +32,9 @@ def read_line(line: bytes) -> Any:
 
 
 def to_data(value: Any) -> Any:
-    """Turn named tuples into objects, without the fields that have their default."""
+    """Turn named tuples into objects, without the fields that have their default. Bytes become base64."""
+    if type(value) is bytes:
+        return b64encode(value).decode()
     if hasattr(value, "_fields"):
         defaults = value._field_defaults
         return {
@@ -58,6 +61,8 @@ def from_data(kind: type[T], data: object) -> T:
 def _convert(kind: Any, data: Any) -> Any:
     if type(data) is kind and (kind is not float or isfinite(data)):
         return data
+    if kind is bytes and type(data) is str:
+        return b64decode(data, validate=True)
     if isinstance(kind, UnionType):  # only ``X | None``
         return None if data is None else _convert(get_args(kind)[0], data)
     if get_origin(kind) is tuple and type(data) is list:  # only ``tuple[X, ...]``

@@ -30,6 +30,7 @@ from gossip.wire.messages import MessageType, UserMessage, decode_message
 from gossip.wire.packet import PacketCodec
 from gossip.wire.pull import Announce, PullAnswer, PullMessage, PullRequest
 from gossip.wire.receipt import ReceiptAnswer, ReceiptQuestion
+from gossip.wire.retained import RETAINED_QUERY, Comparison, decode_comparison
 from gossip.wire.serf import Query, QueryResponse, Relay, SerfMessage, SerfType, decode_serf
 from gossip.wire.stream import StreamCodec, StreamReader
 from gossip.wire.user_event import Stamp, read_stamp
@@ -207,7 +208,27 @@ def _ask(message: AskRequest | AskAnswer) -> dict[str, Any]:
             body |= {"SentMs": message.sent_ms, "Depth": message.depth}
     else:
         name, body["State"] = "askAnswer", message.state.name.lower()
-    return {"serf_name": name, "body": body | {"Payload": message.payload.hex()}}
+    described = {"serf_name": name, "body": body | {"Payload": message.payload.hex()}}
+    if isinstance(message, AskAnswer) or message.name == RETAINED_QUERY:
+        with suppress(WireError):  # an answer names no query
+            described["payload_decoded"] = _comparison(decode_comparison(message.payload))
+    return described
+
+
+def _comparison(message: Comparison) -> dict[str, Any]:
+    entries = [
+        {
+            "Name": entry.name,
+            "ID": entry.id,
+            "LTime": entry.ltime,
+            "Payload": entry.payload.hex(),
+            "Selector": {key: value for key, value in entry.selector._asdict().items() if value},
+            "Forgotten": bool(entry.forgotten),
+        }
+        for entry in message.entries
+    ]
+    known = None if message.known is None else len(message.known)
+    return {"Pool": message.pool, "Digest": message.digest, "Known": known, "Retained": entries}
 
 
 def _pull(message: PullMessage) -> dict[str, Any]:

@@ -39,7 +39,7 @@ class Run(NamedTuple):
         payload: the start of the payload in base64, if it is kept. `size` is that of the whole.
         handler: tells the member's handlers apart.
         is_named: the handler's filter has this name, and does not just take all.
-        cursor: the cursor before the event in the member's log.
+        cursor: the cursor before the event in the member's log. A retained event has none.
     """
 
     name: str
@@ -130,6 +130,7 @@ class Report(NamedTuple):
         asked: the same for the event that the question names.
         recovered: the check that was the last to stop being critical.
         rollouts: the one that the question names, or else the newest ones without their turns.
+        is_behind: a `latest` handler has not finished the retained event, or a newer one.
     """
 
     now: float
@@ -144,6 +145,7 @@ class Report(NamedTuple):
     critical: tuple[CriticalCheck, ...] = ()
     recovered: CriticalCheck | None = None
     rollouts: tuple[Rollout, ...] = ()
+    is_behind: bool = False
 
     def without_stderr(self) -> Report:
         """Return the report without what its handlers printed."""

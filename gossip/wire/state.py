@@ -39,6 +39,7 @@ class StateSync:
 
     The rest is our extension, under the keys ``G``. `stamps` are found by Lamport time and index in
     the slot. `digest` sums up the events of `sender`, and `failures` its failed members.
+    `pool` and `retained` are the pool ID and the digest of `gossip.wire.retained.Comparison`.
     """
 
     ltime: int
@@ -51,6 +52,8 @@ class StateSync:
     sender: str = ""
     digest: int = 0
     failures: int = 0
+    pool: int = 0
+    retained: int = 0
 
     def encode(self, *, slots: int = 0) -> bytes:
         """Write the message with its Serf type byte.
@@ -81,7 +84,8 @@ class StateSync:
         }
         if self.sender:
             failures = {"Failures": self.failures} if self.failures else {}
-            fields["G"] = {"Digest": self.digest, **failures, "From": self.sender}
+            retained = {"Pool": self.pool, "Retained": self.retained} if self.pool else {}
+            fields["G"] = {"Digest": self.digest, **failures, "From": self.sender, **retained}
         return b"\x02" + pack_large(fields)
 
     def _event(self, ltime: int, index: int, event_name: str, payload: bytes) -> dict[str, object]:
@@ -119,7 +123,7 @@ def decode_state(body: bytes) -> StateSync:
                 case b"Events":
                     state.events = _slots(scanner, state.stamps)
                 case b"G":
-                    state.sender, state.digest, state.failures = _sender(scanner.value())
+                    _read_extension(scanner.value(), state)
                 case _:
                     scanner.skip()
     except FieldError as error:
@@ -132,10 +136,13 @@ def _is_name(value: object) -> bool:
     return type(value) is not bytes or len(value) <= NAME_MAX
 
 
-def _sender(value: object) -> tuple[str, int, int]:
-    if type(value) is not dict:
-        return "", 0, 0
-    return name(value, b"From"), u64(value, b"Digest"), u64(value, b"Failures")
+def _read_extension(value: object, state: StateSync) -> None:
+    if type(value) is dict:
+        state.sender = name(value, b"From")
+        state.digest = u64(value, b"Digest")
+        state.failures = u64(value, b"Failures")
+        state.pool = u64(value, b"Pool")
+        state.retained = u64(value, b"Retained")
 
 
 def _clock(scanner: StateScanner) -> int:

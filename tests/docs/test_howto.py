@@ -142,6 +142,20 @@ HOW_TOS = [
         shows={"gossip event": "1 handled", "cat installed-version": "v2"},
     ),
     HowTo(
+        "retained-events",
+        "Give new machines the current version",
+        shows={
+            "gossip event -retain": "Retained: new machines",
+            "gossip events": "-where=app=web  v2",
+            "gossip receipts": "web-1, web-2",
+            "gossip event deploy": 'will get the retained "v2"',
+            "! gossip event -forget": "are: -where=app=web",
+            "gossip event -forget": "Forgotten: deploy v2",
+        },
+        after="gossip receipts deploy\ngossip event deploy v3\n! gossip event -forget deploy\n"
+        "gossip event -forget -where=app=web deploy\n",
+    ),
+    HowTo(
         "deploy-from-ci",
         "Set it up",
         shows={

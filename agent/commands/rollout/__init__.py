@@ -17,7 +17,7 @@ from agent.commands.rollout.options import read_options
 from agent.commands.rollout.plan import make_plan
 from agent.commands.rollout.remote import Remote
 from agent.commands.rollout.report import Report
-from agent.commands.support.base import CommandError
+from agent.commands.support.base import CommandError, printable
 from agent.commands.support.client import ApiError
 from agent.commands.support.interrupts import Interrupts
 from agent.commands.support.requests import heading
@@ -67,12 +67,16 @@ def _prepare(context: Context, event: FiredEvent, options: Options) -> tuple[Rem
     except ApiError as error:
         if error.status != 404:
             raise
-        if options.healthy:
-            raise CommandError("Nothing was fired: -healthy needs an agent of 0.5.0.") from None
+        if options.healthy or options.retains:
+            flag = "-healthy" if options.healthy else "-retain"
+            raise CommandError(f"Nothing was fired: {flag} needs an agent of 0.5.0.") from None
         context.note(OLDER_AGENT)
         remote = OlderAgent(context.client(), event, options)
         answer = remote.plan()
-    return remote, make_plan(answer, event, options)
+    plan = make_plan(answer, event, options)
+    if "Warning" in answer:
+        context.note(printable(answer["Warning"]))
+    return remote, plan
 
 
 def _run(batches: Batches, report: Report) -> int:

@@ -62,7 +62,7 @@ class Batches:
                 self._run_batch(f"batch {number} of {len(self._plan.batches)}", batch)
             self._address_away()
             if not self._report.reason():
-                self._remote.finish()
+                self._finish()
         except _StopError:
             return
         except AgentLostError as error:
@@ -71,6 +71,12 @@ class Batches:
             # The event has probably stopped it, which is a failed rollout and not a failed request.
             self._report.receipts[self._plan.agent] = {"State": ReceiptState.SILENT}
             self._report.error = f"{self._plan.agent} has not come back after its event: {error}"
+
+    def _finish(self) -> None:
+        self._report.is_retained = self._remote.finish()
+        if self._options.retains and not self._report.is_retained:
+            self._report.error = "A newer event is retained, or this rollout was forgotten."
+            self._report.is_id_refused = True
 
     def _await_earlier_turns(self) -> None:
         """Wait for what an earlier command began, since this one may cut its batches otherwise."""

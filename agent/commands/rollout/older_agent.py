@@ -54,8 +54,9 @@ class OlderAgent(Remote):
     def stop(self, failures: int) -> None:
         """Do nothing."""
 
-    def finish(self) -> None:
+    def finish(self) -> bool:
         """Do nothing."""
+        return False
 
     def look(self, names: list[str], wait: float = 0.0) -> dict[str, Sighting]:
         """With `wait`, ask for receipts. That would fire the events of members before their turn."""

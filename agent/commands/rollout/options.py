@@ -27,6 +27,7 @@ class Options(NamedTuple):
         wait: seconds for each batch.
         healthy: seconds for which each member must be healthy after its run, or 0.
         selectors: the query parameters that choose the members.
+        retains: it becomes the retained event if it succeeds.
     """
 
     ident: str
@@ -37,6 +38,7 @@ class Options(NamedTuple):
     wait: float
     healthy: float
     selectors: dict[str, Any]
+    retains: bool = False
 
 
 def read_options(flags: ParsedFlags, query: Mapping[str, Any]) -> Options:
@@ -65,7 +67,17 @@ def read_options(flags: ParsedFlags, query: Mapping[str, Any]) -> Options:
     if errors:
         raise UsageError(errors)
     selectors = {key: query[key] for key in (*FILTERS, *MEMBER_SELECTORS) if key in query}
-    return Options(ident, "id" in query, size, is_share, max_failures, wait, healthy, selectors)
+    return Options(
+        ident,
+        "id" in query,
+        size,
+        is_share,
+        max_failures,
+        wait,
+        healthy,
+        selectors,
+        "retain" in query,
+    )
 
 
 def _healthy(flags: ParsedFlags) -> float:

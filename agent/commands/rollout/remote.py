@@ -73,7 +73,7 @@ class Remote:
 
     def plan(self) -> Any:
         """Return the agent's list of the rollout's members."""
-        query = dict(self._options.selectors)
+        query = self._selectors()
         if self._options.may_exist:
             query["id"] = self._event.id
         return self._request("GET", f"/v1/internal/rollout/plan/{segment(self._event.name)}", query)
@@ -113,14 +113,18 @@ class Remote:
         """Tell the pool at how many final failures the rollout has stopped."""
         self._step("stop", Failures=failures)
 
-    def finish(self) -> None:
-        """Tell the pool that the rollout has succeeded."""
-        self._step("finish")
+    def finish(self) -> bool:
+        """Tell the pool that the rollout has succeeded. Return whether it is the retained event now."""
+        return bool(self._step("finish").get("Retained"))
+
+    def _selectors(self) -> dict[str, Any]:
+        return self._options.selectors | ({"retain": "true"} if self._options.retains else {})
 
     def _step(self, step: str, **fields: object) -> Any:
         body = json.dumps(self._state | fields | {"Step": step}).encode()
         path = f"/v1/internal/rollout/step/{segment(self._event.name)}"
-        return self._request("PUT", path, self._filters, body)
+        query = self._selectors() if step == "finish" else self._filters
+        return self._request("PUT", path, query, body)
 
     def _request(
         self, method: str, path: str, query: Mapping[str, object], body: bytes | None = None

@@ -55,6 +55,7 @@ class Report:
         self.newer: dict[str, Any] | None = None
         self.timed_out = 0.0
         self.is_id_refused = False
+        self.is_retained = False
         self.has_addressed_away = False
         self._context = context
         self._plan: dict[str, list[Any]] = {
@@ -125,6 +126,8 @@ class Report:
                 "Members": self.receipts,
             }
             ending = {"Newer": self.newer, "Resume": resuming if can_resume else None}
+            if self._context.flags.on("retain"):
+                result["Retained"] = self.is_retained
             self._context.print_json(result | self._plan | ending)
         for line in self._remarks(is_stopped=is_stopped):
             self._print(line)
@@ -146,6 +149,10 @@ class Report:
         if names := self._having(AWAY):
             fate = "will get the event on return" if self.has_addressed_away else "not addressed"
             yield f"Away, and {fate}: {listed(names)}"
+        if self.is_retained:
+            yield "Retained: new machines will get this event."
+        elif self._context.flags.on("retain"):
+            yield "Not retained, so nothing changes for new machines."
         if self.timed_out and not self.newer:
             advice = "Give a batch more time with a longer -wait"
             if is_stopped:

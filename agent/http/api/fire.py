@@ -20,13 +20,14 @@ from agent.events.answers import (
 from agent.events.joint_receipts import JointCollection
 from agent.events.recent import SIZE_LIMIT, new_event
 from agent.events.rendering import render_event, render_receipt
+from agent.events.retained import unretained_warning
 from agent.events.selectors import FILTERS, MEMBER_SELECTORS
 from agent.forward.forwarder import NO_SERVERS
 from agent.forward.messages import TOKEN_HEADER
 from agent.http.access import in_path, writes
 from agent.http.admission import record_firing
 from agent.http.answers import to_json
-from agent.http.api.fire_options import fire_options, prepare_fire
+from agent.http.api.fire_options import event_selector, fire_options, prepare_fire
 from agent.http.api.fire_selection import Selection, may_read, select
 from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
 from agent.http.error_responses import HttpError, TooLargeError
@@ -34,6 +35,7 @@ from agent.http.unsupported import REMOTE_EXEC
 from agent.overload import BusyError
 from gossip.errors import GossipError, LimitError
 from gossip.serf.event_log.verdict import NO_EVIDENCE
+from gossip.wire.retained import RetainedEvent
 from gossip.wire.user_event import LARGE_MAX
 
 if TYPE_CHECKING:
@@ -87,7 +89,7 @@ async def fire(call: Call) -> Reply:
 
     ``?receipts`` or ``?receipts=handled`` adds each member's state, within ``?wait=``; ``?progress``
     sends counts meanwhile. ``?id=`` makes a retry safe, ``?dc=*`` fires in all datacenters, and
-    ``?large`` permits a payload of 1 MiB.
+    ``?large`` permits a payload of 1 MiB. ``?retain`` [keeps the event](retained-events.md) for later members.
     """
     options = fire_options(call)
     if options.everywhere:
@@ -102,7 +104,7 @@ async def fire(call: Call) -> Reply:
             selection = await select(call, payload, large=options.large)
         if options.receipts:
             _reserve_receipts(call, slots, selection.awaited if selection else 1)
-        fired = await _fire_here(call, options, payload, selection)
+        fired, retention = await _fire_and_retain(call, options, payload, selection)
         _record(call, fired)
         owing = _owing(call, fired) if fired.repeat and (selection or options.receipts) else None
         if selection and owing is not None:
@@ -110,6 +112,7 @@ async def fire(call: Call) -> Reply:
         elif selection and call.agent.config.node_name not in selection.names:
             call.agent.events.on_event(call.rest)  # the operator reads this agent's history
         body = _render(fired) | ({"Selection": selection.render(fired)} if selection else {})
+        body |= retention
         if is_joining:
             body["Joining"] = True
         if not options.receipts:
@@ -167,6 +170,34 @@ async def _fire_here(
         )
         # All parts are fired, also if the client stops waiting.
         return await (asyncio.shield(firing) if more else firing)
+
+
+async def _fire_and_retain(
+    call: Call, options: FireOptions, payload: bytes, selection: Selection | None
+) -> tuple[Fired, dict[str, Any]]:
+    """Return the fired event, and the fields that say what new members will get."""
+    if options.retain:  # a client that stops waiting must not leave it fired but not retained
+        return await asyncio.shield(_fire_retained(call, options, payload, selection))
+    fired = await _fire_here(call, options, payload, selection)
+    return fired, unretained_warning(call.agent.cluster.keeper.note_unretained(call.rest))
+
+
+async def _fire_retained(
+    call: Call, options: FireOptions, payload: bytes, selection: Selection | None
+) -> tuple[Fired, dict[str, Any]]:
+    if call.agent.seeds.is_joining:  # its clock is behind, so an older event would win
+        raise HttpError(503, f"{NOT_JOINED}; nothing was fired")
+    keeper = call.agent.cluster.keeper
+    selector = event_selector(call)
+    await keeper.up_to_date()
+    try:
+        with keeper.room_for(call.rest, payload, selector):
+            fired = await _fire_here(call, options, payload, selection)
+            event = RetainedEvent(call.rest, payload, fired.event.id, fired.ltime, selector)
+            is_same = fired.event.payload == payload  # a used ID has fired nothing
+            return fired, {"Retained": is_same and await keeper.retain(event)}
+    except LimitError as error:
+        raise HttpError(400, f"{error}; nothing was fired") from None
 
 
 def _record(call: Call, fired: Fired) -> None:
@@ -285,7 +316,7 @@ async def _fire_everywhere(call: Call, options: FireOptions) -> Reply:
         call.agent.user_events.sender.encode(event, large=options.large)
     datacenters = await _datacenters(call, deadline)
     wait = max(deadline - asyncio.get_running_loop().time(), 0.01) * REMOTE_SHARE
-    kept = {key: call.get(key) for key in ("large", "receipts") if call.has(key)}
+    kept = {key: call.get(key) for key in ("large", "receipts", "retain") if call.has(key)}
     query = kept | _filters(call) | {"id": event.id, "serf": "false", "wait": f"{wait:.3f}s"}
 
     selectors = {key: call.all(key) for key in MEMBER_SELECTORS}
@@ -358,6 +389,7 @@ def _result_of(answer: Answer, asked: dict[str, Any]) -> dict[str, Any]:
         reason_of(result, handled=True)  # raises if the receipts are malformed
     except (ValueError, TypeError, KeyError, AttributeError):
         return _result("the answer is not an event")
+    result |= {key: fired[key] for key in ("Retained", "Warning") if key in fired}
     if "Selection" in fired:  # its node filter is made from ours, so only it can compare them
         return result | {key: fired[key] for key in _SELECTED if key in fired}
     return result | repeat_fields(fired, asked) if fired.get("AlreadyFired") else result

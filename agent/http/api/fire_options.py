@@ -12,10 +12,12 @@ from agent.events.selectors import (
     EXACT_GUARD,
     FILTERS,
     MEMBER_SELECTORS,
+    RETAIN_GUARD,
     TAG_GUARD,
     Selector,
     SelectorError,
     guard_for,
+    in_order,
     one_filter,
 )
 from agent.http.endpoint import EVERY_DATACENTER
@@ -23,15 +25,24 @@ from agent.http.error_responses import HttpError, refuse_controls
 from agent.http.query import MAX_WAIT, parse_truth, unquote
 from gossip.consul_events import EventError
 from gossip.wire.report import Question
+from gossip.wire.retained import EventSelector
 
 if TYPE_CHECKING:
     from agent.http.endpoint import Call
 
-__all__ = ["FireOptions", "fire_options", "prepare_fire", "read_selection", "selector_of"]
+__all__ = [
+    "FireOptions",
+    "event_selector",
+    "fire_options",
+    "prepare_fire",
+    "read_selection",
+    "selector_of",
+]
 
 WAIT = 10.0
 """Seconds for receipts and for other datacenters, unless ``?wait=`` is given."""
 HANDLED = "handled"
+_GUARDS = frozenset({TAG_GUARD, EXACT_GUARD, RETAIN_GUARD})
 _UUID = re.compile("[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE | re.ASCII)
 
 
@@ -47,6 +58,7 @@ class FireOptions(NamedTuple):
     progress: bool = False
     everywhere: bool = False
     wait: float = 0.0
+    retain: bool = False
 
 
 def prepare_fire(call: Call) -> None:
@@ -70,6 +82,7 @@ def prepare_fire(call: Call) -> None:
         (options.serf and options.everywhere, "A Serf event has no ID: ?dc=* cannot be combined with ?serf"),
         (options.coalesce and call.has("coalesce") and not options.serf, "Only Serf events are coalesced: add ?serf"),
         (len(set(call.all("dc"))) > 1, "An event goes to one datacenter, or with ?dc=* to all: give ?dc once"),
+        (options.retain and options.large, "A retained event has the size of an ordinary one: leave out ?large"),
         (options.progress and not options.receipts, "?progress needs ?receipts"),
         (options.progress and not is_here, "?progress works only in this agent's datacenter"),
     ):  # fmt: skip
@@ -89,6 +102,14 @@ def selector_of(call: Call) -> Selector | None:
         where=call.all("where"),
         members=call.all("member"),
     )
+
+
+def event_selector(call: Call) -> EventSelector:
+    """Return the validated selectors of a request in the form that is the same for any order."""
+    where, member, member_tag = (
+        tuple(sorted(set(call.all(key)))) for key in ("where", "member", "member-tag")
+    )
+    return EventSelector(where, member, member_tag, *(in_order(call.get(key)) for key in FILTERS))
 
 
 def read_selection(call: Call) -> tuple[Selector, Question]:
@@ -118,10 +139,11 @@ def _combine_filters(call: Call) -> None:
     guard = guard_for(call.parameters)
     given = {key: call.all(key) for key in FILTERS}
     if guard:
-        given["node"] = [value for value in given["node"] if value not in {TAG_GUARD, EXACT_GUARD}]
+        given["node"] = [value for value in given["node"] if value not in _GUARDS]
     several = [key for key in FILTERS if len(given[key]) > 1 or (guard and key == "node")]
     _rewrite(call, {key: one_filter(key, given[key]) for key in several})
-    if selector_of(call):
+    selector_of(call)  # raises if a condition is malformed
+    if guard:
         call.target = call.target.replace("?", f"?{urlencode({'node': guard})}&", 1)
 
 
@@ -160,6 +182,7 @@ def fire_options(call: Call) -> FireOptions:
         handled=handled,
         progress=_truth(call, "progress", default=False),
         everywhere=everywhere,
+        retain=_truth(call, "retain", default=False),
         # Consul's Go client adds ?wait to every request, so alone it means nothing.
         wait=_wait(call) if receipts or everywhere else 0.0,
     )

@@ -17,9 +17,9 @@ from agent.events.recent import new_event
 from agent.events.sending import NAMES_PER_TURN
 from agent.http.api.fire_options import selector_of
 from agent.http.error_responses import HttpError
+from gossip.api.handlers.ids import MAX_PARTS
 from gossip.errors import LimitError
 from gossip.patterns import compile_pattern, searches
-from gossip.serf.event_log.receipts import MAX_TALLIES
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
@@ -31,8 +31,6 @@ if TYPE_CHECKING:
 
 __all__ = ["Selection", "matching", "may_read", "require_node_read", "select"]
 
-MAX_PARTS = MAX_TALLIES
-"""The receipts of all parts are collected at once."""
 MAX_AWAY_PARTS = 16
 """Further events for away members. A pool that replaces its machines often lists thousands of them."""
 TOO_MANY_AWAY = "too many selected members have left"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from agent.events.absence import status_of
-from agent.events.answers import NOT_JOINED, UNKNOWN_MEMBER
+from agent.events.answers import UNKNOWN_MEMBER
 from agent.events.last_runs import survey
 from agent.events.parts import name_order
 from agent.events.rendering import render_receipt
@@ -14,6 +14,7 @@ from agent.http.access import in_path, reads
 from agent.http.api.event import moment
 from agent.http.api.fire_options import read_selection
 from agent.http.api.fire_selection import may_read, require_node_read
+from agent.http.api.retained import doubt_about_pool, render_retained
 from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
 from gossip.wire.user_event import MILLISECONDS_MAX
 
@@ -21,9 +22,6 @@ if TYPE_CHECKING:
     from agent.events.last_runs import LastRun
 
 __all__ = ["routes"]
-
-JOIN_WAIT = 3.0
-"""Seconds that a request waits for the agent's first join."""
 
 
 def routes() -> tuple[Route, ...]:
@@ -49,14 +47,12 @@ async def last_runs(call: Call) -> Reply:
     agent = call.agent
     selector, question = read_selection(call)
     require_node_read(call, selector.members)
-    has_joined = await agent.seeds.joined(JOIN_WAIT)
+    doubt = await doubt_about_pool(call)
     with agent.asking():
         found = await survey(agent.cluster, agent.rollouts, selector, question)
     unlisted = selector.members - found.members.keys()
     unknown = sorted(name for name in unlisted if not status_of(agent.cluster, name))
-    reason = UNKNOWN_MEMBER if unknown else found.reason
-    if not has_joined:
-        reason = NOT_JOINED
+    reason = doubt or (UNKNOWN_MEMBER if unknown else found.reason)
     names = sorted((name for name in found.members if may_read(call, name)), key=name_order)
     unfinished = found.unfinished
     return Reply(
@@ -67,6 +63,8 @@ async def last_runs(call: Call) -> Reply:
             "Members": {name: _render(found.members[name]) for name in names},
             "Unknown": unknown,
             "Unfinished": unfinished and {"ID": unfinished.id, "Payload": unfinished.payload},
+            "Retained": list(map(render_retained, agent.cluster.keeper.table.events(call.rest))),
+            "Behind": [name for name in names if name in found.behind],
         }
     )
 

@@ -10,19 +10,21 @@ from agent.events.absence import status_of
 from agent.events.answers import NOT_JOINED
 from agent.events.recent import SIZE_LIMIT, new_event
 from agent.events.rendering import render_receipt
+from agent.events.retained import unretained_warning
 from agent.events.rollouts.steps import Steps, UsedIdError, recall
 from agent.events.selectors import FILTERS, MEMBER_SELECTORS
 from agent.http.access import in_path, lists, writes
 from agent.http.admission import record_firing
-from agent.http.api.fire_options import read_selection
+from agent.http.api.fire_options import event_selector, read_selection
 from agent.http.api.fire_selection import matching, may_read, require_node_read
 from agent.http.endpoint import Call, Methods, Reply, Route
 from agent.http.error_responses import HttpError
 from agent.overload import BusyError
 from gossip.api.reports import MAX_ASKED, NoReport
-from gossip.consul_events import Step
+from gossip.consul_events import FiredEvent, Step
 from gossip.errors import LimitError
 from gossip.wire.report import CriticalCheck, Report
+from gossip.wire.retained import RetainedEvent
 
 if TYPE_CHECKING:
     from agent.events.rollouts.steps import Sighting
@@ -44,7 +46,13 @@ def routes() -> tuple[Route, ...]:
             lists("node", str),
             combines=(*FILTERS, *MEMBER_SELECTORS),
         ),
-        Route("/v1/internal/rollout/step/", Methods.UPDATE, step, writes("event", in_path)),
+        Route(
+            "/v1/internal/rollout/step/",
+            Methods.UPDATE,
+            step,
+            writes("event", in_path),
+            combines=MEMBER_SELECTORS,
+        ),
     )
 
 
@@ -79,12 +87,18 @@ async def plan(call: Call) -> Reply:
             }
     unknown = [name for name in selector.members - members.keys() if not status_of(cluster, name)]
     known = records.get(call.rest, ident)
+    stay_retained = []
+    if call.has("retain"):
+        await _check_room(call, b"")
+    elif call.rights is None or call.rights.reads("event", call.rest):
+        stay_retained = cluster.keeper.table.events(call.rest)
     return Reply(
         {
             "Members": members,
             "Unknown": sorted(unknown),
             "Agent": cluster.config.name if may_read(call, cluster.config.name) else "",
             "Failures": known.failures if known else 0,
+            **unretained_warning(stay_retained),
         }
     )
 
@@ -128,9 +142,30 @@ async def _take(call: Call, body: Body) -> dict[str, Any]:
             await steps.stop(body.unsigned("Failures"))
             return {}
         case "finish":
+            # First, so that a rollout that counts as finished is never left unretained.
+            answer = await _retain(call, event, body.unsigned("Age")) if call.has("retain") else {}
             await steps.finish()
-            return {}
+            return answer
     raise HttpError(400, "Invalid Step: it has to be start, look, send, stop or finish")
+
+
+async def _check_room(call: Call, payload: bytes) -> None:
+    keeper = call.agent.cluster.keeper
+    await keeper.up_to_date()
+    try:
+        keeper.check(call.rest, payload, event_selector(call))
+    except LimitError as error:
+        raise HttpError(400, str(error)) from None
+
+
+async def _retain(call: Call, event: FiredEvent, age: int) -> dict[str, bool]:
+    cluster = call.agent.cluster
+    if not 0 < age < cluster.event_time:
+        raise HttpError(400, "Invalid Age: it has to be that of the rollout's start")
+    await _check_room(call, event.payload)
+    selector = event_selector(call)
+    retained = RetainedEvent(event.name, event.payload, event.id, age, selector, is_rollout=True)
+    return {"Retained": await cluster.keeper.retain(retained)}
 
 
 async def _look(call: Call, steps: Steps, body: Body) -> dict[str, Any]:

@@ -25,6 +25,7 @@ _ERRORS = {
     "421": "The `Host` header is not a name of this agent.",
     "429": "A limit is reached. Try again later.",
     "500": "The operation failed. As in Consul, some invalid requests get this status too.",
+    "503": "The agent has not joined its pool yet. Try again later.",
 }
 _PAYLOAD_ERRORS = {
     "408": "The body arrived too slowly.",

@@ -85,6 +85,7 @@ _FIRE = (
     ),
     parameter("progress", BOOLEAN, "With `receipts`: send lines of counts, and then the answer."),
     parameter("large", BOOLEAN, "Permit a payload of up to 1 MiB."),
+    parameter("retain", BOOLEAN, "Keep the event for members that come later."),
     parameter("serf", BOOLEAN, "Fire a plain Serf event."),
     parameter("coalesce", BOOLEAN, "Let a newer Serf event of this name replace this one."),
 )
@@ -124,6 +125,12 @@ OPERATIONS: dict[str, list[Operation]] = {
     ],
     "/v1/event/receipts/": [
         Operation("listLastRuns", (_EVENT, *_SELECTORS), {JSON: ref("LastRuns")}, rest="{name}")
+    ],
+    "/v1/event/retained": [Operation("listRetained", (_NAME,), {JSON: ref("RetainedEvents")})],
+    "/v1/event/retained/": [
+        Operation(
+            "forgetRetained", (_EVENT, *_SELECTORS), {JSON: ref("RetainedEvent")}, rest="{name}"
+        )
     ],
     "/v1/event/stream": [Operation("streamEvents", (_NAME, _DETAILED, *_RESUME), _STREAM)],
     "/v1/agent/members": [

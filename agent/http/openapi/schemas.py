@@ -58,7 +58,13 @@ _RECEIPT = {
     "Exit": _nullable({"type": "integer"}),
 }
 _RECEIPT_DETAILS = {"Stderr": TEXT, "Newer": TEXT}
-_FIRE_DETAILS = {"Selection": ref("Selection"), "AlreadyFired": BOOLEAN, "Differs": TEXTS}
+_FIRE_DETAILS = {
+    "Selection": ref("Selection"),
+    "AlreadyFired": BOOLEAN,
+    "Differs": TEXTS,
+    "Retained": BOOLEAN,
+    "Warning": TEXT,
+}
 
 SCHEMAS: dict[str, Schema] = {
     "Member": _object(
@@ -107,6 +113,19 @@ SCHEMAS: dict[str, Schema] = {
             "Members": _by_name({"oneOf": [ref("LastRun"), ref("NoRun")]}),
             "Unknown": TEXTS,
             "Unfinished": _nullable(_object({"ID": TEXT, "Payload": TEXT})),
+            "Retained": array(ref("RetainedEvent")),
+            "Behind": TEXTS,
+        }
+    ),
+    "RetainedEvents": _object({"Events": array(ref("RetainedEvent")), **_VERDICT}),
+    "RetainedEvent": _object(
+        {
+            **{key: _EVENT[key] for key in ("ID", "Name", "Payload", "LTime")},
+            "Selector": _by_name({"oneOf": [TEXT, TEXTS]}),
+            "Flags": TEXT,
+            "Rollout": BOOLEAN,
+            "Origin": TEXT,
+            "FiredAt": _TIME,
         }
     ),
     "LastRun": _object(

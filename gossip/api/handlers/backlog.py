@@ -112,6 +112,14 @@ class Backlog:
         """Return the ID that supersedes an event, if the handler wants only the latest of its name."""
         return self._ahead.latest.newer_than(event)
 
+    def note_retained(self, event: FiredEvent) -> None:
+        """Let a retained event that the handler is about to run supersede older ones in the log."""
+        self._ahead.latest.note(event)
+
+    def has_waiting(self, name: str) -> bool:
+        """Whether a logged event of this name waits for the handler."""
+        return any(taken.event.name == name for taken in (*self.delayed, *self.unread()))
+
     def coalesces(self, logged: UserEvent) -> bool:
         """Whether an event is delayed before the handler gets it."""
         return logged.coalesce and self._runner.options.coalesces

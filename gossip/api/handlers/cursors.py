@@ -74,6 +74,8 @@ class ReaderState(NamedTuple):
             the log now ends too early, the handler has lost nothing by that.
         latest: the latest events of the names for which the handler wants no older one.
         key: names the handler in the journal of runs. An edit does not change it.
+        ran: like `latest`, but only events that the handler has run; see `catch_up`.
+        catch_ups: the interrupted runs of a retained event.
     """
 
     after: str
@@ -89,6 +91,8 @@ class ReaderState(NamedTuple):
     is_ahead: bool = False
     latest: StoredLatest = ()
     key: str = ""
+    ran: StoredLatest = ()
+    catch_ups: int = 0
 
 
 _FIRST_LINE = ReaderState._fields[: ReaderState._fields.index("fingerprints")]
@@ -280,6 +284,8 @@ def _encode(state: ReaderState) -> bytes:
         state = state._replace(names=())
     fields = {_STORED_KEYS.get(name, name): value for name, value in state._asdict().items()}
     first = {"version": VERSION} | {name: fields.pop(name) for name in _FIRST_LINE}
+    if state.ran == state.latest:  # as it usually is; this leaves room for the high-water marks
+        del fields["ran"]
     content = checked_line(first) + checked_line(fields)
     if len(content) > BLOCK and state.high_water_marks:
         return _encode(state._replace(high_water_marks=state.high_water_marks[8:]))
@@ -311,11 +317,19 @@ def _decode(content: bytes) -> ReaderState:
             names=tuple(map(str, more["names"])),
             high_water_marks=tuple((str(key), int(number)) for key, number in more["marks"]),
             is_ahead=more["is_ahead"] is True,
-            latest=tuple((str(key), int(at), str(one)) for key, at, one in more.get("latest", ())),
+            latest=_ranks(more.get("latest", ())),
             key=str(more.get("key", "")),
+            ran=_ranks(
+                more.get("ran", more.get("latest", ()))
+            ),  # release 0.4.0 has only the latter
+            catch_ups=int(more.get("catch_ups", 0)),
         )
     except (ValueError, TypeError, KeyError):
         return ReaderState(*values)
+
+
+def _ranks(rows: Any) -> StoredLatest:
+    return tuple((str(key), int(ltime), str(ident)) for key, ltime, ident in rows)
 
 
 # These functions block

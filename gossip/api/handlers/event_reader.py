@@ -12,6 +12,8 @@ Invariants:
 * It runs at most once, because the handler may have restarted the machine itself. So a run is saved
   before the handler gets its input. Only an idempotent watch gets an interrupted run again.
 * The position is not saved while STARTING, because it has passed events that may be put back.
+* A retained event is taken only when the log has no waiting event of its name. It is not in the log,
+  so it cannot expire, and needs no put-back: it stays due until it has had a run.
 
 Example: the log has events 1 and 2. The handler's URL refuses the connection, so 1 is put back.
 After a backoff it connects, "after 1, 1 running" is saved, and the handler reboots the machine.
@@ -24,6 +26,7 @@ import asyncio
 import logging
 from enum import Enum, auto
 from functools import partial
+from math import inf
 from typing import TYPE_CHECKING, TypeAlias
 
 from gossip.api.handlers.backlog import Backlog, Skip
@@ -37,6 +40,7 @@ from gossip.system.log_values import Value
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
+    from gossip.api.handlers.catch_up import CatchUp
     from gossip.api.handlers.cursors import ProgressFile, ReaderState
     from gossip.api.handlers.high_water import HighWaterMarks
     from gossip.api.handlers.journal import RunJournal
@@ -90,6 +94,7 @@ class EventReader:
         first: int,
         *,
         journal: RunJournal,
+        catch_up: CatchUp,
         accepts: Accepts | None = None,
     ) -> None:
         saved = file.state
@@ -104,6 +109,9 @@ class EventReader:
         self._run_state = RunState.IDLE
         self._to_repeat: list[Taken] = []
         self._repeats = 0  # how often the current run has been repeated
+        self._journal = journal
+        self._catch_up = catch_up
+        self._catch_ups = saved.catch_ups if saved else 0
         self.wake = self._backlog.arrivals
         self.missed = 0
         if saved is not None:
@@ -111,6 +119,8 @@ class EventReader:
         if self._run_state is RunState.IDLE:
             self._save(0.0)
         self._feed.listen(self.wake)
+        catch_up.keeper.listeners.append(self.wake)
+        journal.catch_ups.append(catch_up)
         runner.on_edit.append(self._follow_edit)
 
     def stop_at_end(self) -> None:
@@ -120,6 +130,9 @@ class EventReader:
     def close(self) -> None:
         """End after the last run. Without a progress file, what is unfinished is missed."""
         self._feed.unlisten(self.wake)
+        if self._catch_up in self._journal.catch_ups:
+            self._journal.catch_ups.remove(self._catch_up)
+            self._catch_up.keeper.listeners.remove(self.wake)
         self._reporter.close()
         self.stop_at_end()
         if (saved := self._file.state) is None:
@@ -164,7 +177,7 @@ class EventReader:
 
         Events to coalesce are kept for `take_delayed`; at `must_flush`, this returns None early.
         Only a run's first event may lie `past_losses`, which a put-back would count twice.
-        With `may_skip`, superseded events are passed over.
+        With `may_skip`, superseded events are passed over, and retained ones follow the log's.
         """
         while found := await self._backlog.take(until, past_losses=past_losses, may_skip=may_skip):
             taken = found.taken
@@ -177,22 +190,34 @@ class EventReader:
                 self._reporter.note_delay(taken)
                 self._high_water_marks = self._marks_with([taken])  # it may never get a run
                 if self.must_flush:
-                    break
-            else:
+                    return None
+            elif not self._passes_copy(taken):
                 return taken
-        return None
+        return self._take_retained() if may_skip and past_losses else None
+
+    def _take_retained(self) -> Taken | None:
+        due = self._catch_up.due(self._backlog.position)
+        return next((one for one in due if not self._backlog.has_waiting(one.event.name)), None)
+
+    def _passes_copy(self, taken: Taken) -> bool:
+        """Pass over an event that has run as the retained one before it reached the log."""
+        if original := self._catch_up.original_of(taken.event):
+            self._reporter.note_copy(taken, original)
+        return bool(original)
 
     async def take_delayed(self) -> Taken | None:
         """Remove and return the oldest delayed event that is not superseded."""
         while found := await self._backlog.take_delayed():
-            if found.skip is None:
+            if found.skip is not None:
+                self._reporter.note_skip(found.taken, found.skip)
+            elif not self._passes_copy(found.taken):
                 return found.taken
-            self._reporter.note_skip(found.taken, found.skip)
         return None
 
-    def undo_take(self) -> None:
-        """Undo the last `take`, which must have returned an event."""
-        self._backlog.undo_take()
+    def undo_take(self, taken: Taken) -> None:
+        """Undo the last `take`, which has returned this event."""
+        if not taken.is_retained:
+            self._backlog.undo_take()
 
     def save_progress(self) -> None:
         """Save the position, when each taken event is handled, delayed or not for this handler."""
@@ -214,8 +239,9 @@ class EventReader:
         """
         runner = self._runner
         missed = self.missed
-        if events or not runner.holdup.age:
-            runner.holdup.hold(self.wake.time_of(events[0].position if events else self.end + 1))
+        logged = _logged(events)
+        if logged or not runner.holdup.age:
+            runner.holdup.hold(self.wake.time_of(logged[0].position if logged else self.end + 1))
         self._run_state = RunState.STARTING
         self._to_repeat = []
         begin = partial(self._begin, events, missed)
@@ -253,7 +279,10 @@ class EventReader:
         """Give up the events that have expired. Put the others back, and back off."""
         now = asyncio.get_running_loop().time()
         retention = self._cluster.config.event_retention
-        left = [self.wake.time_of(taken.position) + retention - now for taken in events]
+        left = [
+            inf if taken.is_retained else self.wake.time_of(taken.position) + retention - now
+            for taken in events
+        ]
         expired = sum(seconds <= 0 for seconds in left)
         self._lose(expired, "they expired while the handler could not be started or reached")
         self._high_water_marks = self._marks_with(events[:expired])
@@ -271,10 +300,20 @@ class EventReader:
         """Save that the handler gets these events and this number of losses."""
         self._run_state = RunState.RUNNING
         self._reporter.note_begin(events)
-        after = events[0].position - 1 if events else self._backlog.position
+        logged = _logged(events)
+        repeats = self._repeats
+        if events and not logged:
+            self._backlog.note_retained(events[0].event)
+            repeats = self._catch_ups
+        after = logged[0].position - 1 if logged else self._backlog.position
         state = self._idle_state()._replace(
-            running_after=self._feed.cursor(after), running=len(events), repeats=self._repeats
+            running_after=self._feed.cursor(after),
+            running=len(logged),
+            repeats=self._repeats,
+            catch_ups=self._catch_ups + len(events) - len(logged),
         )
+        if not self._runner.options.idempotent or repeats >= MAX_REPEATS:
+            state = state._replace(ran=self._catch_up.stored(events), catch_ups=0)
         if not self._runner.options.idempotent:  # it gets neither again after a kill
             marks = self._marks_with(events)
             state = state._replace(missed=self.missed - missed, high_water_marks=marks)
@@ -291,6 +330,9 @@ class EventReader:
         self._run_state = RunState.IDLE
         self._reporter.note_outcome(events, outcome)
         self._high_water_marks = self._marks_with(events)
+        if events:
+            self._catch_up.note_run(events)
+            self._catch_ups = 0
         self.missed -= missed
         self._repeats = 0
         self._save(END_DELAY)
@@ -298,7 +340,7 @@ class EventReader:
     def _put_back(self, events: Sequence[Taken]) -> None:
         """Let the events of a run be taken again, and save that they have had no run."""
         self._run_state = RunState.IDLE
-        self._exclude(self._backlog.put_back(events))
+        self._exclude(self._backlog.put_back(_logged(events)))
         self._save(0.0)
 
     def _lose(self, count: int, reason: str) -> None:
@@ -343,15 +385,18 @@ class EventReader:
             fingerprints=self._runner.options.fingerprints,
             high_water_marks=self._high_water_marks,
             key=self._reporter.key,
+            ran=self._catch_up.stored(),
+            catch_ups=self._catch_ups,
         )
 
     def _marks_with(self, events: Sequence[Taken]) -> HighWaterMarks:
-        return raised(self._high_water_marks, (taken.logged for taken in events))
+        return raised(self._high_water_marks, (taken.logged for taken in _logged(events)))
 
     def _resume(self, saved: ReaderState) -> None:
         backlog = self._backlog
         start = self._feed.position(self._feed.start) or 0
         self.missed = saved.missed
+        self._catch_up.resume(saved.ran, self._cluster.event_time)
         if backlog.resume(saved, start):
             self._exclude(backlog.follow_edit(start))
             if saved.running_after and (saved.running or saved.missed):
@@ -371,6 +416,11 @@ class EventReader:
             if saved.repeats:
                 self.missed -= saved.missed  # they were reported already
             self._lose(saved.running, "the handler was interrupted")
+
+
+def _logged(events: Sequence[Taken]) -> Sequence[Taken]:
+    """Return the events of a run that come from the log. A retained event has a run of its own."""
+    return () if events and events[0].is_retained else events
 
 
 def warn_missed(watch: str, count: int, reason: str) -> None:

@@ -15,6 +15,7 @@ from hashlib import blake2b
 from traceback import format_exception_only
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from gossip.api.handlers.catch_up import CatchUp
 from gossip.api.handlers.cursors import ProgressFiles
 from gossip.api.handlers.event_reader import EventReader
 from gossip.api.handlers.ids import KnownIds
@@ -42,6 +43,7 @@ if TYPE_CHECKING:
 
     from gossip.api.handlers.cursors import ProgressFile
     from gossip.api.handlers.event_reader import Begin
+    from gossip.api.retained.keeper import Keeper
     from gossip.api.view import PoolView
     from gossip.consul_events import FiredEvent, Service
     from gossip.events import UserEvent
@@ -76,12 +78,14 @@ class EventHandlers:
     def __init__(
         self,
         cluster: PoolView,
+        keeper: Keeper,
         folder: Path | None,
         is_leaving: Callable[[], bool],
         stats: Counter[str],
     ) -> None:
         self._stats = stats
         self._cluster = cluster
+        self._keeper = keeper
         self._is_leaving = is_leaving
         self._files = ProgressFiles(folder.parent, folder.name) if folder else ProgressFiles(None)
         self._journal = RunJournal(cluster, folder and folder / "outcomes")
@@ -101,6 +105,7 @@ class EventHandlers:
         services = checked_services(given.services)
         if handler := self._handlers.get(given.name):
             handler.replace(given, services)
+            self._keeper.recheck()
         else:
             node = self._cluster.config.name
             self._handlers[given.name] = _Handler(given, services, node, self._ids, self._stats)
@@ -122,7 +127,13 @@ class EventHandlers:
         runner = handler.runner = Runner(handler.given.options, Counter(), (), self._is_leaving)
         first = feed.position(feed.start) or 0
         handler.reader = EventReader(
-            self._cluster, file, runner, first, journal=self._journal, accepts=handler.accepts
+            self._cluster,
+            file,
+            runner,
+            first,
+            journal=self._journal,
+            catch_up=CatchUp(self._keeper, runner, lambda: handler.services),
+            accepts=handler.accepts,
         )
         runner.task = self._tasks.spawn(handler.follow(runner, handler.reader))
 
@@ -242,7 +253,7 @@ class _Handler:
             taken = await reader.take(reader.end)
             if reader.missed and (on_missed := self.given.on_missed):
                 if taken:
-                    reader.undo_take()
+                    reader.undo_take(taken)
                 await reader.run([], partial(self._report_losses, on_missed))
             elif taken:
                 await reader.run([taken], partial(self._handle, taken.event))

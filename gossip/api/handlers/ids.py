@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from itertools import islice
 from typing import TYPE_CHECKING
+from uuid import UUID, uuid5
 
 from gossip.consul_events import id_of
 from gossip.events import UserEvent
@@ -13,10 +14,17 @@ if TYPE_CHECKING:
 
     from gossip.api.event_feed import EventFeed
 
-__all__ = ["KnownIds"]
+__all__ = ["MAX_PARTS", "KnownIds", "part_id"]
 
 MIN_GENERATION = 1024
 """Hashes that a generation holds at least."""
+MAX_PARTS = 256
+"""Events that one selection of members may need. The receipts of all are collected at once."""
+
+
+def part_id(ident: str, part: str) -> str:
+    """Derive the ID of a part. A retry, also by a later release, must get the same one."""
+    return str(uuid5(UUID(ident), part))
 
 
 class KnownIds:

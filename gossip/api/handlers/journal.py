@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
     from pathlib import Path
 
+    from gossip.api.handlers.catch_up import CatchUp
     from gossip.api.handlers.runner import HandlerOptions
     from gossip.api.handlers.selection import Taken
     from gossip.api.view import PoolView
@@ -48,10 +49,15 @@ _Runs: TypeAlias = dict[str, Run]
 
 
 class RunJournal:
-    """The runs of all handlers of one member. Without a `path`, they are kept in memory only."""
+    """The runs of all handlers of one member. Without a `path`, they are kept in memory only.
+
+    Attributes:
+        catch_ups: those of the current handlers, for the report.
+    """
 
     def __init__(self, cluster: PoolView, path: Path | None) -> None:
         self._cluster = cluster
+        self.catch_ups: list[CatchUp] = []
         self._keys = 0
         self._file = RecordFile(path, Run, self._stored)
         self._recent: OrderedDict[tuple[str, str], _Runs] = OrderedDict()
@@ -74,7 +80,8 @@ class RunJournal:
         """Note the state of some events at one handler."""
         now = float(machine_of().wall())
         runs = []
-        for position, event, _ in events:
+        for taken in events:
+            event = taken.event
             earlier = self._runs_of(event.name, event.id).get(handler)
             run = Run(
                 name=event.name,
@@ -91,7 +98,7 @@ class RunJournal:
                 node_filter=event.node_filter,
                 handler=handler,
                 is_named=event.name in options.names or event.name in options.latest,
-                cursor=self._cluster.feed.cursor(position - 1),
+                cursor="" if taken.is_retained else self._cluster.feed.cursor(taken.position - 1),
             )
             runs.append(self._for_disk(self._keep(run)))
         self._file.add(runs)
@@ -121,6 +128,7 @@ class RunJournal:
         return report._replace(
             has_handler=any(name in options.names or "" in options.names for options in handlers),
             wants_latest=any(name in options.latest for options in handlers),
+            is_behind=any(catch_up.lacks(name) for catch_up in self.catch_ups),
             last=self._summary(self._last(name)),
             asked=self._summary(self._runs_of(name, question.event)),
         )
@@ -137,7 +145,7 @@ class RunJournal:
 
     def _is_waiting(self, run: Run) -> bool:
         feed = self._cluster.feed
-        match feed.read(run.cursor, 1):
+        match feed.read(run.cursor, 1) if run.cursor else ():
             case [UserEvent() as logged] if feed.judges is not None:
                 return feed.judges(logged, True) == RUNNING  # noqa: FBT003 - it has no keyword
         return False

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from gossip.api.handlers.backlog import Skip
@@ -98,8 +99,14 @@ class Reporter:
         if events and self._backlog.coalesces(events[0].logged):
             is_last = all(taken.event.name != names[0] for taken in self._backlog.delayed)
             self._outcomes.add_coalesced(names[0], outcome, is_last=is_last)
-        elif events:
+        elif events and not events[0].is_retained:
             self._outcomes.add(events[0].position, events[-1].position, names, outcome)
+
+    def note_copy(self, taken: Taken, original: str) -> None:
+        """Give a logged event the outcome of the run that it has had under the ID `original`."""
+        outcome = self._journal.outcome_of(replace(taken.event, id=original), self.key)
+        outcome = outcome or self._journal.outcome_of(taken.event, self.key)
+        self.note_outcome([taken], outcome or FORGOTTEN)
 
     def close(self) -> None:
         """Note that no further run starts, so that the waiting events have failed."""

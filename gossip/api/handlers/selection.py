@@ -30,6 +30,11 @@ class Taken(NamedTuple):
     event: FiredEvent
     logged: UserEvent
 
+    @property
+    def is_retained(self) -> bool:
+        """Whether it comes from the retained events. `position` is then where the reader stands."""
+        return self.logged.cursor is None
+
 
 class Selection:
     """A filter by `names`, among which an empty one stands for all.

@@ -43,6 +43,14 @@ class Latest:
         latest = self._ranks.get(_key(event.name))
         return latest[1] if latest is not None and latest > rank_of(event) else ""
 
+    def rank(self, name: str) -> tuple[int, str]:
+        """Return the rank of a name's latest event. Without one, it is below that of any event."""
+        return self._ranks.get(_key(name), (0, ""))
+
+    def demote_from(self, ltime: int) -> None:
+        """Keep only the IDs of the events from a Lamport time on, so that they supersede nothing."""
+        self._ranks |= {key: (0, ident) for key, (at, ident) in self._ranks.items() if at >= ltime}
+
     def forget_from(self, ltime: int) -> bool:
         """Forget the events from a Lamport time on. Return whether there were any."""
         before = self._ranks

@@ -1,0 +1,91 @@
+"""``gossip events -retained`` and ``gossip event -forget``."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from agent.commands.support.base import CommandError, columns, printable
+from agent.commands.support.client import ApiError, segment
+from agent.commands.support.moments import local_moment
+from agent.commands.support.payloads import payload_text
+from agent.commands.support.requests import heading
+from agent.flags import UsageError
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from agent.commands.support.base import Context
+
+__all__ = ["forget", "list_retained"]
+
+PATH = "/v1/event/retained"
+INCOMPLETE = 2
+_FOR_FIRING = (
+    "batch", "coalesce", "dry-run", "handled", "healthy", "id", "large", "max-failures",
+    "payload-file", "retain", "serf", "wait",
+)  # fmt: skip
+
+
+def list_retained(context: Context, query: dict[str, object]) -> int:
+    """Print the retained events, and return the exit status."""
+    _refuse(context, "retained", ("after", "follow"))
+    with heading("Error listing events"):
+        answer = _request(context, "GET", PATH, query)
+    try:
+        rows = [_row(event) for event in answer["Events"]]
+        reason = answer["Reason"]
+    except (KeyError, TypeError):
+        raise CommandError("Error listing events: the answer is malformed") from None
+    if context.json:
+        context.print_json(answer["Events"])
+    elif rows:
+        context.print(columns([("LTime", "ID", "Retained", "Name", "Selector", "Payload"), *rows]))
+    elif not reason:
+        context.note("No event is retained.")
+    if reason:
+        context.note(printable(f"The list may be out of date: {reason}."))
+    return INCOMPLETE if reason else 0
+
+
+def forget(context: Context, name: str, args: list[str], query: dict[str, object]) -> int:
+    """Forget the retained event of a name and selector, and return the exit status."""
+    _refuse(context, "forget", _FOR_FIRING)
+    if args:
+        raise UsageError(["flag -forget takes a name and selectors, but no payload"])
+    if query.get("dc") == "*":
+        raise UsageError(["flag -forget works in one datacenter at a time"])
+    with heading("Error forgetting event"):
+        event = _request(context, "DELETE", f"{PATH}/{segment(name)}", query)
+    if context.json:
+        context.print_json(event)
+    else:
+        context.print(printable(f"Forgotten: {name} {payload_text(event.get('Payload'))}".rstrip()))
+    return 0
+
+
+def _refuse(context: Context, flag: str, others: Iterable[str]) -> None:
+    if given := [other for other in others if other in context.flags.values]:
+        raise UsageError(f"flag -{flag} cannot be combined with -{other}" for other in given)
+
+
+def _request(context: Context, method: str, path: str, query: dict[str, object]) -> dict[str, Any]:
+    try:
+        answer = context.client().request(method, path, query).json()
+    except ApiError as error:
+        if error.status == 404 and "No retained event" not in str(error):
+            raise ApiError("only a gossip-agent from 0.5.0 on retains events", status=404) from None
+        raise
+    if not isinstance(answer, dict):
+        raise ApiError("the answer is malformed")
+    return answer
+
+
+def _row(event: dict[str, Any]) -> tuple[str, ...]:
+    return (
+        str(event["LTime"]),
+        event["ID"],
+        local_moment(event["FiredAt"]),
+        event["Name"],
+        event["Flags"] or "-",
+        payload_text(event["Payload"]),
+    )

@@ -1,0 +1,459 @@
+"""Keeps the retained events of one member: stores them, shares them and offers them to handlers.
+
+    start with stored events --> IN DOUBT --it is the same pool--> SURE
+                                     `--it is another: drop them--^
+    start without --> SURE
+
+In doubt, a member shares nothing and accepts nothing; see `gossip.api.retained.home`.
+
+Handlers are *offered* an event only `SETTLE` after it has arrived. By then its ordinary copy has
+usually run, and a member that was away has heard whether it is outdated or forgotten.
+
+While the table is empty and no member shows a digest, there is no task, timer or file.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import Counter
+from contextlib import contextmanager, suppress
+from typing import TYPE_CHECKING, NamedTuple
+
+from gossip.api.retained.home import MAX_REMEMBERED, Doubt, Home, identity_of, remembered
+from gossip.api.retained.spreading import Spreading
+from gossip.api.retained.table import MAX_RETAINED, Table, checksum_of, selects, tombstone
+from gossip.errors import LimitError, WireError
+from gossip.events import MemberStatus
+from gossip.serf.retained import Summary
+from gossip.system.log_values import Value
+from gossip.system.record_file import RecordFile
+from gossip.system.tasks import Tasks
+from gossip.wire.retained import (
+    RETAINED_QUERY,
+    Comparison,
+    RetainedEvent,
+    decode_comparison,
+    excess_of,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Coroutine, Iterable, Iterator
+    from contextvars import Context
+    from pathlib import Path
+
+    from gossip.api.insight import PoolInsight
+    from gossip.api.reports import Reports
+    from gossip.api.retained.table import Key
+    from gossip.consul_events import Service
+    from gossip.events import Member, QueryReceived
+    from gossip.system.machine import Machine
+    from gossip.wire.retained import EventSelector
+
+__all__ = ["Keeper"]
+
+log = logging.getLogger(__name__)
+
+SETTLE = 1.0
+"""Seconds from the arrival of an event until handlers are offered it."""
+HEARING = 3.0
+"""Seconds in which a redirected member meets the pool before it decides whether that is its own."""
+ALONE_WAIT = 45.0
+"""Seconds that a restarted member waits for its pool before it offers the stored events."""
+MAX_WAIT = 2.0
+"""Seconds that a caller waits for the disk and for other members."""
+PAUSES = (1.0, 2.0, 4.0, 0.0)
+"""Seconds after each failed attempt to fetch. After the last, the next push/pull starts anew."""
+MAX_FETCHES = 4
+"""Members from which this one fetches at a time."""
+
+
+class _Line(NamedTuple):
+    """A line of the file. It has one of the two."""
+
+    home: Home | None = None
+    event: RetainedEvent | None = None
+
+
+class Keeper:
+    """The retained events of one cluster. Without a `path`, they are kept in memory only.
+
+    Attributes:
+        services: returns this member's services, for the selectors. Call `recheck` when they change.
+        listeners: each is set by `recheck`.
+        version: counts the calls of `recheck`.
+    """
+
+    def __init__(
+        self, cluster: PoolInsight, reports: Reports, path: Path | None, stats: Counter[str]
+    ) -> None:
+        self.table = Table()
+        self.services: Callable[[], Iterable[Service]] = tuple
+        self.listeners: list[asyncio.Event] = []
+        self.version = 0
+        self._cluster = cluster
+        self._reports = reports
+        self._stats = stats
+        self._file = RecordFile(path, _Line, self._lines)
+        self._home = Home()
+        self._restored: list[RetainedEvent] = []
+        self._doubt: Doubt | None = None
+        self._seeds: set[int] = set()  # of this start
+        self._offered: set[RetainedEvent] = set()
+        self._reserved: Counter[Key] = Counter()
+        self._warned: set[str] = set()
+        self._joined: set[str] = set()  # since the last `_welcome`
+        self._jobs: dict[str, asyncio.Task[None]] = {}
+        self._fetches: dict[str, asyncio.Task[None]] = {}
+        self._tasks = Tasks(log)
+        self._context: Context | None = None  # set while the cluster runs
+        self._spreader: Spreading | None = None
+        reports.answer(RETAINED_QUERY, self._answer)
+
+    # Called by the cluster
+
+    async def open(self) -> None:
+        """Load the events of the previous start."""
+        await self._file.load(self._take_line)
+        self.table.merge(self._restored)
+        if self._restored and not self._cluster.config.event_retention:
+            self._file.rewrite()  # an earlier start was allowed to store payloads
+
+    def start(self, machine: Machine, context: Context) -> None:
+        """Begin to serve the cluster's node."""
+        self._machine = machine
+        self._context = context
+        if self._restored:
+            self._home = self._home._replace(pool=self._home.pool or self._new_pool_id())
+            self._doubt = Doubt(self._home, self._realm())
+            self._advertise()
+            self._run_once(self._offer_if_alone)
+
+    async def close(self) -> None:
+        """Stop sharing, and write what is left. Idempotent."""
+        if self._context is not None:
+            self._remember_pool()
+        self._context = None
+        await self._tasks.cancel()
+        await self._file.close()
+
+    def note_seeds(self, seeds: Iterable[str]) -> None:
+        """Note the seeds of a join that begins."""
+        hashes = set(map(checksum_of, seeds))
+        if len(self._seeds) < MAX_REMEMBERED:
+            self._seeds |= hashes
+        if self._doubt is not None and hashes:
+            self._doubt.note_seeds(hashes)
+        self._remember_pool()
+
+    def note_join(self, name: str) -> None:
+        """Note a member that has joined or returned."""
+        if self.table.digest and name != self._cluster.config.name:
+            self._joined.add(name)
+            self._run_once(self._welcome)
+
+    def see(self, summary: Summary) -> None:
+        """Act on what another member's push/pull said."""
+        if self._doubt is not None:
+            self._doubt.note(summary)
+            if self._doubt.is_vouched_for or not self._doubt.is_redirected:
+                self._decide()
+            else:
+                self._run_once(self._decide_after_hearing)
+        elif summary.digest and (summary.pool, summary.digest) != self._opening()[:2]:
+            self._begin_fetch(summary.sender)
+
+    # Changing the table
+
+    def check(self, name: str, payload: bytes, selector: EventSelector) -> None:
+        """Raise `LimitError` if such an event cannot be retained."""
+        if not self._cluster.config.event_retention:
+            raise LimitError(
+                "a retained event is stored with its payload, but event_retention is 0"
+            )
+        if excess := excess_of(name, payload, selector):
+            raise LimitError(excess)
+        keys = {(event.name, event.selector) for event in self.table.events()}
+        if len({*keys, *self._reserved, (name, selector)}) > MAX_RETAINED:
+            raise LimitError(f"the pool already retains {MAX_RETAINED} events; forget one first")
+
+    @contextmanager
+    def room_for(self, name: str, payload: bytes, selector: EventSelector) -> Iterator[None]:
+        """`check`, and keep the place free while the block fires the event."""
+        self.check(name, payload, selector)
+        reservation = Counter([(name, selector)])
+        self._reserved += reservation
+        try:
+            yield
+        finally:
+            self._reserved -= reservation
+
+    async def retain(self, event: RetainedEvent) -> bool:
+        """Keep an event that was fired. Return False if it is forgotten, or a newer one is kept."""
+        key = event.name, event.selector
+        held = self.table.get(key)
+        if held is None or held.rank != event.rank:
+            now = max(round(float(self._machine.wall()), 3), 0.0)
+            await self._change(event._replace(origin=self._cluster.config.name, fired_at=now))
+        held = self.table.get(key)
+        return held is not None and held.id == event.id
+
+    async def forget(self, name: str, selector: EventSelector) -> RetainedEvent | None:
+        """Forget the event of a name and selector, and return it. None if there is none."""
+        await self.up_to_date()
+        event = self.table.get((name, selector))
+        if event is not None:
+            # Forgetting does not advance the clock, but the newest tombstone must be dropped last.
+            previous = max(entry.forgotten for entry in self.table.entries())
+            await self._change(tombstone(event, max(self._cluster.event_time, previous + 1)))
+        return event
+
+    async def _change(self, entry: RetainedEvent) -> None:
+        """Merge an entry of our own. The caller may end the process next, so wait for its copies."""
+        self._merge(self._home.pool or self._new_pool_id(), [entry])
+        with suppress(TimeoutError):
+            async with asyncio.timeout(MAX_WAIT):
+                await self._file.written()
+                if telling := self._jobs.get(self._tell_pool.__name__):
+                    await asyncio.wait([telling])
+
+    def _merge(self, pool: int, entries: Iterable[RetainedEvent]) -> None:
+        before = self._home.pool, self.table.digest
+        latest = self._cluster.event_time + self._cluster.config.max_ltime_jump
+        plausible = (one for one in entries if max(one.ltime, one.forgotten) <= latest)
+        for event in self.table.merge(plausible):
+            self._warn_dropped(event, f"the pool has more than {MAX_RETAINED}")
+        if pool and self.table.digest:
+            self._home = self._home._replace(pool=min(pool, self._home.pool or pool))
+        if (self._home.pool, self.table.digest) != before:
+            self._after_change()
+
+    def _after_change(self) -> None:
+        self._warned.clear()
+        self._advertise()
+        if not self._remember_pool():
+            self._file.rewrite()  # unlike an append, this is synced, and removes old payloads
+        self._run_once(self._offer)
+        if self._doubt is None and self.table.digest:
+            self._run_once(self._tell_pool)
+
+    def _warn_dropped(self, event: RetainedEvent, reason: str) -> None:
+        self._stats["retained_dropped"] += 1
+        text = "retained event dropped name=%s id=%s reason=%s"
+        log.warning(text, Value(event.name), event.id, Value(reason))
+
+    # Reading it
+
+    async def up_to_date(self) -> bool:
+        """Wait a while for a comparison that is due, as after a join. Return False if it still is."""
+        try:
+            async with asyncio.timeout(HEARING + MAX_WAIT):
+                if hearing := self._jobs.get(self._decide_after_hearing.__name__):
+                    await asyncio.wait([hearing])
+                if self._fetches:
+                    await asyncio.wait(self._fetches.values())
+        except TimeoutError:
+            return False
+        return True
+
+    def newest(self, name: str, services: Iterable[Service]) -> RetainedEvent | None:
+        """Return the newest event of a name that selects this member."""
+        events = self.table.events(name)
+        if not events:
+            return None
+        own = self._cluster.local_member()
+        offers = list(services)
+        return next((event for event in reversed(events) if selects(event, own, offers)), None)
+
+    def is_offered(self, event: RetainedEvent) -> bool:
+        """Whether handlers may run an event yet."""
+        return event in self._offered
+
+    def recheck(self) -> None:
+        """Have the handlers look again, because the offer, the tags or the services have changed."""
+        if self._offered:
+            self.version += 1
+            for listener in self.listeners:
+                listener.set()
+
+    def note_unretained(self, name: str) -> list[RetainedEvent]:
+        """Note that an event is fired without being retained. Return what new members get instead."""
+        events = self.table.events(name) if self.table.digest else []
+        if events and name not in self._warned:
+            self._warned.add(name)
+            text = "event fired without retain; new members get the retained one name=%s id=%s"
+            log.warning(text, Value(name), events[-1].id)
+        return events
+
+    async def _offer(self) -> None:
+        while (arrived := self._offerable()) != self._offered:
+            await asyncio.sleep(SETTLE)
+            await self.up_to_date()
+            self._offered = arrived
+            self.recheck()
+
+    def _offerable(self) -> set[RetainedEvent]:
+        unconfirmed = set(self._restored) - self._offered
+        return set(self.table.events()) - unconfirmed
+
+    async def _offer_if_alone(self) -> None:
+        await asyncio.sleep(ALONE_WAIT if self._home.peers else HEARING)
+        if self._doubt is not None and not self._doubt.is_redirected:
+            self._offered = set(self.table.events())
+            self.recheck()
+
+    # Other members
+
+    def _opening(self) -> Comparison:
+        return Comparison(self._home.pool, self.table.digest if self._doubt is None else 0)
+
+    def _advertise(self) -> None:
+        pool, digest, *_ = self._opening()
+        highest = max((entry.ltime for entry in self.table.entries()), default=0)
+        self._cluster.node.set_retained(pool, digest, highest, self._machine.clock())
+
+    async def _answer(self, query: QueryReceived) -> bytes | None:
+        try:
+            return self._respond(query.source, decode_comparison(query.payload)).encode()
+        except WireError as error:
+            self._stats[f"messages_refused_{error.layer}"] += 1
+            return None
+
+    def _respond(self, sender: str, theirs: Comparison) -> Comparison:
+        if self._doubt is not None:
+            self.see(Summary(sender, theirs.pool, theirs.digest))
+        if self._doubt is not None:
+            return self._opening()
+        if theirs.digest:
+            self._merge(theirs.pool, theirs.entries)
+        if theirs.digest == self.table.digest:
+            return self._opening()
+        entries = () if theirs.known is None else self.table.missing_from(set(theirs.known))
+        self._stats["retained_sent"] += len(entries)
+        return self._opening()._replace(known=self.table.checksums(), entries=entries)
+
+    def _begin_fetch(self, member: str) -> None:
+        if member and member not in self._fetches and len(self._fetches) < MAX_FETCHES:
+            self._spawn(self._fetches, member, lambda: self._fetch(member))
+
+    async def _fetch(self, member: str) -> None:
+        """Try several times: the push/pull that ends a partition comes from a "failed" member."""
+        for pause in PAUSES:
+            if await self._spreading().compare_with(member) is not False:
+                return
+            self._stats["retained_fetches_failed"] += 1
+            await asyncio.sleep(pause)
+
+    async def _tell_pool(self) -> None:
+        told = None
+        while told != self._opening():
+            told = self._opening()
+            await self._spreading().tell_pool(self._cluster.config.name, self._capable())
+
+    async def _welcome(self) -> None:
+        """Tell a new successor, which may have joined through a member that shows no digest."""
+        await asyncio.sleep(SETTLE)
+        own = self._cluster.config.name
+        successor = min(self._capable(), key=lambda name: (name < own, name), default="")
+        if successor in self._joined and self._doubt is None:
+            self._begin_fetch(successor)
+        self._joined.clear()
+        self._remember_pool()
+
+    def _spreading(self) -> Spreading:
+        if self._spreader is None:
+            dice = self._machine.dice()
+            self._spreader = Spreading(self._reports, self._opening, self._respond, dice)
+        return self._spreader
+
+    def _others(self) -> list[Member]:
+        return [one for one in self._cluster.members() if one.name != self._cluster.config.name]
+
+    def _alive(self) -> list[Member]:
+        return [one for one in self._others() if one.status is MemberStatus.ALIVE]
+
+    def _capable(self) -> list[str]:
+        return [one.name for one in self._alive() if self._cluster.gives_receipts(one.name)]
+
+    # Which pool this is
+
+    async def _decide_after_hearing(self) -> None:
+        await asyncio.sleep(HEARING)
+        self._decide()
+
+    def _decide(self) -> None:
+        doubt = self._doubt
+        others = self._alive()
+        if doubt is None or not (others or doubt.is_vouched_for):
+            return
+        if not doubt.is_home(others):
+            self._drop_restored()
+        self._doubt = None
+        self._restored = []
+        self._after_change()
+        for summary in doubt.met.values():
+            self._begin_fetch(summary.sender)  # it saw no digest of ours, so it will not ask
+
+    def _drop_restored(self) -> None:
+        restored = set(self._restored)
+        for entry in self.table.entries():
+            if entry.forgotten or entry in restored:
+                self.table.remove((entry.name, entry.selector))
+            if entry in restored and not entry.forgotten:
+                self._warn_dropped(entry, "this member seems to be in another pool now")
+        self._home = Home(self._new_pool_id() if self.table.digest else 0)
+
+    def _remember_pool(self) -> bool:
+        """Store what the next start needs to recognize the pool. Return whether that has changed."""
+        if self._doubt is not None or not self.table.digest:
+            return False
+        before = self._home
+        seeds = remembered(before.seeds, self._seeds)
+        peers = remembered(before.peers, map(identity_of, self._others()))
+        self._home = Home(before.pool, self._realm(), seeds, peers)
+        if self._home != before:
+            self._file.rewrite()
+        return self._home != before
+
+    def _realm(self) -> int:
+        keyring = self._cluster.node.keyring
+        primary = keyring.keys[:1] if keyring else ()
+        return checksum_of(
+            (primary, self._cluster.config.label, self._cluster.config.tags.get("dc"))
+        )
+
+    def _new_pool_id(self) -> int:
+        return checksum_of((self._cluster.config.name, self._machine.nonce()))
+
+    # The file, and tasks
+
+    def _take_line(self, line: _Line) -> None:
+        self._home = line.home or self._home
+        if line.event is not None:
+            self._restored.append(line.event)
+
+    def _lines(self) -> list[_Line]:
+        if not self._cluster.config.event_retention:
+            return []
+        entries = self.table.entries() or self._restored  # the latter while the file is loaded
+        return [_Line(home=self._home), *(_Line(event=entry) for entry in entries)]
+
+    def _run_once(self, job: Callable[[], Coroutine[object, object, None]]) -> None:
+        """Start a job unless it is running."""
+        if job.__name__ not in self._jobs:
+            self._spawn(self._jobs, job.__name__, job)
+
+    def _spawn(
+        self,
+        running: dict[str, asyncio.Task[None]],
+        key: str,
+        job: Callable[[], Coroutine[object, object, None]],
+    ) -> None:
+        async def run() -> None:
+            try:
+                await job()
+            finally:
+                del running[key]
+
+        if self._context is not None:  # in that context, simulated faults reach the task
+            running[key] = self._context.copy().run(self._tasks.spawn, run())

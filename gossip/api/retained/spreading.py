@@ -1,0 +1,88 @@
+"""Compares this member's retained events with those of others, and chooses those others.
+
+    us: digest  -->  them: digest, checksums  -->  us: checksums, entries  -->  them: entries
+
+It ends as soon as the digests are equal. A member whose table changes tells its `SUCCESSORS` in the
+order of names, which reaches everybody, and `SHORTCUTS` random members, which makes that quick.
+Push/pulls repair what is left. Calls use the channels of `gossip.api.reports`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING
+
+from gossip.errors import AskUnsupportedError, GossipError, NoHandlerError
+from gossip.wire.retained import RETAINED_QUERY, decode_comparison
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Iterator
+    from random import Random
+
+    from gossip.api.reports import Reports
+    from gossip.wire.retained import Comparison
+
+__all__ = ["Spreading"]
+
+SUCCESSORS = 2
+SHORTCUTS = 2
+MAX_PASSED_OVER = 16
+"""Members of earlier releases that are tried in the search for each successor."""
+MAX_FAILED = 2
+"""The same for members that do not answer, since each costs a timeout."""
+
+
+class Spreading:
+    """The asking side of one member.
+
+    Args:
+        reports: makes the calls.
+        opening: returns our first message.
+        respond: merges the message of a member, and returns our next one.
+        dice: chooses the shortcuts.
+    """
+
+    def __init__(
+        self,
+        reports: Reports,
+        opening: Callable[[], Comparison],
+        respond: Callable[[str, Comparison], Comparison],
+        dice: Random,
+    ) -> None:
+        self._reports = reports
+        self._opening = opening
+        self._respond = respond
+        self._dice = dice
+
+    async def tell_pool(self, own: str, others: Iterable[str]) -> None:
+        """Compare with the successors and with some random members."""
+        ring = sorted(others, key=lambda name: (name < own, name))
+        farther = ring[SUCCESSORS:]
+        shortcuts = self._dice.sample(farther, min(SHORTCUTS, len(farther)))
+        candidates = iter(ring)
+        searches = (self._compare_with_first(candidates) for _ in range(SUCCESSORS))
+        await asyncio.gather(*searches, *map(self.compare_with, shortcuts))
+
+    async def _compare_with_first(self, candidates: Iterator[str]) -> None:
+        failed = 0
+        for _, name in zip(range(MAX_PASSED_OVER), candidates, strict=False):
+            has_worked = await self.compare_with(name)
+            failed += has_worked is False
+            if has_worked or failed == MAX_FAILED:
+                return
+
+    async def compare_with(self, member: str) -> bool | None:
+        """Exchange what differs. Return whether that worked, or None for an earlier release."""
+        ours = self._opening()
+        try:
+            for _ in range(2):
+                answer = await self._reports.call(member, RETAINED_QUERY, ours.encode())
+                theirs = decode_comparison(answer)
+                ours = self._respond(member, theirs)
+                if theirs.known is None:
+                    break
+        except (AskUnsupportedError, NoHandlerError):
+            return None
+        except GossipError:
+            return False
+        return True

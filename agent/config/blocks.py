@@ -67,7 +67,9 @@ class Ports:
         flag="dns-port",
         value="port",
     )
-    https: int = setting(-1, "Port of the HTTPS interface. Needs `cert_file`.")
+    https: int = setting(
+        -1, "Port of the HTTPS interface. Needs `cert_file`.", flag="https-port", value="port"
+    )
     rpc: int = setting(-1, "Only reported: Serf's RPC listens at `rpc_addr`.")
 
 

@@ -273,7 +273,6 @@ CONSUL_FLAGS: Mapping[str, tuple[str, str]] = {
     "default-query-time": ("default_query_time", "duration"),
     "grpc-port": ("ports.grpc", "port"),
     "grpc-tls-port": ("ports.grpc_tls", "port"),
-    "https-port": ("ports.https", "port"),
     "max-query-time": ("max_query_time", "duration"),
     "non-voting-server": ("non_voting_server", ""),
     "partition": ("partition", "name"),

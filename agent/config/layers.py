@@ -81,9 +81,7 @@ class Layers:
             if setting.flag and setting.flag in given:
                 self._add(setting, given[setting.flag], f"flag -{setting.flag}")
         for flag, (key, _) in CONSUL_FLAGS.items():
-            if flag in given and key in SETTINGS:
-                self._add(SETTINGS[key], given[flag], f"flag -{flag}")
-            elif flag in given:
+            if flag in given:
                 self.others[key], self.origins[key] = given[flag], f"flag -{flag}"
 
     def add_file(self, path: Path, form: str = "") -> None:

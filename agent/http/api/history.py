@@ -36,8 +36,12 @@ async def history(call: Call) -> Reply:
     since = now - seconds
     entries = await listed(tracker, since, visible_members(call), call.get("member"))
     events = [
-        {"Name": name, "Time": timestamp(at), "Count": count}
-        for name, at, count in sorted(tracker.ledger.marks.values(), key=lambda mark: mark.at)
+        # A token may have fired an event that did not arrive here in that minute.
+        {"Name": name, "Time": timestamp(at), "Count": count or 1}
+        | ({"Tokens": tokens} if tokens else {})
+        for name, at, count, tokens in sorted(
+            tracker.ledger.marks.values(), key=lambda mark: mark.at
+        )
         if at // 60 >= since // 60
         if rights is None or rights.management or rights.reads("event", name)
     ]

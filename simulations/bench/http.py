@@ -114,6 +114,14 @@ def _request_group(name: str, about: str, ratio: float) -> Group:
 _NEVER_SLOW = Goal(1e3 * SLOWEST, against=None)
 GROUPS: dict[str, Group] = {
     **{name: _request_group(name, one.about, one.goal) for name, one in REQUESTS.items()},
+    "fire-https": Group(
+        "fire-https",
+        "fire an event over kept HTTPS connections",
+        (
+            Quantity("core", "requests per CPU second", "/s"),
+            Quantity("share", "compared with plain HTTP", "x", Goal(0.7, above=True, against=None)),
+        ),
+    ),
     "kv-get": _request_group("kv-get", "read one key, each in turn", 1.5),
     "kv-put": _request_group("kv-put", "change one key, each in turn, synced to disk", 1.0),
     "kv-tree": Group(
@@ -206,6 +214,8 @@ class Bench:
 
     async def measure(self, name: str, server: Served) -> Samples:
         """Measure one of `GROUPS` once."""
+        if name == "fire-https":
+            return await self._fire_over_https(server)
         if request := REQUESTS.get(name):
             data = server.request(request.method, request.target, request.body)
             return await self._load(server, repeat(data))
@@ -227,6 +237,14 @@ class Bench:
         body = self.catalog.registration(1, f"ok {self.changes}")
         change = server.request("PUT", "/v1/catalog/register", body)
         return await self._wake(server, f"/v1/health/service/{self.catalog.service(1)}", change)
+
+    async def _fire_over_https(self, server: Served) -> Samples:
+        """Measure plain HTTP before and after, so that a drift in speed cancels out."""
+        assert server.https is not None  # noqa: S101 - `compare` asks for it with this case
+        before, secure, after = [
+            (await self.measure("fire", port))["core"][0] for port in (server, server.https, server)
+        ]
+        return {"core": [secure], "share": [2 * secure / (before + after)]}
 
     async def _load(self, server: Served, requests: Iterator[bytes]) -> Samples:
         async with server.connected(self.connections) as clients:
@@ -328,7 +346,8 @@ async def compare(options: argparse.Namespace) -> Report:
         servers = []
         for system in options.systems:
             to_stderr(f"{system}: starting")
-            servers.append(await stack.enter_async_context(served(system, ports, folder / system)))
+            starting = served(system, ports, folder / system, https="fire-https" in options.cases)
+            servers.append(await stack.enter_async_context(starting))
         os.sched_setaffinity(0, {cores()[1]})
         bench = Bench(catalog, options.seconds, options.connections, options.waiters, keys)
         for server in servers:

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, cast
 from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:
+    import ssl
     from collections.abc import AsyncIterator, Callable, Sequence
 
 __all__ = [
@@ -186,13 +187,16 @@ def encode(address: tuple[str, int], method: str, target: str, body: bytes = b""
 
 @contextlib.asynccontextmanager
 async def connected(
-    address: tuple[str, int], count: int, ready: Callable[[Client], None] = lambda _: None
+    address: tuple[str, int],
+    count: int,
+    ready: Callable[[Client], None] = lambda _: None,
+    tls: ssl.SSLContext | None = None,
 ) -> AsyncIterator[list[Client]]:
     """Open `count` connections. Call `ready` on each at once, as servers close idle ones."""
     loop, clients = asyncio.get_running_loop(), list[Client]()
     try:
         for _ in range(count):
-            _, client = await loop.create_connection(Client, *address)
+            _, client = await loop.create_connection(Client, *address, ssl=tls)
             clients.append(client)
             ready(client)
         yield clients

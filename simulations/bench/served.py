@@ -6,6 +6,9 @@ import asyncio
 import contextlib
 import json
 import os
+import ssl
+import subprocess
+import sys
 from typing import TYPE_CHECKING
 
 from simulations.bench.installation import add_installation_options
@@ -88,6 +91,14 @@ class Served:
         self.system = system
         self.agent = agent
         self.address = agent.http
+        self.https: Served | None = None  # the same agent, at its HTTPS port
+        self.tls: ssl.SSLContext | None = None
+
+    def add_https(self, port: int, ca_file: Path) -> None:
+        """Set `https`."""
+        self.https = Served(self.system, self.agent)
+        self.https.address = self.address[0], port
+        self.https.tls = ssl.create_default_context(cafile=ca_file)
 
     def request(self, method: str, target: str, body: bytes = b"") -> bytes:
         """Encode a request to this server."""
@@ -97,7 +108,7 @@ class Served:
         self, count: int, ready: Callable[[Client], None] = lambda _: None
     ) -> contextlib.AbstractAsyncContextManager[list[Client]]:
         """Open `count` connections; see `simulations.bench.load.connected`."""
-        return connected(self.address, count, ready)
+        return connected(self.address, count, ready, self.tls)
 
     def cpu(self) -> float:
         """CPU seconds that it has used so far."""
@@ -162,11 +173,25 @@ def _agent(
     )
 
 
-def _settings(folder: Path) -> str:
+def _https_settings(folder: Path, port: int) -> dict[str, object]:
+    """Create a CA and a certificate, and return the settings that serve HTTPS with it."""
+    for words in (("ca", "create"), ("cert", "create", "-server")):
+        subprocess.run(
+            [sys.executable, "-m", "agent", "tls", *words],
+            cwd=folder,
+            check=True,
+            stdout=subprocess.DEVNULL,
+        )
+    stem = folder / "dc1-server-consul-0"
+    return {"ports": {"https": port}, "cert_file": f"{stem}.pem", "key_file": f"{stem}-key.pem"}
+
+
+def _settings(folder: Path, https_port: int | None = None) -> str:
     """Write a config file that lifts the limit of 200 connections per client."""
     folder.mkdir()
     path = folder / "limits.json"
-    path.write_text(json.dumps({"limits": {"http_max_conns_per_client": 0}}))
+    https = _https_settings(folder, https_port) if https_port else {}
+    path.write_text(json.dumps({"limits": {"http_max_conns_per_client": 0}, **https}))
     return str(path)
 
 
@@ -193,13 +218,14 @@ def add_systems(parser: argparse.ArgumentParser) -> None:
 
 @contextlib.asynccontextmanager
 async def served(
-    system: str, ports: Ports, folder: Path, release: Sequence[str] = ()
+    system: str, ports: Ports, folder: Path, release: Sequence[str] = (), *, https: bool = False
 ) -> AsyncIterator[Served]:
     """Start a server on the server core and wait until it is the leader.
 
-    `release` is the command of the system of that name.
+    `release` is the command of the system of that name. `https` also opens an HTTPS port.
     """
-    place = system, ports, folder, _settings(folder)
+    https_port = ports.take() if https else None
+    place = system, ports, folder, _settings(folder, https_port)
     agent = _agent(*place, release) if system == RELEASE else SYSTEMS[system](*place)
     try:
         with _one_core(cores()[0]):
@@ -210,7 +236,10 @@ async def served(
             return bool((await agent.call("GET", "/v1/status/leader", within=2.0)).json())
 
         await eventually(leads, within=30.0, what=lambda: f"it leads{agent.process.tail()}")
-        yield Served(system, agent)
+        server = Served(system, agent)
+        if https_port:
+            server.add_https(https_port, folder / "consul-agent-ca.pem")
+        yield server
     except (TimeoutError, LoadError) as error:
         error.add_note(agent.process.tail())
         raise

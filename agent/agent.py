@@ -69,6 +69,7 @@ if TYPE_CHECKING:
     from agent.pools.wan import WanPool
     from agent.store.store import Store
     from agent.tls.contexts import Tls
+    from agent.tls.https import HttpsCertificates
     from gossip.aio import Cluster
     from gossip.api.subscriptions import Subscription
     from gossip.config import Config
@@ -123,6 +124,7 @@ class Agent:
         acl: resolves tokens to permissions.
         own_tokens: the tokens of ``http_tokens``.
         tls: certificates for connections between agents, if configured.
+        https: the certificate of the HTTPS port; None without ``ports.https``.
         sync: keeps the catalog in step with `local`.
         absence: announces that this agent is expected back, or holds notifications about it.
         had_server: a server has been in the LAN pool, so a missing leader is an outage.
@@ -227,12 +229,20 @@ class Agent:
         self._asking: Counter[bool] = Counter()  # by whether the client uses Serf's RPC
         self._leaving: asyncio.Task[None] | None = None
         self._tasks = Tasks(log)
+        self.https = self._new_https()
         self.absence = OwnAbsence(
             [one.cluster for one in self.pools],
             config.local_dir and config.local_dir / "hold",
             self._tasks,
             in_maintenance=lambda: self.local.checks.get(NODE_CHECK) is not None,
         )
+
+    def _new_https(self) -> HttpsCertificates | None:
+        if self.config.ports.https < 0:
+            return None
+        from agent.tls.https import HttpsCertificates  # noqa: PLC0415 - often off
+
+        return HttpsCertificates(self._tasks)
 
     def _new_leading(self) -> Leader | SharedServer | None:
         config = self.config
@@ -259,6 +269,8 @@ class Agent:
             ConfigError: an address, a tag, a certificate, a snapshot or the catalog is not usable.
         """
         self.use_certificates(await self.read_certificates(self.config))
+        if self.https is not None:
+            self.https.use(await self.https.read(self.config.https))
         if self.leading is not None:
             await self.leading.open()
         await self.local.start()

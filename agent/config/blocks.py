@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from agent.config.addresses import bound_places
+from agent.config.consul_keys import names_tls_13
 from agent.config.declaration import setting
 
 if TYPE_CHECKING:
@@ -19,6 +20,7 @@ __all__ = [
     "Addresses",
     "GossipTuning",
     "HttpConfig",
+    "HttpsSettings",
     "Limits",
     "Ports",
     "TelemetrySettings",
@@ -68,7 +70,11 @@ class Ports:
         value="port",
     )
     https: int = setting(
-        -1, "Port of the HTTPS interface. Needs `cert_file`.", flag="https-port", value="port"
+        -1,
+        "Port of the HTTPS interface. Needs `cert_file` and `key_file`. -1 disables it; as a"
+        " flag, 0 picks a free port.",
+        flag="https-port",
+        value="port",
     )
     rpc: int = setting(-1, "Only reported: Serf's RPC listens at `rpc_addr`.")
 
@@ -261,3 +267,51 @@ class TlsSettings:
     def has_files(self) -> bool:
         """Whether there are certificates to read."""
         return self.has_ca or bool(self.cert_file)
+
+
+def _https_keys(name: str) -> tuple[str, ...]:
+    return (f"tls.https.{name}", f"tls.defaults.{name}", name)
+
+
+@dataclass(frozen=True, kw_only=True)
+class HttpsSettings:
+    """TLS on the HTTPS port. It shares the general keys with `TlsSettings`."""
+
+    cert_file: str = setting(
+        "",
+        "PEM file with the certificate for [HTTPS](https.md), followed by any intermediates.",
+        spellings=_https_keys("cert_file"),
+    )
+    key_file: str = setting(
+        "", "PEM file with its private key, without a password.", spellings=_https_keys("key_file")
+    )
+    verify_incoming: bool = setting(
+        False,
+        "Accept only HTTPS clients with a certificate signed by the CA.",
+        spellings=(
+            "tls.https.verify_incoming",
+            "verify_incoming_https",
+            "tls.defaults.verify_incoming",
+            "verify_incoming",
+        ),
+    )
+    ca_file: str = setting(
+        "",
+        "PEM file with the CAs that sign the clients' certificates.",
+        spellings=_https_keys("ca_file"),
+    )
+    ca_path: str = setting(
+        "", "Directory of such CA files, instead of `ca_file`.", spellings=_https_keys("ca_path")
+    )
+    min_version: str = setting(
+        "",
+        "`TLSv1_3` refuses TLS 1.2. Older versions are always refused.",
+        default_text="TLSv1_2",
+        spellings=("tls.https.tls_min_version",),
+    )
+    malformed: str = setting("", "Why a value could not be read. It keeps HTTPS off.", file=False)
+
+    @property
+    def needs_tls_13(self) -> bool:
+        """Whether TLS 1.2 is refused."""
+        return names_tls_13(self.min_version)

@@ -13,7 +13,16 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator, Mapping
 
-__all__ = ["CONSUL_FLAGS", "REFUSED", "WITHOUT_EFFECT", "Refusal", "explain", "judge", "known_keys"]
+__all__ = [
+    "CONSUL_FLAGS",
+    "REFUSED",
+    "WITHOUT_EFFECT",
+    "Refusal",
+    "explain",
+    "judge",
+    "known_keys",
+    "names_tls_13",
+]
 
 WITHOUT_EFFECT: Mapping[str, tuple[str, ...]] = {
     "a node has one address": (
@@ -30,7 +39,7 @@ WITHOUT_EFFECT: Mapping[str, tuple[str, ...]] = {
         "recursor",
         "recursors",
     ),
-    "no HTTPS, gRPC or Consul RPC is served": (
+    "no gRPC or Consul RPC is served": (
         "addresses.grpc",
         "addresses.grpc_tls",
         "ports.grpc",
@@ -38,15 +47,6 @@ WITHOUT_EFFECT: Mapping[str, tuple[str, ...]] = {
         "ports.rpc",
         "rpc",
         "tls.grpc",
-        "tls.https.ca_file",
-        "tls.https.ca_path",
-        "tls.https.cert_file",
-        "tls.https.key_file",
-        "tls.https.tls_cipher_suites",
-        "tls.https.tls_min_version",
-        "tls.https.use_auto_cert",
-        "tls.https.verify_outgoing",
-        "tls.https.verify_server_hostname",
         "use_streaming_backend",
         "xds",
     ),
@@ -168,6 +168,10 @@ WITHOUT_EFFECT: Mapping[str, tuple[str, ...]] = {
         "telemetry.enable_host_metrics",
         "tls.defaults.tls_cipher_suites",
         "tls.defaults.use_auto_cert",
+        "tls.https.tls_cipher_suites",
+        "tls.https.use_auto_cert",
+        "tls.https.verify_outgoing",
+        "tls.https.verify_server_hostname",
         "tls.internal_rpc.tls_cipher_suites",
         "tls.internal_rpc.use_auto_cert",
         "tls_cipher_suites",
@@ -217,18 +221,12 @@ def _on(value: Any) -> bool:
     return value is True
 
 
-_HTTPS = Refusal(
-    "true",
-    _on,
-    "HTTPS is not served, and the HTTP interface does not "
-    "verify client certificates: leave it out, and keep"
-    " client_addr on loopback",
-)
-_TLS_13 = Refusal(
-    "TLS 1.3",
-    lambda value: str(value).lower().replace("_", "").replace(".", "").endswith("13"),
-    "TLS 1.2 is always accepted: use tls12",
-)
+def names_tls_13(value: object) -> bool:
+    """Whether a ``tls_min_version`` means TLS 1.3, in any of Consul's spellings."""
+    return str(value).replace("_", "").replace(".", "").endswith("13")
+
+
+_TLS_13 = Refusal("TLS 1.3", names_tls_13, "TLS 1.2 is always accepted: use tls12")
 _SEGMENTS = Refusal(
     "any",
     bool,
@@ -250,10 +248,8 @@ REFUSED: Mapping[str, Refusal] = {
     "segment": _SEGMENTS,
     "segments": _SEGMENTS,
     "tls.defaults.tls_min_version": _TLS_13,
-    "tls.https.verify_incoming": _HTTPS,
     "tls.internal_rpc.tls_min_version": _TLS_13,
     "tls_min_version": _TLS_13,
-    "verify_incoming_https": _HTTPS,
 }
 """Security options of Consul that this agent cannot honour."""
 

@@ -33,6 +33,14 @@ class UncheckedConfig(AgentSettings):
         return tuple((self.addresses.http or self.client_addr).split())
 
     @property
+    def https_binds(self) -> tuple[str, ...]:
+        """The IP addresses that are configured for HTTPS; empty when off."""
+        if self.ports.https < 0:
+            return ()
+        places = (self.addresses.https or self.client_addr).split()
+        return tuple(place for place in places if not bind_problem(place, ""))
+
+    @property
     def dns_binds(self) -> tuple[str, ...]:
         """The IP addresses at which DNS is served; empty when off."""
         places = (self.addresses.dns or self.client_addr).split() if self.ports.dns >= 0 else []

@@ -38,9 +38,10 @@ __all__ = ["ALL_KEYS", "Layers"]
 T = TypeVar("T")
 _SINGULAR = {"service": "services", "check": "checks"}
 _CONSUL_KEYS = known_keys()
+_FILE_SETTINGS = frozenset(key for key, setting in SETTINGS.items() if setting.file)
 _BLOCKS = frozenset(
     key[:end]
-    for key in (*SETTINGS, *_CONSUL_KEYS)
+    for key in (*_FILE_SETTINGS, *_CONSUL_KEYS)
     for end, character in enumerate(key)
     if character == "."
 )
@@ -165,6 +166,20 @@ class Layers:
         else:
             self.errors.append(reason)
 
+    def _reject_value(self, key: str, value: object, reason: str) -> None:
+        """Reject a malformed value, unless releases without HTTPS started with it.
+
+        Such a value keeps HTTPS off, because its default may admit more clients than was meant.
+        """
+        if key == "addresses.https":
+            self.values[key] = json.dumps(value)  # never a valid address
+            self.notes.append(reason)
+        elif key == "verify_incoming_https" or key.startswith("tls.https."):
+            self.values["https.malformed"] = reason
+            self.notes.append(reason)
+        else:
+            self._reject(key, reason)
+
     def _reset(self, key: str) -> None:
         """Reset a key or a whole block. Definitions of other files, such as services, are kept."""
         if key in _DEFINED or key in _SINGULAR:
@@ -201,7 +216,7 @@ class Layers:
         try:
             value = _read(setting, value)
         except ValueError as error:
-            self._reject(setting.key, f"{origin}: {error}")
+            self._reject_value(setting.key, value, f"{origin}: {error}")
             return
         if path is not None and path not in self.secret_files and _has_secret(setting, value):
             self.secret_files.append(path)
@@ -284,7 +299,6 @@ _DEFINITIONS: Mapping[Kind, Callable[[Body], Any]] = {
     Kind.HTTP_TOKENS: http_token,
 }
 _DEFINED = frozenset(setting.key for setting in SETTINGS.values() if setting.kind in _DEFINITIONS)
-_FILE_SETTINGS = frozenset(key for key, setting in SETTINGS.items() if setting.file)
 ALL_KEYS = _FILE_SETTINGS | _SINGULAR.keys() | _BLOCKS | _CONSUL_KEYS
 _TOP = frozenset(key.partition(".")[0] for key in ALL_KEYS)
 _OF_SERF = {

@@ -19,7 +19,7 @@ from agent.config.blocks import MAX_BODY
 from agent.config.dns_rules import dns_warnings
 from agent.config.pools import lan_config, member_tags, wan_config
 from agent.config.store_rules import store_problems
-from agent.config.tls_rules import tls_problems, token_warnings
+from agent.config.tls_rules import https_warnings, tls_problems, token_warnings
 from agent.durations import format_duration
 from agent.model.definitions import MAX_CHECKS, MAX_SERVICES
 from agent.model.metadata import meta_problem
@@ -461,6 +461,7 @@ def find_warnings(config: UncheckedConfig, encrypted: bool) -> Iterator[str]:  #
     yield from config.notes
     if config.rpc_addr and _is_exposed(decode_rpc_addr(config.rpc_addr)):
         yield "rpc_addr is not on loopback: rpc_auth and all other data are sent in plain text"
+    yield from https_warnings(config)
     yield from token_warnings(config)
     yield from acl_warnings(config)
     yield from dns_warnings(config)

@@ -20,6 +20,7 @@ from agent.config.blocks import (
     Addresses,
     GossipTuning,
     HttpConfig,
+    HttpsSettings,
     Limits,
     Ports,
     TelemetrySettings,
@@ -405,6 +406,7 @@ class AgentSettings:
     dns_config: DnsConfig = block(DnsConfig(), reloadable=True, heading="DNS")
     telemetry: TelemetrySettings = block(TelemetrySettings(), reloadable=True, heading="Metrics")
     tls: TlsSettings = block(TlsSettings(), reloadable=True, heading="TLS on the server port")
+    https: HttpsSettings = block(HttpsSettings(), reloadable=True, heading="HTTPS")
 
     acl_datacenter: str = setting(
         "",

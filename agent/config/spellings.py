@@ -27,14 +27,22 @@ SETTINGS: Mapping[str, Setting] = {
 
 def unify_keys(values: dict[str, Any], origins: dict[str, str]) -> None:
     """Rename file keys to attribute paths, in place, in both `values` and `origins`."""
-    # Consul ORs this key with `verify_incoming`, so false must not override that one.
-    if not values.get("verify_incoming_rpc"):
-        values.pop("verify_incoming_rpc", None)
+    # Consul 1.8 ORs these keys with `verify_incoming`, so false must not override that one.
+    for key in ("verify_incoming_rpc", "verify_incoming_https"):
+        if not values.get(key):
+            values.pop(key, None)
+    if values.get("tls.https.ca_path"):  # or the agents' CA would replace the one for clients
+        values.setdefault("tls.https.ca_file", "")
     has_acls = values.pop("acl.enabled", bool(values.get("acl_datacenter")))
+    # A key such as `cert_file` belongs to two settings, so all are taken out first.
+    spelled = {
+        key: (values.pop(key), origins.get(key, ""))
+        for setting in DECLARED
+        for key in setting.spellings
+        if key in values
+    }
     for setting in DECLARED:
-        found = [
-            (values.pop(key), origins.get(key, "")) for key in setting.spellings if key in values
-        ]
+        found = [spelled[key] for key in setting.spellings if key in spelled]
         if found:
             values[setting.key], origins[setting.key] = found[0]
     primary = values.pop("acl_datacenter", "")

@@ -82,6 +82,12 @@ async def take_over(agent: Agent, config: AgentConfig) -> list[str]:
     either case.
     """
     tls = await agent.read_certificates(agent.config.replace(tls=config.tls))
+    https = None
+    if agent.https is not None:
+        if config.ports.https >= 0:
+            https = await agent.https.read(config.https)
+        else:  # the port stays open until the restart, so it keeps its protection
+            config = config.replace(https=agent.config.https)
     if agent.leaving:
         raise GossipError("the agent is leaving")
     old = agent.config
@@ -98,6 +104,8 @@ async def take_over(agent: Agent, config: AgentConfig) -> list[str]:
     agent.config = applied
     agent.own_tokens.follow(applied.http_tokens)
     agent.use_certificates(tls)
+    if agent.https is not None:
+        agent.https.use(https)
     agent.local.follow(applied)
     if applied.node_meta != old.node_meta:
         agent.sync.compare_soon()

@@ -152,6 +152,7 @@ class _Process:
         self._signals: asyncio.Queue[signal.Signals] = asyncio.Queue()
         self._hangup = asyncio.Event()
         self._tasks = Tasks(log)
+        self._at_exit = contextlib.ExitStack()
 
     async def run(self, before_bind: Callable[[], None]) -> int:
         loop = asyncio.get_running_loop()
@@ -182,6 +183,7 @@ class _Process:
                 await self._rpc.close()
             await self._monitor.close()
             await self._agent.stop()
+            self._at_exit.close()
             for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
                 loop.remove_signal_handler(number)
         log.info("stopped exit=%d", code)
@@ -211,18 +213,30 @@ class _Process:
             except OSError as error:
                 raise _bind_error("rpc_addr", error, ["-rpc-addr"]) from error
             log.info("serf's RPC listens address=%s", self._rpc.address)
-        if self._at_start.dns_binds:  # last, so that it takes no port from the others
+        if self._at_start.dns_binds:  # late, so that it takes no port from the others
             from agent.dns.listener import DnsServer  # noqa: PLC0415 - often off
 
             self._dns = DnsServer(self._monitor, self._http.ask)
             await self._dns.start()
+        await self._start_https()  # last, for the same reason
         self._watches.follow()
         try:
             await self._agent.join_configured()
         except JoinError as error:
             step = "-join gives up when nobody answers, -retry-join goes on trying"
             raise JoinError(f"{str(error).rstrip()}\n{step}") from error
-        self._handler.open(banner(self._agent, self._http.addresses, self._monitor.dns_port))
+        monitor = self._monitor
+        self._handler.open(
+            banner(self._agent, self._http.addresses, monitor.dns_port, monitor.https_port)
+        )
+
+    async def _start_https(self) -> None:
+        await self._http.start_https()
+        config = self._at_start
+        if config.ports.https >= 0 and not config.http_binds:
+            from agent.daemon.handler_socket import serve_handlers  # noqa: PLC0415 - rarely needed
+
+            await serve_handlers(self._http, config.local_dir, self._at_exit)
 
     async def _take_forwarded(self) -> None:
         from agent.http.forward_listener import ForwardListener  # noqa: PLC0415 - only servers
@@ -324,6 +338,7 @@ class _Process:
     async def _reload(self) -> list[str]:
         assert self._reloader is not None  # noqa: S101 - the agent gets this method only with one
         restart = await self._reloader.reload()
+        await self._http.start_https()
         await self._monitor.follow_receivers()
         return restart
 
@@ -358,11 +373,12 @@ def _rpc_server(agent: Agent) -> RpcServer | None:
     return RpcServer(agent)
 
 
-def banner(agent: Agent, http: list[tuple[str, int]], dns: int = -1) -> list[str]:
+def banner(agent: Agent, http: list[tuple[str, int]], dns: int = -1, https: int = -1) -> list[str]:
     """Return the startup banner. Orchestrators wait for its first line."""
     config = agent.config
     member = agent.cluster.local_member()
     port = http[0][1] if http else -1
+    binds = config.http_binds or (config.https_binds if https >= 0 else ())
     encrypt = "true" if agent.encrypted else "false"
     server = "true" if config.server else "false"
     bootstrap = "true" if config.bootstrap else "false"
@@ -374,7 +390,7 @@ def banner(agent: Agent, http: list[tuple[str, int]], dns: int = -1) -> list[str
         "Node name": config.node_name,
         "Datacenter": config.datacenter,
         "Server": f"{server} (bootstrap: {bootstrap})",
-        "Client Addr": f"{' '.join(config.http_binds) or 'none'} (HTTP: {port}, HTTPS: -1, DNS: {dns})",
+        "Client Addr": f"{' '.join(binds) or 'none'} (HTTP: {port}, HTTPS: {https}, DNS: {dns})",
         "Cluster Addr": f"{member.addr} (LAN: {member.port}, WAN: {agent.wan_port})",
         "Encrypt": f"Gossip: {encrypt}, TLS-Outgoing: {outgoing}, TLS-Incoming: {incoming}",
     }

@@ -6,9 +6,7 @@ response carries the security headers for browsers.
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
-import logging
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -22,26 +20,24 @@ from agent.http.gate import GateLimits
 from agent.http.guard import Caller
 from agent.http.listener import ACCEPTED, Listener, local_ip, remote_ip
 from agent.http.sending import BASE_HEADERS, TEXT, send_lines
-from agent.net.listeners import listen_tcp, listen_unix, remove_socket, serve
+from agent.net.listeners import listen_unix, remove_socket, serve
 from agent.overload import BusyError
 
 if TYPE_CHECKING:
-    import socket
     from collections.abc import AsyncGenerator
 
     from aiohttp.web_request import BaseRequest
     from aiohttp.web_response import StreamResponse
 
+    from agent.http.https_port import HttpsPort
     from agent.http.sending import WholeAnswer
     from agent.monitoring.monitor import Monitor
 
 __all__ = ["HttpServer"]
 
-log = logging.getLogger(__name__)
-
 
 class HttpServer(Listener):
-    """Serves one agent on its HTTP addresses.
+    """Serves one agent on its HTTP and HTTPS addresses.
 
     `limits` defaults to the standard limits, with the configured connections per client.
     """
@@ -59,11 +55,19 @@ class HttpServer(Listener):
         monitor.connections["http"] = self.gate.counts
         self._paths: list[Path] = []
         self.dispatcher = Dispatcher(monitor, self.gate, new_router())
+        self._is_closing = False
+        self._https: HttpsPort | None = None
+        if agent.https is not None:
+            from agent.http.https_port import HttpsPort  # noqa: PLC0415 - often off
+
+            self._https = HttpsPort(monitor, agent.https, self.gate)
 
     def follow_config(self) -> None:
-        """Apply the agent's current configuration. Open connections stay open."""
+        """Apply the agent's current configuration and certificate."""
         config = self._agent.config
         self.dispatcher.follow_config()
+        if self._https is not None:
+            self._https.follow_certificate()
         self.gate.limits = replace(
             self.gate.limits, per_client=config.limits.http_max_conns_per_client
         )
@@ -87,57 +91,29 @@ class HttpServer(Listener):
         try:
             for bind in config.http_binds:
                 if bind.startswith(UNIX):
-                    path = Path(bind.removeprefix(UNIX))
-                    await self._listen_on(listen_unix(path), path)
+                    await self.listen_at(Path(bind.removeprefix(UNIX)))
                     continue
                 await self._listen_tcp(bind, config.ports.http, v6_only=v6_only)
                 self._monitor.http_port = self.addresses[0][1]
-            if config.ports.https >= 0:
-                await self._listen_https()
         except BaseException:
             await self.close()
             raise
 
-    async def _listen_https(self) -> None:
-        """Serve HTTPS behind the same gate. Problems only warn: older releases ignored the port."""
-        config = self._agent.config
-        if not config.tls.cert_file:
-            log.warning("ports.https has no effect without cert_file and key_file")
-            return
-        from agent.http.tls_layer import TlsLayer  # noqa: PLC0415 - only needed with TLS
+    async def start_https(self) -> None:
+        """Listen on the HTTPS addresses, or warn. A later call tries those that failed again."""
+        if self._https is not None and not self._is_closing:
+            for sock in self._https.bind_missing():
+                self._sockets.append(await serve(self._https, sock))
 
-        def make_protocol() -> asyncio.Protocol:
-            tls = self._agent.tls
-            if tls is None or tls.incoming is None:  # a reload removed the certificate
-                return asyncio.Protocol()
-            return TlsLayer(
-                tls.incoming,
-                self._make_protocol,
-                lambda why: log.debug("handshake failed error=%s", why),
-            )
-
-        ips = [
-            ip
-            for ip in (config.addresses.https or config.client_addr).split()
-            if not ip.startswith(UNIX)
-        ]
-        for ip in ips:
-            try:
-                sock = listen_tcp(
-                    ip, config.ports.https, v6_only=any(":" not in one for one in ips)
-                )
-            except (OSError, ValueError) as error:
-                log.warning("cannot bind ports.https: %s", error)
-                continue
-            self._sockets.append(await serve(lambda: self.gate(make_protocol), sock))
-            log.info("HTTPS listens address=%s port=%d", *sock.getsockname()[:2])
-
-    async def _listen_on(self, sock: socket.socket, path: Path) -> None:
+    async def listen_at(self, path: Path) -> None:
+        """Listen on a Unix socket. May raise `OSError`."""
+        sock = listen_unix(path)
         self._paths.append(path)
         self._sockets.append(await serve(self.gate, sock))
 
     async def close(self) -> None:
         """Remove the Unix sockets and close the listener."""
+        self._is_closing = True
         for path in self._paths:
             remove_socket(path)
         self._paths.clear()
@@ -153,8 +129,10 @@ class HttpServer(Listener):
         call = Call(
             self._agent, request.method, request.raw_path, headers, self._body_reader(request)
         )
-        over_tls = request.get_extra_info(ACCEPTED) is not None  # only `tls_layer` sets it
-        caller = Caller(remote_ip(request), local_ip(request), headers, over_tls)
+        caller = Caller(remote_ip(request), local_ip(request), headers)
+        if self._https and request.get_extra_info(ACCEPTED) is not None:  # set by `tls_layer`
+            caller.over_tls = True
+            caller.certified_names = self._https.names
         answer = await self.dispatcher.dispatch(call, caller)
         if answer.lines is not None:
             return await self._send_lines(request, answer.lines, answer.headers)

@@ -127,9 +127,9 @@ class Gate:
         self._blocked: set[asyncio.Task[object] | None] = set()
         self._by_transport: dict[asyncio.BaseTransport, Connection] = {}
 
-    def __call__(self, make_protocol: Callable[[], asyncio.Protocol] | None = None) -> Connection:
-        """Make the protocol of a connection that was just accepted."""
-        return Connection(self, make_protocol)
+    def __call__(self, make_tls: Callable[[], asyncio.Protocol] | None = None) -> Connection:
+        """Make the protocol of a new connection. For HTTPS, `make_tls` replaces `make_protocol`."""
+        return Connection(self, make_tls)
 
     def __len__(self) -> int:
         return len(self._by_transport)
@@ -185,6 +185,8 @@ class Gate:
             raise BusyError(f"Too many blocking queries: a port holds {self.limits.blocking}")
         if connection is None or connection.transport not in self._by_transport:
             return
+        if connection.turned_away:
+            raise BusyError("This connection is closing: send the request again")
         if connection not in self.watchers:
             most = self.limits.watchers_per_client
             self.watchers.add(connection, self.limits.per_client if most is None else most)
@@ -224,6 +226,17 @@ class Gate:
         for task in self._blocked:
             if task is not None:
                 task.cancel()
+
+    def dismiss_https(self) -> None:
+        """Close all HTTPS connections. A request that does not block, such as the reload, ends first."""
+        finishing = {one for task, one in self._serving.items() if task not in self._blocked}
+        for connection in list(self._by_transport.values()):
+            if connection.make_tls is None:
+                continue
+            if connection in finishing:
+                connection.turned_away = True
+            else:
+                connection.abort()
 
     def admit(self, connection: Connection) -> bool:
         """Admit a new connection. Return False if it would exceed a limit."""
@@ -277,7 +290,6 @@ class Connection(asyncio.Protocol):
         "_gate",
         "_inner",
         "_loop",
-        "_make_protocol",
         "_paused",
         "_receive_at",
         "_silent",
@@ -286,6 +298,7 @@ class Connection(asyncio.Protocol):
         "_unread",
         "_unsent",
         "client",
+        "make_tls",
         "opened",
         "transport",
         "turned_away",
@@ -293,10 +306,8 @@ class Connection(asyncio.Protocol):
 
     transport: asyncio.Transport
 
-    def __init__(
-        self, gate: Gate, make_protocol: Callable[[], asyncio.Protocol] | None = None
-    ) -> None:
-        self._make_protocol = make_protocol or gate.make_protocol
+    def __init__(self, gate: Gate, make_tls: Callable[[], asyncio.Protocol] | None = None) -> None:
+        self.make_tls = make_tls
         self._gate = gate
         self._loop = asyncio.get_running_loop()
         self._inner: asyncio.Protocol | None = None
@@ -310,7 +321,7 @@ class Connection(asyncio.Protocol):
         self._timer: asyncio.TimerHandle | None = None
         self.client: str | None = None
         self.opened = 0.0
-        self.turned_away = False  # its blocking query was refused, so it must not keep its slot
+        self.turned_away = False  # it closes after the current answer, and frees its slot
 
     # Called by the listener
 
@@ -357,7 +368,8 @@ class Connection(asyncio.Protocol):
         self._arm(self._gate.limits.header_timeout)
         if not self._gate.admit(self):
             self._receive_at = None
-            self.transport.write(TOO_MANY)
+            if self.make_tls is None:  # an answer over HTTPS would cost a handshake
+                self.transport.write(TOO_MANY)
             self.transport.close()
 
     def data_received(self, data: bytes) -> None:
@@ -385,7 +397,7 @@ class Connection(asyncio.Protocol):
         if self.transport.is_closing():
             return
         if self._inner is None:
-            self._inner = self._make_protocol()
+            self._inner = (self.make_tls or self._gate.make_protocol)()
             self._inner.connection_made(self.transport)
         if self._state is _State.IDLE:
             self._state = _State.RECEIVING

@@ -4,7 +4,8 @@ The interface has no passwords by default, and browsers send requests on behalf 
 `Guard` therefore checks each `Caller`:
 
 Host names. A foreign page can point its own name at 127.0.0.1 and read every answer (DNS
-rebinding). Only names known to be ours are served, and names under the agents' domain.
+rebinding). Only names known to be ours are served, and names under the agents' domain. Over
+HTTPS, the names in our certificate are ours too.
 
 Origins. A page can send cross-origin requests even if it cannot read the answers. Such writes are
 rejected unless the origin is listed. Browsers mark image requests as cross-site only for localhost,
@@ -83,12 +84,14 @@ class Caller:
         local: our IP address on this connection; None on a Unix socket.
         headers: the request headers, with case-insensitive keys.
         over_tls: the connection is TLS. No header can claim this.
+        certified_names: the names in our certificate, if the connection is TLS.
     """
 
     remote: str | None
     local: str | None
     headers: Mapping[str, str]
     over_tls: bool = False
+    certified_names: frozenset[str] = frozenset()
 
     @property
     def on_this_machine(self) -> bool:
@@ -156,7 +159,7 @@ class Guard:
         """Build the guard for a configuration."""
         rules = config.http_config
         binds = [bind for bind in config.http_binds if not bind.startswith(UNIX)]
-        ours = (*binds, config.advertise_addr, config.advertise_addr_wan)
+        ours = (*binds, *config.https_binds, config.advertise_addr, config.advertise_addr_wan)
         return cls(
             hosts=[name for name in (*ours, *rules.allow_hosts) if name],
             domain=config.domain,
@@ -178,8 +181,13 @@ class Guard:
         asked = caller.headers.get("Host") if host is None else host
         if asked is None:
             return
+        if not asked and caller.remote is None:  # as the consul command sends on a Unix socket
+            return
         name = host_name(asked) or ""
         if name in self._hosts or name.endswith(self._suffixes):
+            return
+        wildcard = f"*.{name.partition('.')[2]}"  # stands for exactly one label
+        if name in caller.certified_names or wildcard in caller.certified_names:
             return
         if not caller.local or name != _normal(caller.local):
             raise HttpError(421, MISDIRECTED)
@@ -207,7 +215,7 @@ class Guard:
             HttpError: 403.
         """
         headers = caller.headers
-        if not self._is_own_site(headers):
+        if not self._is_own_site(caller):
             raise HttpError(403, CROSS_SITE)
         # A proxy on the Unix socket counts as coming from loopback.
         sender = _LOOPBACK if caller.remote is None else caller.remote
@@ -231,12 +239,15 @@ class Guard:
             raise HttpError(403, NOT_AN_AGENT.format(header=f"Content-Type but {AGENT_TYPE}"))
         self.check_host(caller)
 
-    def _is_own_site(self, headers: Mapping[str, str]) -> bool:
+    def _is_own_site(self, caller: Caller) -> bool:
         """Whether a request comes from a non-browser client, our origin or a listed origin."""
+        headers = caller.headers
         origin = headers.get("Origin")
         if origin is not None:
             if _split_origin(origin) in self._origins:
                 return True
+            if caller.over_tls and not origin.lower().startswith("https:"):
+                return False  # with default ports, only the scheme tells the two sites apart
             if not _is_same_origin(origin, headers.get("Host", "")):
                 return False
         return headers.get("Sec-Fetch-Site", "none").lower() in {"same-origin", "none"}

@@ -3,6 +3,8 @@
     transport --> gate --> FirstByte --0x16--> TlsLayer --> aiohttp
                                  '-----other-------------> aiohttp, or refused
 
+That is the server port. `agent.http.https_port` uses `TlsLayer` alone.
+
 The gate keeps counting and timing the connection, so the handshake counts towards the first
 request's header timeout. asyncio's own TLS would take the transport away from the gate. This layer
 uses memory buffers (`ssl.SSLObject`) instead, and works the same on every event loop.
@@ -30,14 +32,14 @@ if TYPE_CHECKING:
 
     from agent.tls.contexts import Tls
 
-__all__ = ["FirstByte", "TlsLayer"]
+__all__ = ["HANDSHAKE", "FirstByte", "TlsLayer"]
 
 log = logging.getLogger(__name__)
 
 HANDSHAKE = 0x16
 """First byte of a TLS connection; an HTTP method begins with a letter."""
-PIECE = 64 * 1024
-"""Bytes decrypted at a time."""
+PIECE = 16 * 1024
+"""Bytes decrypted or encrypted at a time: the largest TLS record."""
 REFUSAL = (
     b"HTTP/1.1 403 Forbidden\r\n"
     b"Content-Type: text/plain; charset=utf-8\r\n"
@@ -153,12 +155,20 @@ class TlsLayer(_Layer):
             self._inner.eof_received()
             self.close()
 
+    def connection_lost(self, exc: Exception | None) -> None:
+        """Free OpenSSL's memory now. The layer is in a cycle, and a collection may be far off."""
+        self._failed = True
+        super().connection_lost(exc)
+        del self._object, self._received, self._to_send
+
     def _decrypt(self) -> tuple[bytes, bool]:
         """Return the decrypted data, and whether the client has sent close_notify."""
         pieces = []
         try:
             while piece := self._object.read(PIECE):
                 pieces.append(piece)
+                if not self._received.pending:  # cheaper than the exception of another read
+                    return b"".join(pieces), False
         except ssl.SSLWantReadError:
             return b"".join(pieces), False
         except ssl.SSLZeroReturnError:
@@ -172,8 +182,13 @@ class TlsLayer(_Layer):
         self._flush()
         if self._inner is not None:  # an established session cannot recover
             self._transport.close()
-        elif not self._transport.is_closing():
-            self._transport.write_eof()
+        else:
+            self._end_output()
+
+    def _end_output(self) -> None:
+        if not self._transport.is_closing():
+            with suppress(OSError):  # a client that rejects our certificate may have reset already
+                self._transport.write_eof()
 
     def _flush(self) -> None:
         if data := self._to_send.read():
@@ -184,13 +199,15 @@ class TlsLayer(_Layer):
         if self._failed or self._transport.is_closing():
             return
         left = memoryview(data)
-        while left:
-            left = left[self._object.write(left) :]
-        self._flush()
+        records = []
+        while left:  # in pieces, because the buffer keeps its largest size until it is freed
+            left = left[self._object.write(left[:PIECE]) :]
+            records.append(self._to_send.read())
+        self._transport.write(b"".join(records))
 
     def close(self) -> None:
         """Send close_notify and close the connection."""
-        if self._transport.is_closing():
+        if self._failed or self._transport.is_closing():
             return
         with suppress(ssl.SSLError):  # do not wait for the client's close_notify
             self._object.unwrap()

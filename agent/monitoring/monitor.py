@@ -34,6 +34,8 @@ class Monitor:
         member_texts: the JSON of members, by the pool's name and whether it is indented.
         connections: the counters of each listener, by its name.
         http_port: updated by the HTTP server if the system chose the port.
+        https_addresses: where HTTPS is served; filled in by the HTTP server.
+        https_warnings: why HTTPS is not served at some or all of its addresses.
         dns_addresses: where DNS is served; filled in by the DNS server.
         watches: the configured watches; None until there is one.
     """
@@ -46,9 +48,16 @@ class Monitor:
         self.member_texts: dict[tuple[str, bool], MemberTexts] = {}
         self.connections: dict[str, Callable[[], Mapping[str, int]]] = {}
         self.http_port = agent.config.ports.http
+        self.https_addresses: list[tuple[str, int]] = []
+        self.https_warnings: list[str] = []
         self.dns_addresses: list[tuple[str, int]] = []
         self.watches: Watches | None = None
         self._notifier: Notifier | None = None
+
+    @property
+    def https_port(self) -> int:
+        """The port at which HTTPS is served, or -1."""
+        return self.https_addresses[0][1] if self.https_addresses else -1
 
     @property
     def dns_port(self) -> int:

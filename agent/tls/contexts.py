@@ -20,12 +20,22 @@ from agent.tls.verification import server_name
 from gossip.errors import ConfigError
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
 
-    from agent.config.blocks import TlsSettings
+    from agent.config.blocks import HttpsSettings, TlsSettings
     from agent.config.schema import AgentConfig
 
-__all__ = ["Tls", "load_tls"]
+__all__ = [
+    "Tls",
+    "expiry_times",
+    "file_remarks",
+    "is_public",
+    "load_tls",
+    "log_daily",
+    "new_context",
+    "read_authorities",
+    "read_pem",
+]
 
 log = logging.getLogger(__name__)
 
@@ -74,44 +84,57 @@ class Tls:
         """Yield a log level and a message for each current or imminent certificate problem."""
         if self.doubt:
             yield logging.ERROR, f"agents that verify certificates refuse {self.doubt}"
-        if self.key_is_public:
-            yield logging.WARNING, f"every user may read the private key {self.settings.key_file}"
-        for path, end in self.ends.items():
-            if end <= now:
-                yield logging.ERROR, f"{path} has expired on {end:%Y-%m-%d}: renew it and reload"
-            elif end <= now + SOON:
-                days = (end - now).days
-                yield logging.WARNING, f"{path} expires on {end:%Y-%m-%d}, in {days} days"
+        yield from file_remarks(
+            self.ends, self.settings.key_file if self.key_is_public else "", now
+        )
 
     async def watch(self) -> None:
         """Log certificate problems now and once a day."""
-        while True:
-            for level, text in self.remarks(dt.datetime.now(dt.UTC)):
-                log.log(level, "tls: %s", text)
-            await asyncio.sleep(EXPIRY_CHECK_INTERVAL)
+        await log_daily("tls", self.remarks)
+
+
+def file_remarks(
+    ends: dict[str, dt.datetime], exposed_key: str, now: dt.datetime
+) -> Iterator[tuple[int, str]]:
+    """Yield a log level and a message for a world-readable key, and for each file that expires."""
+    if exposed_key:
+        yield logging.WARNING, f"every user may read the private key {exposed_key}"
+    for path, end in ends.items():
+        if end <= now:
+            yield logging.ERROR, f"{path} has expired on {end:%Y-%m-%d}: renew it and reload"
+        elif end <= now + SOON:
+            days = (end - now).days
+            yield logging.WARNING, f"{path} expires on {end:%Y-%m-%d}, in {days} days"
+
+
+async def log_daily(
+    topic: str, remarks: Callable[[dt.datetime], Iterator[tuple[int, str]]]
+) -> None:
+    """Log the remarks now and once a day."""
+    while True:
+        for level, text in remarks(dt.datetime.now(dt.UTC)):
+            log.log(level, "%s: %s", topic, text)
+        await asyncio.sleep(EXPIRY_CHECK_INTERVAL)
 
 
 def load_tls(config: AgentConfig) -> Tls:
     """Load the configured certificates. Blocks, and raises `ConfigError` for an unusable file."""
     settings = config.tls
-    authorities = list(_authorities(settings))
+    authorities = list(read_authorities(settings))
     outgoing = incoming = None
     if settings.calls:
-        outgoing = _context(ssl.PROTOCOL_TLS_CLIENT, settings, authorities)
+        outgoing = new_context(ssl.PROTOCOL_TLS_CLIENT, settings, authorities)
         outgoing.check_hostname = settings.verify_server_hostname
-    ends, doubt, key_is_public = {}, "", False
-    if authorities:
-        # During a CA rotation there are several CAs. The latest expiry counts.
-        ends[settings.ca_file or settings.ca_path] = max(_end(*one) for one in authorities)
+    ends = expiry_times(settings, authorities)
+    doubt = ""
+    key_is_public = False
     if settings.cert_file:
-        incoming = _context(ssl.PROTOCOL_TLS_SERVER, settings, authorities)
+        incoming = new_context(ssl.PROTOCOL_TLS_SERVER, settings, authorities)
         if settings.verify_incoming:
             incoming.verify_mode = ssl.CERT_REQUIRED
-        path = Path(settings.cert_file)
-        ends[settings.cert_file] = _end(path, _read(path))
         if authorities and min(ends.values()) > dt.datetime.now(dt.UTC):
             doubt = _doubt(config, authorities)
-        key_is_public = bool(Path(settings.key_file).stat().st_mode & stat.S_IROTH)
+        key_is_public = is_public(settings.key_file)
     log.info(
         "certificates read verify_incoming=%s verify_outgoing=%s verify_server_hostname=%s",
         settings.verify_incoming,
@@ -121,11 +144,30 @@ def load_tls(config: AgentConfig) -> Tls:
     return Tls(incoming, outgoing, settings, config.domain, ends, doubt, key_is_public)
 
 
-def _authorities(settings: TlsSettings) -> Iterator[tuple[Path, str]]:
+def expiry_times(
+    settings: TlsSettings | HttpsSettings, authorities: list[tuple[Path, str]]
+) -> dict[str, dt.datetime]:
+    """Return when the CAs and the certificate expire, by their path."""
+    ends = {}
+    if authorities:
+        # During a CA rotation there are several CAs. The latest expiry counts.
+        ends[settings.ca_file or settings.ca_path] = max(_end(*one) for one in authorities)
+    if settings.cert_file:
+        path = Path(settings.cert_file)
+        ends[settings.cert_file] = _end(path, read_pem(path))
+    return ends
+
+
+def is_public(path: str) -> bool:
+    """Whether every user may read the file."""
+    return bool(Path(path).stat().st_mode & stat.S_IROTH)
+
+
+def read_authorities(settings: TlsSettings | HttpsSettings) -> Iterator[tuple[Path, str]]:
     """Yield the path and contents of each CA file."""
     if settings.ca_file:
         path = Path(settings.ca_file)
-        yield path, _read(path)
+        yield path, read_pem(path)
     elif settings.ca_path:
         folder = Path(settings.ca_path)
         try:
@@ -134,10 +176,11 @@ def _authorities(settings: TlsSettings) -> Iterator[tuple[Path, str]]:
             raise ConfigError(f"cannot read ca_path {folder}: {error.strerror or error}") from None
         if not files:
             raise ConfigError(f"ca_path {folder} has no files")
-        yield from ((path, _read(path)) for path in files)
+        yield from ((path, read_pem(path)) for path in files)
 
 
-def _read(path: Path) -> str:
+def read_pem(path: Path) -> str:
+    """Return the ASCII text of a file, or raise `ConfigError`."""
     try:
         with path.open("rb") as file:
             data = file.read(MAX_FILE + 1)
@@ -145,11 +188,13 @@ def _read(path: Path) -> str:
         raise ConfigError(f"cannot read {path}: {error.strerror or error}") from None
     if len(data) > MAX_FILE:
         raise ConfigError(f"{path} exceeds the limit of {MAX_FILE} bytes")
-    return data.decode("ascii", "replace")
+    return data.decode("ascii", "ignore")  # bundles have comments in UTF-8, which `ssl` rejects
 
 
-def _context(
-    protocol: ssl._SSLMethod, settings: TlsSettings, authorities: list[tuple[Path, str]]
+def new_context(
+    protocol: ssl._SSLMethod,
+    settings: TlsSettings | HttpsSettings,
+    authorities: list[tuple[Path, str]],
 ) -> ssl.SSLContext:
     """Build a client or server context, with our certificate if there is one."""
     context = ssl.SSLContext(protocol)
@@ -167,9 +212,9 @@ def _context(
 
 
 def _load_pair(context: ssl.SSLContext, certificate: str, key: str) -> None:
-    if "-----BEGIN CERTIFICATE-----" not in _read(Path(certificate)):
+    if "-----BEGIN CERTIFICATE-----" not in read_pem(Path(certificate)):
         raise ConfigError(f"{certificate} has no certificate in PEM form")
-    _read(Path(key))  # for an error that names the file
+    read_pem(Path(key))  # for an error that names the file
     try:
         # Without a password OpenSSL would ask the terminal for one.
         context.load_cert_chain(certificate, key, password="")
@@ -195,8 +240,8 @@ def _doubt(config: AgentConfig, authorities: list[tuple[Path, str]]) -> str:
     An in-memory handshake with ourselves applies the same OpenSSL rules as a real connection.
     """
     settings = config.tls
-    server = _context(ssl.PROTOCOL_TLS_SERVER, settings, authorities)
-    client = _context(ssl.PROTOCOL_TLS_CLIENT, settings, authorities)
+    server = new_context(ssl.PROTOCOL_TLS_SERVER, settings, authorities)
+    client = new_context(ssl.PROTOCOL_TLS_CLIENT, settings, authorities)
     name = server_name(config.datacenter, config.domain)
     if not config.server:  # servers check a client's signature, not its name
         server.verify_mode = ssl.CERT_REQUIRED

@@ -141,6 +141,7 @@ HOW_TOS = [
         "Set it up",
         shows={"gossip event": "1 handled", "cat installed-version": "v2"},
     ),
+    HowTo("https", "Turn it on", shows={"gossip members": "web-1"}),
     HowTo(
         "deploy-from-ci",
         "Set it up",

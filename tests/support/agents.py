@@ -194,6 +194,7 @@ async def running(
             if forward is not None:
                 await forward.start()
             await http.start()
+            await http.start_https()
             yield TestAgent(agent, monitor, http, forward)
         finally:
             await http.close()

@@ -30,7 +30,9 @@ class Certificates:
     def path(self, name: str) -> Path:
         return self.folder / f"{name}.pem"
 
-    def make(self, name: str, *, ca: str = "ca", days: int = 365, ago: int = 0) -> str:
+    def make(
+        self, name: str, *, ca: str = "ca", days: int = 365, ago: int = 0, **names: Any
+    ) -> str:
         """Create a certificate and its key, and return the stem of their file names.
 
         Args:
@@ -38,12 +40,13 @@ class Certificates:
             ca: the signing CA.
             days: the validity period.
             ago: the certificate's age in days.
+            names: further `dns_names` and `ip_addresses`.
         """
         authority = Authority(self.path(ca), self.path(f"{ca}-key"))
         clock = SimpleNamespace(now=lambda zone: dt.datetime.now(zone) - dt.timedelta(days=ago))
         past = SimpleNamespace(datetime=clock, timedelta=dt.timedelta, UTC=dt.UTC)
         with patch("agent.tls.certificates.dt", past):
-            pair = make_certificate(authority, name, days)
+            pair = make_certificate(authority, name, days, **names)
         save_new(pair, self.path(name), self.path(f"{name}-key"))
         return name
 

@@ -35,6 +35,11 @@ ANSWER_TIMEOUT = WAIT * 17 / 16 + 20.0  # allows for the agent's jitter and 20 s
 _RETRY_MAX = 15.0
 
 _NEXT_STEPS = {
+    "certificate is not valid for": "-tls-server-name gives a name that the certificate has",
+    "certificate has expired": "renew the agent's certificate, and reload it with SIGHUP",
+    "alert certificate required": "the agent needs -client-cert and -client-key",
+    "alert unknown ca": "the agent does not trust the CA that signed -client-cert",
+    "alert certificate expired": "renew the certificate in -client-cert",
     "is not trusted": "-ca-file names the certificates to trust",
     "it does not speak TLS": "use http:// and unset CONSUL_HTTP_SSL",
     "HTTP request to an HTTPS server": "use https://",

@@ -217,6 +217,7 @@ def _config(monitor: Monitor) -> dict[str, Any]:
         "Ports": {
             "DNS": monitor.dns_port,
             "HTTP": monitor.http_port,
+            "HTTPS": monitor.https_port,
             "RPC": config.ports.rpc,
             "SerfLan": member.port,
             "SerfWan": agent.wan_port,
@@ -249,7 +250,9 @@ def _stats(monitor: Monitor) -> dict[str, dict[str, str]]:
         "agent": {
             **agent.local.counts(),
             "isolated": _truth(agent.seeds.isolated),
-            "warnings": "; ".join(config.warnings(encrypted=agent.encrypted)),
+            "warnings": "; ".join(
+                config.warnings(encrypted=agent.encrypted) + monitor.https_warnings
+            ),
         },
         "build": {"revision": REVISION, "version": VERSION, "prerelease": ""},
         "consul": _consul_stats(agent),

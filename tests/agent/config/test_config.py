@@ -533,6 +533,9 @@ def test_the_leader_keeps_its_catalog_in_its_data_directory_or_in_memory(tmp_pat
 
 def test_every_setting_and_every_flag_is_declared_once() -> None:
     keys = [key for setting in DECLARED for key in setting.file_keys]
+    for name in ("ca_file", "ca_path", "cert_file", "key_file", "verify_incoming"):
+        keys.remove(name)  # these apply to both the server port and HTTPS
+        keys.remove(f"tls.defaults.{name}")
     assert len(set(keys)) == len(keys)
     flags = [setting.flag for setting in DECLARED if setting.flag]
     assert len(set(flags)) == len(flags)

@@ -191,7 +191,7 @@ def test_ignored_keys_are_listed_in_one_warning(tmp_path: Path) -> None:
     (warning,) = config.warnings()
     assert warning == (
         "settings that have no effect here: recursors (DNS has no "
-        "recursion); ports.grpc (no HTTPS, gRPC or Consul RPC is served); ui, ui_config (the built-in "
+        "recursion); ports.grpc (no gRPC or Consul RPC is served); ui, ui_config (the built-in "
         "page is always at /ui/, unless http_config.block_endpoints lists "
         "it); connect (there is no service mesh); performance, raft_protocol (the store is SQLite "
         "or etcd, without Raft); telemetry.statsd_address "
@@ -228,7 +228,6 @@ def test_disabling_an_absent_feature_causes_no_warning(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("content", "error"),
     [
-        ({"verify_incoming_https": True}, "key verify_incoming_https: HTTPS is not served"),
         ({"auto_encrypt": {"tls": True}}, "key auto_encrypt.tls: servers hand out no certificates"),
         (
             {"auto_config": {"enabled": True}},

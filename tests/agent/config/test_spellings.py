@@ -17,10 +17,6 @@ if TYPE_CHECKING:
 FILES = {"ca_file": "ca", "cert_file": "cert", "key_file": "key"}
 ON = dict.fromkeys(("verify_incoming", "verify_outgoing", "verify_server_hostname"), True)
 ALL = TlsSettings(**FILES, **ON)
-HTTPS = (
-    "HTTPS is not served, and the HTTP interface does not verify client certificates: leave it out, and keep"
-    " client_addr on loopback"
-)
 
 
 def load(tmp_path: Path, content: Any) -> AgentConfig:
@@ -108,13 +104,6 @@ def test_tokens_have_old_and_new_keys_and_are_secrets(tmp_path: Path, content: A
         (
             {"verify_incoming_rpc": True, "ca_file": "c"},
             ["key verify_incoming_rpc: needs cert_file and key_file"],
-        ),
-        (
-            {"verify_incoming_https": True, "tls": {"https": {"verify_incoming": True}}},
-            [
-                f"key {key}: {HTTPS}"
-                for key in ("verify_incoming_https", "tls.https.verify_incoming")
-            ],
         ),
         (
             {"acl": {"enabled": True, "default_policy": "dny"}},

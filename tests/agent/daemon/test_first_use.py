@@ -23,6 +23,7 @@ COMMAND = (
 UNUSED = (
     *("aiohttp.web_app", "cryptography", "sqlite3", "hcl", "re2"),
     *("agent.store", "agent.leadership", "agent.tls.contexts", "agent.acl.needs", "agent.rpc"),
+    *("agent.tls.https", "agent.http.https_port", "agent.http.tls_layer"),
     *("agent.forward.post", "agent.pools.wan", "agent.check_runners.probes"),
     *("agent.monitoring.feed", "agent.monitoring.survey", "agent.monitoring.overview"),
     *("agent.monitoring.notifications", "agent.watches", "agent.process.programs"),

@@ -233,7 +233,7 @@ async def test_self_has_every_key_of_the_first_api_and_of_newer_clients() -> Non
     config = shown["Config"]
     for key, kind in FIRST_API_CONFIG.items():
         assert type(config[key]) is kind, key
-    assert set(config["Ports"]) == {"DNS", "HTTP", "RPC", "SerfLan", "SerfWan", "Server"}
+    assert set(config["Ports"]) == {"DNS", "HTTP", "HTTPS", "RPC", "SerfLan", "SerfWan", "Server"}
     assert config["Ports"]["Server"] == 1234
     assert config["Ports"]["HTTP"] == server.port
     assert config["Ports"]["SerfLan"] == shown["Member"]["Port"]

@@ -1,0 +1,155 @@
+"""The certificate of the HTTPS interface, and the rules for replacing it.
+
+Releases up to 0.4.0 ignored the HTTPS settings, so unusable ones must not keep an agent from
+starting. HTTPS then stays off: it never falls back to another certificate or to less verification.
+Once a certificate is in use, an unusable one fails the reload instead.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import datetime as dt
+import ssl
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from cryptography import x509
+
+from agent.config.tls_rules import https_obstacle
+from agent.tls.contexts import (
+    expiry_times,
+    file_remarks,
+    is_public,
+    log_daily,
+    new_context,
+    read_authorities,
+    read_pem,
+)
+from gossip.errors import ConfigError
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from agent.config.blocks import HttpsSettings
+    from gossip.system.tasks import Tasks
+
+__all__ = ["Certificate", "HttpsCertificates"]
+
+
+@dataclass(frozen=True, slots=True)
+class Certificate:
+    """A loaded certificate, with the rules for clients.
+
+    Attributes:
+        names: its DNS names, which may begin with ``*.``, and its IP addresses.
+        client_cas: the CAs that sign clients' certificates; None if clients need none.
+        ends: expiry times, by file.
+        key_is_public: whether the private key is world-readable.
+    """
+
+    context: ssl.SSLContext
+    settings: HttpsSettings
+    names: frozenset[str]
+    client_cas: frozenset[x509.Certificate] | None
+    ends: dict[str, dt.datetime]
+    key_is_public: bool
+
+    @property
+    def has_expired(self) -> bool:
+        """Whether clients reject it for its age."""
+        return self.ends[self.settings.cert_file] <= dt.datetime.now(dt.UTC)
+
+    def admits_clients_of(self, earlier: Certificate) -> bool:
+        """Whether every client that passed the earlier verification would pass this one."""
+        if self.client_cas is None:
+            return True
+        return earlier.client_cas is not None and earlier.client_cas <= self.client_cas
+
+    def remarks(self, now: dt.datetime) -> Iterator[tuple[int, str]]:
+        """Yield a log level and a message for each current or imminent problem."""
+        return file_remarks(self.ends, self.settings.key_file if self.key_is_public else "", now)
+
+
+class HttpsCertificates:
+    """Keeps the certificate for new connections. A reload calls `read`, and later `use`.
+
+    Attributes:
+        current: None until a usable one has been read.
+        problem: why `current` is None.
+    """
+
+    def __init__(self, tasks: Tasks) -> None:
+        self._tasks = tasks
+        self._watching_dates: asyncio.Task[None] | None = None
+        self.current: Certificate | None = None
+        self.problem = ""
+
+    async def read(self, settings: HttpsSettings) -> Certificate | None:
+        """Load the files. Return None if they are unusable and no certificate is in use.
+
+        Raises:
+            ConfigError: they cannot replace the certificate in use.
+        """
+        keeps = "HTTPS keeps its previous certificate"
+        try:
+            loaded = await asyncio.to_thread(_load, settings)
+        except (ConfigError, OSError, ValueError) as error:  # also a vanished file, or a NUL
+            if self.current is not None:
+                raise ConfigError(f"{error}; {keeps}") from None
+            self.problem = str(error)
+            return None
+        if loaded.has_expired and self.current is not None and not self.current.has_expired:
+            raise ConfigError(f"{settings.cert_file} has expired; {keeps}")
+        return loaded
+
+    def use(self, certificate: Certificate | None) -> None:
+        """Switch to the result of `read`, and check its expiry once a day."""
+        if certificate is None:
+            return
+        if self._watching_dates is not None:
+            self._watching_dates.cancel()
+        self.current = certificate
+        self._watching_dates = self._tasks.spawn(log_daily("https", certificate.remarks))
+
+
+def _load(settings: HttpsSettings) -> Certificate:
+    if obstacle := https_obstacle(settings):
+        raise ConfigError(obstacle)
+    authorities = list(read_authorities(settings)) if settings.verify_incoming else []
+    context = new_context(ssl.PROTOCOL_TLS_SERVER, settings, authorities)
+    context.set_alpn_protocols(["http/1.1"])
+    if settings.needs_tls_13:
+        context.minimum_version = ssl.TLSVersion.TLSv1_3
+    client_cas = None
+    if settings.verify_incoming:
+        context.verify_mode = ssl.CERT_REQUIRED
+        client_cas = frozenset(ca for file in authorities for ca in _parse(*file))
+    return Certificate(
+        context,
+        settings,
+        _names(Path(settings.cert_file)),
+        client_cas,
+        expiry_times(settings, authorities),
+        is_public(settings.key_file),
+    )
+
+
+def _parse(path: Path, text: str) -> list[x509.Certificate]:
+    try:
+        return x509.load_pem_x509_certificates(text.encode())
+    except (ValueError, x509.InvalidVersion):
+        raise ConfigError(f"{path} has a damaged certificate") from None
+
+
+def _names(path: Path) -> frozenset[str]:
+    """Return the subject alternative names. Browsers and Go ignore the common name."""
+    leaf = _parse(path, read_pem(path))[0]
+    try:
+        names = leaf.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    except x509.ExtensionNotFound:
+        return frozenset()
+    except (ValueError, x509.DuplicateExtension, x509.UnsupportedGeneralNameType):
+        raise ConfigError(f"{path} has a damaged certificate") from None
+    found = [*names.get_values_for_type(x509.DNSName), *names.get_values_for_type(x509.IPAddress)]
+    return frozenset(str(name).lower() for name in found)

@@ -36,11 +36,11 @@ from agent.logs.outlet import Outlet
 from agent.monitoring.monitor import Monitor
 from agent.process.file_limit import FileWatch, raise_file_limit
 from agent.process.first_use import pin_release
-from agent.process.inherited import reap_inherited
 from agent.process.output import drain_at_exit, drain_output, queue_output
 from agent.process.workers import end_workers
 from agent.version import PRODUCT, VERSION
 from gossip.errors import ConfigError, GossipError, JoinError
+from gossip.system.inherited import reap_inherited
 from gossip.system.tasks import Tasks
 
 if TYPE_CHECKING:

@@ -27,9 +27,9 @@ from pathlib import Path
 from typing import IO, TYPE_CHECKING
 
 from agent.logs.lines import Value
-from agent.process.inherited import forget, start_known
 from agent.process.pipes import MAX_DRAINED, Input, Output
 from agent.process.watchdog import signal_group
+from gossip.system.inherited import forget, start_known
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence

@@ -13,7 +13,7 @@ from tests.support.prerequisites import require_process_namespace
 LEAVES_CHILDREN = """
 import asyncio, os, pathlib
 from agent.process.captured import Tail
-from agent.process.inherited import reap_inherited
+from gossip.system.inherited import reap_inherited
 from agent.process.programs import run_program
 
 def children():

@@ -356,6 +356,7 @@ class Cluster(PoolInsight):
         Args:
             addresses: ``host``, ``host:port``, ``[v6]:port`` or ``name/host:port``; every address
                 that a name resolves to is tried. A link-local one needs its zone: ``fe80::1%eth0``.
+                ``dnssrv+NAME`` stands for the hosts and ports of a name's SRV records.
             ignore_old_events: as a newcomer, do not deliver the events from before the join. A
                 member that has met others, since its start or according to its snapshot, always gets
                 the events that it missed.
@@ -384,7 +385,8 @@ class Cluster(PoolInsight):
         the addresses that are not live members. A further call adds its seeds.
 
         Args:
-            addresses: as for `join`.
+            addresses: as for `join`, and also ``exec=COMMAND`` for those that a shell command
+                prints, and ``discover=NAME`` for multicast DNS. Never pass untrusted text.
             ignore_old_events: as for `join`.
             max_pause: seconds between attempts at most. The first pause is up to a second, and each
                 is twice as long as the one before.

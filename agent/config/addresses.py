@@ -14,6 +14,7 @@ import ipaddress
 from pathlib import Path
 
 from gossip.errors import ConfigError
+from gossip.system.discovery.forms import Source, split_seed
 from gossip.wire.address import normal_ip, parse_seed, plain_ip
 
 __all__ = [
@@ -43,6 +44,8 @@ def expanded(text: str) -> str:
 
 def joined_addresses(text: str) -> tuple[str, ...]:
     """Return the address itself, or all addresses of its template; see `expanded`."""
+    if split_seed(text)[0] is Source.COMMAND:  # docker and kubectl have templates of their own
+        return (text,)
     return tuple(expanded(text).split()) if "{{" in text else (text,)
 
 

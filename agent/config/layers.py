@@ -26,6 +26,7 @@ from agent.model.definitions import check_definition, service_definition
 from agent.model.secrets import secrets_in
 from agent.model.watches import watch_definition
 from gossip.errors import GossipError
+from gossip.system.discovery.forms import Source, discover_problem
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -122,6 +123,18 @@ class Layers:
         problems, idle = judge(self.others)
         self.errors += [f"{self.origins[key]}: {reason}" for key, reason in problems]
         return sorted([*idle, *(key for key in _UNSERVED if self.values.get(key, -1) > 0)])
+
+    def check_discover(self) -> None:
+        """Refuse a flag that cannot work. A file still starts, as it did when the key was ignored."""
+        name = self.values.get("discover")
+        if name is None or not (problem := discover_problem(name)):
+            return
+        del self.values["discover"]
+        origin = self.origins["discover"]
+        if origin == "flag -discover":
+            self.errors.append(f"{origin}: {problem}")
+        elif name:
+            self.notes.append(f"ignored: {origin}: {problem}")
 
     def _add_serf(self, document: Mapping[str, Any], source: str, path: Path | None) -> None:
         values, names, errors = translate(document)
@@ -312,5 +325,7 @@ _EXPECTED = {
 
 
 def _shown(value: object) -> str:
-    text = json.dumps(value)
+    text, command, _ = json.dumps(value).partition(Source.COMMAND.value)
+    if command:  # the rest may be secret
+        text += f"{command}..."
     return text if len(text) <= 60 else f"{text[:57]}..."

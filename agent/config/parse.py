@@ -106,6 +106,7 @@ def parse(argv: Sequence[str], secrets: SecretFlags | None = None) -> AgentConfi
     secrets.files += map(str, layers.secret_files)
     secrets.files += (token.secret_file for token in layers.values.get("http_tokens", ()))
     layers.add_flags(parsed.values)
+    layers.check_discover()
     notes = skipped + layers.notes
     if lines := secrets.further_lines.get("notify"):
         layers.values["notify"] = with_further_lines(layers.values.get("notify", ()), lines, notes)

@@ -31,7 +31,7 @@ from agent.version import PROTOCOL_MAX, PROTOCOL_MIN
 from gossip.config import MAX_EVENT_LOG_SIZE, MAX_RECORD_SIZE
 from gossip.errors import ConfigError
 from gossip.serf.tags import encode_own_tags
-from gossip.wire.address import parse_seed
+from gossip.system.discovery.forms import Source, check_seed, split_seed
 from gossip.wire.keyring import KeyringError, decode_key
 
 if TYPE_CHECKING:
@@ -97,6 +97,17 @@ _SERVER_TAGS = frozenset(
     ]
 )
 """Reserved tags that are read only from members with the role of a server."""
+CLOUD_COMMANDS = {
+    "aws": "aws ec2 describe-instances --filters Name=tag:KEY,Values=VALUE"
+    " Name=instance-state-name,Values=running"
+    ' --query "Reservations[].Instances[].PrivateIpAddress" --output text',
+    "azure": "az vm list-ip-addresses --resource-group GROUP"
+    ' --query "[].virtualMachine.network.privateIpAddresses[0]" --output tsv',
+    "gce": 'gcloud compute instances list --filter="tags.items=TAG AND status=RUNNING"'
+    ' --format="value(networkInterfaces[0].networkIP)"',
+    "k8s": 'kubectl get pods --selector KEY=VALUE --output jsonpath="{.items[*].status.podIP}"',
+}
+"""What to use instead of Consul's cloud auto-join, by its provider."""
 _NO_NODE_ID = "00000000-0000-0000-0000-000000000000"
 
 
@@ -327,14 +338,19 @@ def _seed_problems(seeds: Iterable[str]) -> Iterator[str]:
             yield "an address is empty"
             continue
         if provider := re.match(r"provider=([\w-]*)", seed.strip()):  # the rest may be secret
+            command = CLOUD_COMMANDS.get(provider[1], "COMMAND")
             yield (
                 f"cloud auto-join (provider={provider[1]}) is "
                 "not supported: give addresses of members,"
-                " or a DNS name that leads to them"
+                " a DNS name that leads to them, or a command that prints them:"
+                f" -retry-join='exec={command}'"
             )
             continue
+        if split_seed(seed)[0] is Source.MDNS:
+            yield "discover= is the library's form: use -discover, which is for the LAN pool"
+            continue
         try:
-            parse_seed(seed, default_port=1)
+            check_seed(seed)
         except ConfigError as error:  # retrying cannot fix a malformed address
             yield str(error)
 

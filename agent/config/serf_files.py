@@ -33,6 +33,7 @@ DEFAULTS: Mapping[str, Any] = {
 
 SAME = (
     "disable_coordinates",
+    "discover",
     "event_handlers",
     "leave_on_terminate",
     "log_level",
@@ -56,7 +57,6 @@ _TAGS = {"dc": "datacenter", "role": "role"}
 WITHOUT_EFFECT = (
     "broadcast_timeout",
     "disable_name_resolution",
-    "discover",
     "enable_compression",
     "enable_syslog",
     "mdns",
@@ -150,7 +150,7 @@ _SHARED = {
 }
 _ONLY_SERF = (
     TRANSLATED.keys() | set(WITHOUT_EFFECT) | {"event_handlers", "retry_max_attempts"}
-) - _SHARED
+) - _SHARED | {"discover"}  # Consul lacks it, and it may be the only key of a Serf file
 _ADDED = {"data_dir", "event_handler_send_stderr", "event_handler_timeout", "pid_file"}
 """Our settings that a Serf file may also contain."""
 

@@ -220,10 +220,19 @@ class AgentSettings:
     )
     retry_join: tuple[str, ...] = setting(
         (),
-        "Address to join at start, retried until one answers. Cloud auto-join is not supported.",
+        "Address to join at start, retried until one answers. `exec=COMMAND` stands for the"
+        " addresses that a command prints, and `dnssrv+NAME` for those of SRV records.",
         flag="retry-join",
         value="address",
         spread=joined_addresses,
+        reloadable=True,
+    )
+    discover: str = setting(
+        "",
+        "Find and join the agents with this pool name on the local network, by multicast DNS."
+        " Needs the extra `mdns`.",
+        flag="discover",
+        value="name",
         reloadable=True,
     )
     retry_interval: float = setting(

@@ -116,7 +116,7 @@ class Pool:
             JoinError: no `start_join` address answered.
         """
         if addresses := self.seeds.settings.start_join:
-            count = await self.cluster.joiner.join(addresses, at_start=True)
+            count = await self.cluster.joiner.join(addresses, at_start=True, configured=True)
             self.log.info("joined at start nodes=%d", count)
         self.seeds.keep()
         self._search()
@@ -164,7 +164,7 @@ class Pool:
 
     async def _join_new(self, addresses: Sequence[str]) -> None:
         try:
-            count = await self.cluster.join(addresses)
+            count = await self.cluster.joiner.join(addresses, configured=True)
         except JoinError as error:
             self.log.warning("new addresses do not answer error=%s", Value(error))
         else:

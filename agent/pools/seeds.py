@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 from agent.logs.lines import Value
 from agent.pools.servers import server_of
 from gossip.events import MemberStatus
+from gossip.system.discovery.forms import Source
 
 if TYPE_CHECKING:
     import logging
@@ -44,12 +45,21 @@ class SeedSettings:
     @classmethod
     def of(cls, config: AgentConfig, suffix: str = "") -> SeedSettings:
         """Extract the LAN settings, or the WAN settings if the suffix is ``_wan``."""
-        return cls(**{f.name: getattr(config, f.name + suffix) for f in fields(cls)})
+        values = {f.name: getattr(config, f.name + suffix) for f in fields(cls)}
+        if config.discover and not suffix:  # multicast does not reach other datacenters
+            values["retry_join"] = (*config.retry_join, Source.MDNS.value + config.discover)
+        return cls(**values)
 
     @property
     def addresses(self) -> tuple[str, ...]:
         """All seeds, without duplicates."""
         return tuple(dict.fromkeys((*self.start_join, *self.retry_join)))
+
+
+def _environment() -> dict[str, str]:
+    from agent.process.programs import child_environment  # noqa: PLC0415 - only for commands
+
+    return child_environment()
 
 
 class _GaveUpError(Exception):
@@ -64,6 +74,7 @@ class Seeds:
         self.settings = settings
         self.created_at = asyncio.get_running_loop().time()
         self._log = cluster.joiner.log = log
+        cluster.joiner.environment = _environment
         cluster.joiner.is_wanting = self._has_lost_its_servers
         self._had_server = False
         self._starting = not settings.start_join and bool(settings.retry_join)

@@ -8,21 +8,24 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
+import os
 from contextlib import suppress
 from functools import partial
 from math import inf
 from typing import TYPE_CHECKING
 
 from gossip.api.seeking import WAVE_INTERVAL, Seeker
+from gossip.api.sources import Sources
 from gossip.arguments import checked_names
 from gossip.config import DEFAULT_PORT
 from gossip.errors import JoinError, LimitError, listed
 from gossip.serf.leave import Lifecycle
 from gossip.swim.comeback import name_in_use
 from gossip.swim.tcp_only import some_of
+from gossip.system.discovery.forms import Source, check_seed, shown_seed, split_seed
 from gossip.system.resolve import MAX_RESOLVED, Resolver
 from gossip.system.tasks import Tasks
-from gossip.wire.address import join_host_port, parse_seed
+from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -62,6 +65,7 @@ class Joiner:
     Attributes:
         log: receives the lines about seeds.
         default_ports: set before `start`, the ports of a seed that names none. By default, ours.
+        environment: set before `start`, returns the variables of the commands among the seeds.
         is_wanting: returns whether the program misses a member that the seeds may lead to. They
             are then tried as often as by a lone member.
     """
@@ -69,6 +73,7 @@ class Joiner:
     def __init__(self, usable: Callable[[], Node], wake: Callable[[], None]) -> None:
         self.log = logger
         self.default_ports: Sequence[int] = ()
+        self.environment: Callable[[], Mapping[str, str]] = os.environ.copy
         self.is_wanting: Callable[[], bool] = lambda: False
         self._usable = usable
         self._wake = wake
@@ -81,6 +86,7 @@ class Joiner:
         self._answers: set[asyncio.Event] = set()
         self._lookups: dict[str, asyncio.Task[Lookup]] = {}
         self._lookup_errors: dict[str, str] = {}
+        self._reported: set[str] = set()  # the sources whose current failure is logged
         self._was_alone = True
         self._warn_at = 0.0
         self._tasks = Tasks(logger)
@@ -90,7 +96,8 @@ class Joiner:
         self._node, self._history, self._clock = node, history, machine.clock
         self._new_dice = machine.dice
         self._port = node.config.port or node.config.advertise_port or DEFAULT_PORT
-        self._resolver = Resolver(*self.default_ports or [self._port])
+        self._sources = Sources(node, self.log, self.environment)
+        self._resolver = Resolver(*self.default_ports or [self._port], hosts_of=self._sources.hosts)
         self._is_running = True
 
     async def close(self) -> None:
@@ -101,6 +108,7 @@ class Joiner:
                 answer.set()
             await self._tasks.cancel()
             await self._resolver.close()
+            await self._sources.close()
 
     def note_members(self) -> None:
         """Notice a change of the members. Call it after the node's inputs."""
@@ -117,15 +125,21 @@ class Joiner:
     # Joining
 
     async def join(
-        self, addresses: Sequence[str], *, ignore_old_events: bool = True, at_start: bool = False
+        self,
+        addresses: Sequence[str],
+        *,
+        ignore_old_events: bool = True,
+        at_start: bool = False,
+        configured: bool = False,
     ) -> int:
         """See `gossip.Cluster.join`.
 
         `at_start` marks the last step of a program's start. A newcomer then skips old events even
         if another node has joined it already, as happens when several start with one seed list.
+        `configured` says that the addresses are the program's own settings, so they may be commands.
         """
         node = self._usable()
-        seeds = _checked(addresses)
+        seeds = _checked(addresses) if configured else _harmless(addresses)
         ignore_old = ignore_old_events and self._is_newcomer(at_start=at_start)
         lookups = await self._look_up(seeds)
         targets = dict.fromkeys(at for lookup in lookups.values() for at in lookup.addresses)
@@ -142,7 +156,7 @@ class Joiner:
         A node that has another name is not joined. Old events are delivered.
         """
         node = self._usable()
-        lookups = await self._look_up(_checked(list(members.values())))
+        lookups = await self._look_up(_harmless(list(members.values())))
         peers = [(name, at) for name, seed in members.items() for at in lookups[seed].addresses]
         ended: asyncio.Queue[Exchange] = asyncio.Queue()
         node.join_members(peers, self._clock(), on_done=lambda last, _now: ended.put_nowait(last))
@@ -159,7 +173,7 @@ class Joiner:
         self._usable()
         seeds = checked_names("addresses", addresses)
         for seed in seeds:
-            parse_seed(seed, self._port)
+            check_seed(seed)
         if not max_pause > 0:
             raise LimitError(f"max_pause {max_pause} is not above 0")
         dice, pause = self._new_dice(), min(FIRST_PAUSE, max_pause)
@@ -322,6 +336,7 @@ class Joiner:
         seeds, now = self._seeds(), self._clock()
         self._lookup_errors = {s: error for s, error in self._lookup_errors.items() if s in seeds}
         self._seeker.keep(seeds, now)
+        self._sources.keep(seeds)
         # The members seek too, so one of them may dial a newcomer first.
         self._node.skip_old_events(bool(seeds) and self._ignores_old(), now)
         self._changed.set()
@@ -345,7 +360,11 @@ class Joiner:
 
     async def _round(self) -> None:
         self._warn_if_alone()
-        seeds = [seed for seed in self._seeker.seeds if seed not in self._lookups]
+        seeds = [
+            seed
+            for seed in self._seeker.seeds
+            if seed not in self._lookups and not self._sources.is_resting(seed)
+        ]
         tasks = {seed: self._resolver.start(seed) for seed in seeds}
         if tasks:
             await asyncio.wait(tasks.values(), timeout=LOOKUP_WAIT)
@@ -366,7 +385,18 @@ class Joiner:
     def _addresses(self, lookups: dict[str, Lookup]) -> dict[str, list[Address]]:
         """Return the addresses by seed, and remember the errors for the log."""
         self._lookup_errors.update({seed: lookup.error for seed, lookup in lookups.items()})
+        self._report_sources()
         return {seed: lookup.addresses for seed, lookup in lookups.items()}
+
+    def _report_sources(self) -> None:
+        """Warn once about a source that fails inside a pool, because new machines depend on it."""
+        failing = {seed: error for seed, error in self._lookup_errors.items() if error}
+        self._reported.intersection_update(failing)
+        for seed, error in failing.items():
+            is_source = split_seed(seed)[0] is not Source.HOST
+            if is_source and seed not in self._reported and not self._seeker.is_alone:
+                self._reported.add(seed)
+                self.log.warning("a source of seeds fails error=%s", json.dumps(error))
 
     def _answered(self, address: Address) -> None:
         for answer in self._answers:
@@ -382,7 +412,8 @@ class Joiner:
             self._was_alone, self._warn_at = False, 0.0
         elif not self._calls and now >= self._warn_at and (missing := self._seeker.missing()):
             self._warn_at = now + WARNING_INTERVAL
-            seeds, reason = some_of(missing, LISTED), json.dumps(self._reason(missing))
+            seeds = some_of([shown_seed(seed) for seed in missing], LISTED)
+            reason = json.dumps(self._reason(missing))
             self.log.warning("no other member is alive, trying seeds=%s error=%s", seeds, reason)
 
     def _reason(self, seeds: list[str]) -> str:
@@ -399,6 +430,18 @@ def _checked(addresses: Sequence[str]) -> Sequence[str]:
     if seeds := checked_names("addresses", addresses):
         return seeds
     raise JoinError("there is no address to join")
+
+
+def _harmless(addresses: Sequence[str]) -> Sequence[str]:
+    """Check addresses that may have come from HTTP, RPC, gossip or the users of a program."""
+    seeds = _checked(addresses)
+    for source, _ in map(split_seed, seeds):
+        if source in {Source.COMMAND, Source.MDNS}:
+            raise JoinError(
+                f"{source.value} is not allowed in a single join: use the agent's"
+                " configuration, or the library's retry_join"
+            )
+    return seeds
 
 
 def _join_error(lookups: Mapping[str, Lookup], exchanges: Iterable[Exchange]) -> JoinError:

@@ -19,10 +19,11 @@ from typing import TYPE_CHECKING
 from gossip.arguments import checked_names, checked_seconds
 from gossip.errors import ConfigError, GossipError, JoinError
 from gossip.events import MemberStatus
+from gossip.system.discovery.forms import check_seed, shown_seed
 from gossip.system.forks import NOT_INHERITED
 from gossip.system.log_values import Value
 from gossip.system.tasks import Tasks
-from gossip.wire.address import join_host_port, normal_ip, parse_seed
+from gossip.wire.address import join_host_port, normal_ip
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
@@ -77,7 +78,7 @@ class Workers:
         # An unset variable that is split at commas gives one empty text.
         seeds = tuple(seed.strip() for seed in checked_names("seeds", self.seeds) if seed.strip())
         for seed in seeds:
-            parse_seed(seed, self.ports[0])
+            check_seed(seed)
         object.__setattr__(self, "seeds", seeds)
         checked_seconds("timeout", self.timeout)
 
@@ -138,7 +139,7 @@ class WorkerLife:
         if seeds := self._workers.seeds:
             self._joiner.keep(seeds)
             for seed in seeds:
-                joins[self._tasks.spawn(self._try_join(seed, at_start=True))] = seed
+                joins[self._tasks.spawn(self._try_join(seed, at_start=True))] = shown_seed(seed)
         deadline = self._machine.clock() + self._workers.timeout
         waiting = set(joins)
         while waiting and (left := deadline - self._machine.clock()) > 0:
@@ -151,7 +152,7 @@ class WorkerLife:
         for task, address in joins.items():
             if problem := task.result() if task.done() else "no answer yet":
                 text = "worker starts without this address, and keeps trying address=%s error=%s"
-                logger.log(level, text, address, Value(problem))
+                logger.log(level, text, Value(address), Value(problem))
         self._tasks.spawn(self._watch_ports())
 
     async def leave(self, leave: Callable[[], Awaitable[None]]) -> None:
@@ -209,7 +210,7 @@ class WorkerLife:
 
     async def _try_join(self, address: str, *, at_start: bool) -> str:
         try:
-            await self._joiner.join([address], at_start=at_start)
+            await self._joiner.join([address], at_start=at_start, configured=True)
         except JoinError as error:  # a line for each port; the first is the likeliest to be used
             return str(error).splitlines()[:2][-1].lstrip("\t* ")
         except GossipError as error:

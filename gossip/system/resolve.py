@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 import asyncio
+import random
 import socket
 from contextlib import nullcontext
+from itertools import zip_longest
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from gossip.errors import ConfigError
+from gossip.errors import ConfigError, GossipError
+from gossip.system.discovery.forms import Source, shown_seed, split_seed
 from gossip.wire.address import normal_ip, parse_seed
 
 if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
     from gossip.wire.address import Address
 
 __all__ = ["MAX_RESOLVED", "Lookup", "Resolver", "resolve"]
@@ -21,6 +26,8 @@ MAX_LOOKUPS = 4
 """Names looked up at the same time. Each lookup occupies a thread of the loop's executor."""
 LOOKUP_TIMEOUT = 30.0
 """Seconds after which a lookup has failed. The system's resolver usually gives up sooner."""
+HOSTS_TIMEOUT = 10.0
+"""Seconds for all the host names that a source has listed. Slower ones are left out."""
 
 
 async def resolve(seed: str, default_port: int) -> list[Address]:
@@ -56,10 +63,14 @@ class Lookup(NamedTuple):
 class Resolver:
     """Looks up seeds side by side. Callers that ask for the same seed share one lookup.
 
-    A seed without a port stands for each of `default_ports`.
+    A seed without a port stands for each of `default_ports`. `hosts_of` lists the hosts of a seed
+    that names a source, such as a command. Without it, every seed is taken for a host.
     """
 
-    def __init__(self, *default_ports: int) -> None:
+    def __init__(
+        self, *default_ports: int, hosts_of: Callable[[str], Awaitable[list[str]]] | None = None
+    ) -> None:
+        self._hosts_of = hosts_of
         self._default_ports = default_ports
         self._running: dict[str, asyncio.Task[Lookup]] = {}
         self._slots = asyncio.Semaphore(MAX_LOOKUPS)
@@ -79,21 +90,44 @@ class Resolver:
 
     async def _look_up(self, seed: str) -> Lookup:
         try:
-            _, host, given_port = parse_seed(seed, 0)
-            ports = [given_port] if given_port else self._default_ports
-            is_name = not _is_ip(host)
-            async with self._slots if is_name else nullcontext(), asyncio.timeout(LOOKUP_TIMEOUT):
-                found = await resolve(seed, ports[0])
-            if len(ports) > 1:  # the first ports first, since a join tries only so many
-                found = [(ip, port) for port in ports for ip, _ in found]
-            return Lookup(found)
-        except ConfigError as error:
+            if self._hosts_of is None or split_seed(seed)[0] is Source.HOST:
+                return Lookup(await self._resolve_host(seed))
+            return Lookup(await self._resolve_hosts(await self._hosts_of(seed)))
+        except GossipError as error:
             reason = str(error)
         except OSError as error:
             reason = error.strerror or str(error) or "timed out"
         finally:
             del self._running[seed]
-        return Lookup([], f"Failed to resolve {seed}: {reason}")
+        return Lookup([], f"Failed to resolve {shown_seed(seed)}: {reason}")
+
+    async def _resolve_host(self, seed: str) -> list[Address]:
+        _, host, given_port = parse_seed(seed, 0)
+        ports = [given_port] if given_port else self._default_ports
+        is_name = not _is_ip(host)
+        async with self._slots if is_name else nullcontext(), asyncio.timeout(LOOKUP_TIMEOUT):
+            found = await resolve(seed, ports[0])
+        if len(ports) > 1:  # the first ports first, since a join tries only so many
+            found = [(ip, port) for port in ports for ip, _ in found]
+        return found
+
+    async def _resolve_hosts(self, hosts: list[str]) -> list[Address]:
+        """Return up to `MAX_RESOLVED` addresses. Raise `OSError` if no host has one."""
+        if len(hosts) > MAX_RESOLVED:  # not the first ones, which may all be gone
+            hosts = random.sample(hosts, MAX_RESOLVED)
+        tasks = [asyncio.create_task(self._resolve_host(host)) for host in hosts]
+        try:
+            await asyncio.wait(tasks, timeout=HOSTS_TIMEOUT)
+        finally:
+            for task in tasks:
+                task.cancel()
+            results = await asyncio.gather(*tasks, return_exceptions=True)
+        lists = [result for result in results if isinstance(result, list)]
+        if not lists:
+            raise OSError(f"none of its hosts has an address: {str(results[0]) or 'timed out'}")
+        # Every host's first address comes first, or a few hosts' many ports would fill the list.
+        found = dict.fromkeys(at for rank in zip_longest(*lists) for at in rank if at)
+        return list(found)[:MAX_RESOLVED]
 
 
 def _is_ip(host: str) -> bool:

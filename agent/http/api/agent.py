@@ -20,6 +20,7 @@ from agent.monitoring.member_texts import MemberTexts
 from agent.process.runtime import runtime_stats
 from agent.version import API_LEVEL, REVISION, VERSION
 from gossip.events import Gap
+from gossip.system.discovery.forms import shown_seed
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
@@ -233,7 +234,7 @@ def _config(monitor: Monitor) -> dict[str, Any]:
         "CAFile": config.tls.ca_file,
         "CertFile": config.tls.cert_file,
         "KeyFile": config.tls.key_file,
-        "StartJoin": list(config.start_join),
+        "StartJoin": list(map(shown_seed, config.start_join)),
         "UiDir": "",
         "PidFile": config.pid_file,
         "EnableSyslog": False,

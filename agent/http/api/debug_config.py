@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 from agent.config.addresses import UNIX
 from agent.durations import format_duration
 from agent.version import API_LEVEL, REVISION
+from gossip.system.discovery.forms import shown_seed
 from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:
@@ -89,10 +90,10 @@ def debug_config(monitor: Monitor) -> dict[str, Any]:
         "RejoinAfterLeave": config.rejoin_after_leave,
         "RetryJoinIntervalLAN": format_duration(config.retry_interval),
         "RetryJoinIntervalWAN": format_duration(config.retry_interval_wan),
-        "RetryJoinLAN": list(config.retry_join),
+        "RetryJoinLAN": list(map(shown_seed, config.retry_join)),
         "RetryJoinMaxAttemptsLAN": config.retry_max,
         "RetryJoinMaxAttemptsWAN": config.retry_max_wan,
-        "RetryJoinWAN": list(config.retry_join_wan),
+        "RetryJoinWAN": list(map(shown_seed, config.retry_join_wan)),
         "Revision": REVISION,
         "SegmentName": "",
         "SerfAdvertiseAddrLAN": _listener(member.addr, member.port),
@@ -101,8 +102,8 @@ def debug_config(monitor: Monitor) -> dict[str, Any]:
         "ServerMode": config.server,
         "ServerPort": config.ports.server,
         "SkipLeaveOnInt": config.skip_leave_on_interrupt,
-        "StartJoinAddrsLAN": list(config.start_join),
-        "StartJoinAddrsWAN": list(config.start_join_wan),
+        "StartJoinAddrsLAN": list(map(shown_seed, config.start_join)),
+        "StartJoinAddrsWAN": list(map(shown_seed, config.start_join_wan)),
         "Telemetry": _telemetry(config.telemetry),
         "VerifyIncoming": config.tls.verify_incoming,
         "VerifyOutgoing": config.tls.verify_outgoing,

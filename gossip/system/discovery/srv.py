@@ -1,0 +1,61 @@
+"""``dnssrv+NAME``: the hosts and ports of SRV records (RFC 2782). Everything here blocks.
+
+Priorities and weights are ignored, since a member joins all addresses of a seed.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import dns.exception
+import dns.name
+import dns.resolver
+from dns.rdataclass import IN
+from dns.rdatatype import AAAA, SRV, A
+
+from gossip.wire.address import join_host_port
+
+if TYPE_CHECKING:
+    from dns.message import Message
+
+__all__ = ["included_ips", "srv_hosts"]
+
+TIMEOUT = 10.0
+"""Seconds for all name servers and search domains together."""
+
+
+def srv_hosts(name: str) -> list[str]:
+    """Return ``host:port`` for each record. The host is an IP address if the answer includes one.
+
+    Raises:
+        OSError: the name has no usable record, or no server answers.
+    """
+    try:
+        # A new resolver reads resolv.conf again, which may be written after a machine's start.
+        answer = dns.resolver.Resolver().resolve(name, SRV, search=True, lifetime=TIMEOUT)
+    except dns.resolver.NXDOMAIN:
+        raise OSError("the name does not exist") from None
+    except dns.resolver.NoAnswer:
+        raise OSError("the name has no SRV record") from None
+    except dns.exception.Timeout:
+        raise OSError(f"no name server answered within {TIMEOUT:g}s") from None
+    except dns.exception.DNSException as error:
+        raise OSError(str(error)) from None
+    hosts = []
+    for record in answer:
+        if record.port and record.target != dns.name.root:
+            found = included_ips(answer.response, record.target) or [record.target.to_text()]
+            hosts += [join_host_port(host, record.port) for host in found]
+    if not hosts:
+        raise OSError("no SRV record has a host and a port")
+    return hosts
+
+
+def included_ips(message: Message, host: dns.name.Name) -> list[str]:
+    """Return the IP addresses that a response has for a host."""
+    return [
+        record.address
+        for section in (message.answer, message.additional)
+        for kind in (A, AAAA)
+        for record in message.get_rrset(section, host, IN, kind) or ()
+    ]

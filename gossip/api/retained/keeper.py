@@ -140,9 +140,11 @@ class Keeper:
     def note_seeds(self, seeds: Iterable[str]) -> None:
         """Note the seeds of a join that begins."""
         hashes = set(map(checksum_of, seeds))
+        if hashes <= self._seeds:
+            return
         if len(self._seeds) < MAX_REMEMBERED:
             self._seeds |= hashes
-        if self._doubt is not None and hashes:
+        if self._doubt is not None:
             self._doubt.note_seeds(hashes)
         self._remember_pool()
 

@@ -170,3 +170,14 @@ async def test_a_member_of_0_4_0_takes_part_and_keeps_the_rollback(tmp_path, por
         assert pool.ran()["web-2"] == ["v1", "v2", "good"]
         status, output = await pool.run("gossip receipts -member=web-2 deploy")
         assert (status, "keeps no outcomes" in output) == (2, True), output
+
+
+async def test_an_earlier_release_refuses_to_retain_and_gets_an_ordinary_event(pool):
+    for flags in ("-retain", "-retain -serf", "-retain -batch=1", "-forget"):
+        status, output = await pool.run(f"gossip event {flags} deploy", "db")
+        assert (status, "0.5.0" in output) == (1, True), output
+
+    assert (await pool.run(f"gossip event -retain -handled -wait={WITHIN}s deploy v2"))[0] == 0
+    await pool.add("new")
+    await pool.agents["new"].join([pool.agents["db"].gossip])
+    await eventually(lambda: pool.ran() == {name: ["v2"] for name in pool.agents}, within=WITHIN)

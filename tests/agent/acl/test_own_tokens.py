@@ -42,6 +42,7 @@ FILTERED = {
     "/v1/agent/changes", "/v1/agent/checks", "/v1/agent/members", "/v1/agent/members/",
     "/v1/agent/members/stream", "/v1/agent/services", "/v1/agent/stream", "/v1/coordinate/nodes",
     "/v1/event/feed", "/v1/event/list", "/v1/event/stream", "/v1/internal/rollout/plan/",
+    "/v1/event/retained",
 }  # fmt: skip
 """Routes that omit what a token may not read, instead of refusing it."""
 
@@ -95,7 +96,7 @@ async def test_every_route_refuses_a_stranger(secret, tls, reason):
 async def test_no_route_gives_a_weak_token_anything(settings):
     async with running("hidden", http_tokens=TOKENS, **settings) as one:
         assert (await one.put("/v1/agent/service/register", SERVICE)).status == 200
-        assert (await one.put("/v1/event/fire/hidden")).status == 200
+        assert (await one.put("/v1/event/fire/hidden?retain")).status == 200
         assert (await one.put(f"/v1/event/fire/hidden?token={WEAK.secret}")).status == 403
         bodies = {"/v1/agent/check/register": b'{"Name": "new", "TTL": "1h"}'}
         allowed = set()

@@ -104,7 +104,8 @@ CASES = [
     Case("GET event/receipts/deploy", "event:read"),
     Case("GET internal/rollout/plan/deploy", "node:read"),
     Case("PUT internal/rollout/step/deploy", "event:write", body={"Step": "start", "ID": "1" * 32}),
-    *(Case(f"GET event/{path}", "event:read", "deploy") for path in ("list", "feed")),
+    *(Case(f"GET event/{path}", "event:read", "deploy") for path in ("list", "feed", "retained")),
+    Case("DELETE event/retained/other", "event:write"),
     Case("PUT catalog/register", "node:write", body=NODE | {"Check": {"Name": "c"}}),
     Case("PUT catalog/register", "service:write", body=NODE | {"Service": {"Service": "db"}}),
     Case("PUT catalog/deregister", "node:write", body={"Node": "far"}),
@@ -219,7 +220,7 @@ async def test_a_route_admits_exactly_the_tokens_with_its_permission(case):
         await eventually(lambda: lead.store.catalog.instances("consul"))
         await put("agent/service/register", {"Name": "web", "Check": {"TTL": "1h"}})
         await put("agent/check/register", {"Name": "disk", "TTL": "1h"})
-        for path in ("catalog/register", "event/fire/deploy", "kv/app"):
+        for path in ("catalog/register", "event/fire/deploy?retain", "kv/app"):
             await put(path, NODE)
         await eventually(lambda: lead.store.catalog.service_checks("web"))
         method, path = parts(case)

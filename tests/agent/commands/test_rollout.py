@@ -206,3 +206,20 @@ async def test_a_rolling_reboot_includes_the_agent_that_the_command_uses(pool):
     status, output = await result(rollout)
 
     assert (status, ran(pool)) == (0, ["v2"] * 3), output
+
+
+async def test_a_new_machine_gets_a_rollout_only_once_it_has_succeeded(pool):
+    assert (await pool.run(f"{ROLL} -retain deploy v1"))[0] == 0
+    (pool.folder / "web-1.broken").touch()
+    status, output = await pool.run(f"{ROLL} -retain deploy bad")
+    assert (status, "Not retained" in output) == (2, True)
+    (pool.folder / "web-1.broken").unlink()
+
+    rolling = await busy(pool, "web-3", f"{ROLL} -retain deploy v2")
+    await pool.add("new", flags=[pool.seed])
+    await eventually(lambda: pool.ran()["new"] == ["v1"], within=WITHIN)
+    (pool.folder / "web-3.slow").unlink()
+
+    assert (await result(rolling))[0] == 0
+    await eventually(lambda: pool.ran()["new"] == ["v1", "v2"], within=WITHIN)
+    assert ran(pool) == ["v1 bad v2", "v1 v2", "v1 v2"]

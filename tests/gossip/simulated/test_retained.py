@@ -66,7 +66,9 @@ async def a_fleet(world, folder):
     return fleet
 
 
-async def test_each_replacement_runs_the_event_once_and_others_see_nothing(gossip_cluster, tmp_path):
+async def test_each_replacement_runs_the_event_once_and_others_see_nothing(
+    gossip_cluster, tmp_path
+):
     fleet = await a_fleet(gossip_cluster, tmp_path)
     for old, new in zip("abc", "def", strict=True):
         await fleet.start(new, "c")
@@ -80,7 +82,9 @@ async def test_each_replacement_runs_the_event_once_and_others_see_nothing(gossi
     assert not [entry for entry in plain.feed.read() if isinstance(entry, UserEvent)]
 
 
-async def test_a_late_handler_runs_it_but_an_edited_one_does_not_repeat_it(gossip_cluster, tmp_path):
+async def test_a_late_handler_runs_it_but_an_edited_one_does_not_repeat_it(
+    gossip_cluster, tmp_path
+):
     fleet = await a_fleet(gossip_cluster, tmp_path)
     await fleet.start("edited", "a", latest=False)
     await fleet["a"].fire("deploy", b"v2", retain=True)
@@ -104,7 +108,9 @@ async def test_a_member_runs_it_when_it_gets_the_tag(gossip_cluster, tmp_path):
 
 
 @pytest.mark.parametrize("is_part", [False, True])
-async def test_a_late_ordinary_copy_gets_the_outcome_of_the_retained_run(gossip_cluster, tmp_path, is_part):
+async def test_a_late_ordinary_copy_gets_the_outcome_of_the_retained_run(
+    gossip_cluster, tmp_path, is_part
+):
     fleet = await a_fleet(gossip_cluster, tmp_path)
     ltime = fleet["a"].event_time
     await fleet.world.partition(["b"])
@@ -157,7 +163,9 @@ async def test_both_sides_of_a_partition_end_on_the_same_event(gossip_cluster, t
     assert [await fleet.retained(name) for name in "abc"] == [["right"]] * 3
 
 
-async def test_a_forgotten_event_does_not_return_with_a_member_that_was_away(gossip_cluster, tmp_path):
+async def test_a_forgotten_event_does_not_return_with_a_member_that_was_away(
+    gossip_cluster, tmp_path
+):
     fleet = await a_fleet(gossip_cluster, tmp_path)
     await fleet.start("away", "a", latest=None)
     assert await fleet.retained("away") == ["v1"]
@@ -171,7 +179,9 @@ async def test_a_forgotten_event_does_not_return_with_a_member_that_was_away(gos
 
 
 @pytest.mark.parametrize("theirs", [[], ["own"]])
-async def test_members_that_move_one_by_one_carry_nothing_along(gossip_cluster, tmp_path, theirs, caplog):
+async def test_members_that_move_one_by_one_carry_nothing_along(
+    gossip_cluster, tmp_path, theirs, caplog
+):
     fleet = await a_fleet(gossip_cluster, tmp_path)
     await fleet.start("other")
     for payload in theirs:

@@ -90,9 +90,11 @@ def test_the_description_is_valid_openapi():
 async def test_ordinary_requests_get_described_responses(agent):
     """Generated requests seldom name a member or an event that exists."""
     retried = f"id={UUID(int=1)}&receipts&member=two&member=gone&member=nobody"
-    for query in (retried, retried, "dc=*&receipts", "serf"):
+    for query in ("retain&member=two", "retain", retried, retried, "dc=*&receipts", "serf"):
         await checked(agent, FIRE, query, name="deploy")
     assert (await checked(agent, "/v1/event/receipts/{name}", name="deploy"))["Members"]
+    assert (await checked(agent, "/v1/event/retained"))["Events"]
+    await checked(agent, "/v1/event/retained/{name}", name="deploy")
     assert await checked(agent, "/v1/event/list")
     assert await checked(agent, "/v1/event/list", "detailed")
     assert (await checked(agent, "/v1/event/feed"))["Entries"]

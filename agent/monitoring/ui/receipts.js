@@ -126,10 +126,10 @@ export async function showReceipts(event, lines, controller) {
   fill(body, tally("Waiting:", counts));
   try {
     for await (const line of lines) {
-      const { Progress, Receipts, Selection, Joining } = JSON.parse(line);
+      const { Progress, Receipts, Selection, Joining, Warning } = JSON.parse(line);
       if (!Progress) {
         const outcome = Receipts ? result(Receipts) : ["Fired without receipts.", Joining && JOINING];
-        return fill(body, Selection && selection(Selection), outcome);
+        return fill(body, Selection && selection(Selection), outcome, Warning && html("p", {}, Warning));
       }
       counts = Progress;
       fill(body, tally("Waiting:", counts));

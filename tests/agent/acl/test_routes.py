@@ -212,15 +212,16 @@ async def test_a_route_admits_exactly_the_tokens_with_its_permission(case):
     }
     async with server("lead", "dc1", KEY, dev=True, **acls) as lead:
 
-        async def put(path, body):
-            answer = await lead.put(f"/v1/{path}?token=master", json.dumps(body).encode())
+        async def put(path, body, query=""):
+            answer = await lead.put(f"/v1/{path}?token=master{query}", json.dumps(body).encode())
             assert answer.status == 200, answer.text
             return answer
 
         await eventually(lambda: lead.store.catalog.instances("consul"))
         await put("agent/service/register", {"Name": "web", "Check": {"TTL": "1h"}})
         await put("agent/check/register", {"Name": "disk", "TTL": "1h"})
-        for path in ("catalog/register", "event/fire/deploy?retain", "kv/app"):
+        await put("event/fire/deploy", NODE, "&retain")
+        for path in ("catalog/register", "kv/app"):
             await put(path, NODE)
         await eventually(lambda: lead.store.catalog.service_checks("web"))
         method, path = parts(case)

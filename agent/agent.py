@@ -324,7 +324,11 @@ class Agent:
         """
         if self.reloader is None:
             raise GossipError("there is no configuration to read again")
-        return await self.reloader()
+        try:
+            return await self.reloader()
+        except GossipError as error:
+            log.error("configuration not read again error=%s", Value(error))
+            raise
 
     @property
     def leaving(self) -> bool:

@@ -44,10 +44,12 @@ def run(context: Context) -> int:
         for rollout in found.get("Rollouts", ()):  # from release 0.5.0 on
             event = f"{rollout['Name']} {short_payload(rollout['Payload'])}".strip()
             state = "finished" if rollout["Finished"] else f"not finished, ID {rollout['ID']}"
+            if "Token" in rollout:
+                state += f", started with the token {rollout['Token']}"
             lines.append((rollout["Start"], "-", "rollout", f"{event}: {state}"))
         for mark in found.get("Events", ()):
             for token in mark.get("Tokens", ()) if "member" not in query else ():
-                text = f"{mark['Name']}: fired with the token {token}"
+                text = f"{mark['Name']}: fired with the token {token} in this minute"
                 lines.append((mark["Time"], "-", "event", text))
         lines.sort(key=lambda line: str(line[0]))
         rows = [*begins, *((local_moment(start), *rest) for start, *rest in lines)]

@@ -104,6 +104,8 @@ def _wrapped(names: list[str]) -> list[str]:
 
 def _conclusion(answer: Mapping[str, Any]) -> Iterator[str]:
     yield from (f'There is no member "{name}".' for name in answer["Unknown"])
+    if answer["Complete"] and not answer["Members"]:
+        yield "The members have handled the same event. The token needs node read to list them."
     for event in answer["Retained"]:
         payload = short_payload(event["Payload"]) or event["ID"]
         yield f"Retained for {event['Flags'] or 'all members'}: {payload}"

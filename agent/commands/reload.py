@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agent.commands.support.base import HTTP_FLAGS, Command, no_args
+from agent.commands.support.base import HTTP_FLAGS, Command, no_args, printable
 from agent.commands.support.requests import heading
 
 TYPE_CHECKING = False
@@ -17,6 +17,8 @@ def run(context: Context) -> int:
     no_args(context)
     with heading("Error reloading"):
         answer = context.client().put("/v1/agent/reload")
+    if warning := answer.headers.get("X-Reload-Warning"):
+        context.note(printable(f"Warning: {warning}"))
     named = answer.headers.get("X-Restart-Needed", "")
     restart = named.split(", ") if named else []
     if context.json:

@@ -330,10 +330,8 @@ class _Process:
         while True:
             await self._hangup.wait()
             self._hangup.clear()
-            try:
+            with contextlib.suppress(GossipError):  # `Agent.reload` has logged it
                 await self._agent.reload()
-            except GossipError as error:
-                log.error("configuration not read again error=%s", Value(error))
 
     async def _reload(self) -> list[str]:
         assert self._reloader is not None  # noqa: S101 - the agent gets this method only with one
@@ -378,7 +376,7 @@ def banner(agent: Agent, http: list[tuple[str, int]], dns: int = -1, https: int 
     config = agent.config
     member = agent.cluster.local_member()
     port = http[0][1] if http else -1
-    binds = config.http_binds or (config.https_binds if https >= 0 else ())
+    binds = dict.fromkeys(config.http_binds + (config.https_binds if https >= 0 else ()))
     encrypt = "true" if agent.encrypted else "false"
     server = "true" if config.server else "false"
     bootstrap = "true" if config.bootstrap else "false"

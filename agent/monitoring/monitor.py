@@ -54,6 +54,13 @@ class Monitor:
         self.watches: Watches | None = None
         self._notifier: Notifier | None = None
 
+    def https_problems(self) -> list[str]:
+        """Return why clients cannot use HTTPS now."""
+        certificate = self.agent.https.current if self.agent.https else None
+        if certificate is not None and certificate.has_expired:
+            return [*self.https_warnings, "the certificate for HTTPS has expired"]
+        return self.https_warnings
+
     @property
     def https_port(self) -> int:
         """The port at which HTTPS is served, or -1."""

@@ -86,6 +86,7 @@ class Rollout(NamedTuple):
         last_turn: the Lamport time of its last turn.
         finish: the Lamport time of its last finish. A rollout can be resumed for more members.
         failures: the most failures that a command has shown when it stopped.
+        token: the name of the one of ``http_tokens`` that started it, if that is known.
     """
 
     name: str
@@ -98,6 +99,7 @@ class Rollout(NamedTuple):
     finish: int = 0
     failures: int = 0
     turns: tuple[Turn, ...] = ()
+    token: str = ""
 
     @property
     def is_finished(self) -> bool:

@@ -165,7 +165,7 @@ HOW_TOS = [
             "! gossip event": "Permission denied",
             "! curl": "needs one of http_tokens",
             "cat installed-version": "v2",
-            "gossip history": "deploy: fired with the token ci",
+            "gossip history": "deploy v2: finished, started with the token ci",
         },
         after="! gossip event reboot\n"
         "! curl --noproxy '*' --cacert $CONSUL_CACERT $CONSUL_HTTP_ADDR/v1/agent/members\n"

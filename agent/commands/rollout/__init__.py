@@ -42,6 +42,8 @@ OLDER_AGENT = (
 def roll_out(context: Context, name: str, payload: bytes, query: Mapping[str, Any]) -> int:
     """Run the rollout, and return the exit status. `query` is that of a single event."""
     options = read_options(context.flags, query)
+    if not payload and "" in context.args:
+        context.note("The payload is empty. Is a shell variable unset?")
     service, tag = query.get("service", ""), query.get("tag", "")
     event = FiredEvent(options.ident, name, payload, service_filter=service, tag_filter=tag)
     with heading("Error retrieving members"):

@@ -52,6 +52,7 @@ def merged(known: Rollout, news: Rollout) -> Rollout:
         finish=max(known.finish, news.finish),
         failures=max(known.failures, news.failures),
         turns=(),
+        token=known.token or news.token,
     )
 
 
@@ -118,7 +119,7 @@ class RolloutRecords:
 
     def merge(self, news: Rollout) -> None:
         """Add what an event or another agent says."""
-        if len(news.name) + len(news.id) + len(news.payload or "") > MAX_TEXT:
+        if len(news.name) + len(news.id) + len(news.payload or "") + len(news.token) > MAX_TEXT:
             return
         known = self.get(news.name, news.id)
         turns = self.turns(news.name, news.id)

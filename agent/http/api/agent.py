@@ -167,10 +167,14 @@ async def _watch(
 async def reload(call: Call) -> Reply:
     """Reload the configuration. If it is invalid, answer 500 with all errors.
 
-    Unlike in Consul, the header ``X-Restart-Needed`` lists changed settings that need a restart.
+    Unlike in Consul, the header ``X-Restart-Needed`` lists changed settings that need a restart,
+    and ``X-Reload-Warning`` says if HTTPS still does not work.
     """
     restart = await call.agent.reload()
-    return Reply(headers={RESTART_NEEDED: ", ".join(restart)} if restart else {})
+    headers = {RESTART_NEEDED: ", ".join(restart)} if restart else {}
+    if problems := call.monitor.https_problems():
+        headers["X-Reload-Warning"] = "; ".join(problems).encode("unicode_escape").decode()
+    return Reply(headers=headers)
 
 
 def render_member(member: Member) -> dict[str, Any]:
@@ -252,7 +256,7 @@ def _stats(monitor: Monitor) -> dict[str, dict[str, str]]:
             **agent.local.counts(),
             "isolated": _truth(agent.seeds.isolated),
             "warnings": "; ".join(
-                config.warnings(encrypted=agent.encrypted) + monitor.https_warnings
+                config.warnings(encrypted=agent.encrypted) + monitor.https_problems()
             ),
         },
         "build": {"revision": REVISION, "version": VERSION, "prerelease": ""},

@@ -55,6 +55,7 @@ async def history(call: Call) -> Reply:
             "Start": timestamp(one.at),
             "Finished": one.is_finished,
         }
+        | ({"Token": one.token} if one.token else {})
         for one in records.between(since, now)
         if rights is None or rights.reads("event", one.name)
         if not member or (may_read(call, member) and member in records.turns(one.name, one.id))

@@ -23,7 +23,7 @@ from agent.overload import BusyError
 from gossip.api.reports import MAX_ASKED, NoReport
 from gossip.consul_events import FiredEvent, Step
 from gossip.errors import LimitError
-from gossip.wire.report import CriticalCheck, Report
+from gossip.wire.report import CriticalCheck, Report, Rollout
 from gossip.wire.retained import RetainedEvent
 
 if TYPE_CHECKING:
@@ -128,9 +128,7 @@ async def _take(call: Call, body: Body) -> dict[str, Any]:
     steps = Steps(agent.cluster, sender, agent.rollouts, event, body.unsigned("Age"))
     match body.text("Step"):
         case "start":
-            age = await steps.start()
-            record_firing(call, ident, "start")
-            return {"Age": age}
+            return {"Age": await _start(call, steps, ident)}
         case "look":
             return await _look(call, steps, body)
         case "send":
@@ -147,6 +145,16 @@ async def _take(call: Call, body: Body) -> dict[str, Any]:
             await steps.finish()
             return answer
     raise HttpError(400, "Invalid Step: it has to be start, look, send, stop or finish")
+
+
+async def _start(call: Call, steps: Steps, ident: str) -> int:
+    records = call.agent.rollouts
+    is_new = records.get(call.rest, ident) is None
+    age = await steps.start()
+    record_firing(call, ident, "start")
+    if is_new and call.own_token is not None:
+        records.merge(Rollout(call.rest, ident, age, token=call.own_token.definition.name))
+    return age
 
 
 async def _check_room(call: Call, payload: bytes) -> None:

@@ -176,7 +176,7 @@ SCHEMAS: dict[str, Schema] = {
         }
     ),
     "Rollout": _object(
-        {"Name": TEXT, "ID": TEXT, "Payload": TEXT, "Start": _TIME, "Finished": BOOLEAN}
+        {"Name": TEXT, "ID": TEXT, "Payload": TEXT, "Start": _TIME, "Finished": BOOLEAN}, Token=TEXT
     ),
     "EventCount": _object({"Name": TEXT, "Time": _TIME, "Count": COUNT}, Tokens=TEXTS),
     "HistoryEntry": _object(

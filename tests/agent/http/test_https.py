@@ -294,3 +294,13 @@ async def test_all_clients_of_a_burst_are_served(monkeypatch):
     monkeypatch.setattr(handshakes, "SLICE", 1e-9)  # every step has to wait
     async with running(ports=PORTS, https=OPEN) as one:
         assert await asyncio.gather(*(fire(one) for _ in range(20))) == [200] * 20
+
+
+@pytest.mark.parametrize(("name", "cause"), [("expired", "has expired"), ("gone", "not served")])
+async def test_a_reload_says_that_https_still_does_not_work(certificates, name, cause):
+    certificates.make("expired", days=1, ago=3)
+    settings = HttpsSettings(**pair(name))
+    async with running(ports=PORTS, https=settings) as one:
+        one.agent.reloader = lambda: reload(one, settings)
+        assert cause in (await one.put("/v1/agent/reload")).headers["x-reload-warning"]
+        assert cause in json.dumps((await one.get("/v1/agent/self")).json["Stats"])

@@ -197,9 +197,7 @@ class Agent:
         self.pools: list[Pool] = [self.lan, *([self.wan] if self.wan else [])]
         self._server_port: int | None = None
         self.local = LocalState(config, config.local_dir)
-        self.local.on_service_change = self.cluster.keeper.recheck
-        self.cluster.keeper.services = self._services
-        self.cluster.reports.sources += (self.rollouts.report, self._report)
+        self._share_local_state()
         self.servers = Servers(
             self.cluster, self.wan.cluster if self.wan else None, config.datacenter
         )
@@ -238,6 +236,12 @@ class Agent:
             self._tasks,
             in_maintenance=lambda: self.local.checks.get(NODE_CHECK) is not None,
         )
+
+    def _share_local_state(self) -> None:
+        """Let the cluster's reports and retained events see this agent's services and checks."""
+        self.local.on_service_change = self.cluster.keeper.recheck
+        self.cluster.keeper.services = self._services
+        self.cluster.reports.sources += (self.rollouts.report, self._report)
 
     def _new_https(self) -> HttpsCertificates | None:
         if self.config.ports.https < 0:

@@ -11,6 +11,8 @@ from agent.flags import Flag
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from typing import Any
+
     from agent.commands.support.base import Context
 
 __all__ = ["COMMAND"]
@@ -41,12 +43,7 @@ def run(context: Context) -> int:
         lines = [
             (one["Start"], length_of(one), str(one["Kind"]), str(one["Text"])) for one in entries
         ]
-        for rollout in found.get("Rollouts", ()):  # from release 0.5.0 on
-            event = f"{rollout['Name']} {short_payload(rollout['Payload'])}".strip()
-            state = "finished" if rollout["Finished"] else f"not finished, ID {rollout['ID']}"
-            if "Token" in rollout:
-                state += f", started with the token {rollout['Token']}"
-            lines.append((rollout["Start"], "-", "rollout", f"{event}: {state}"))
+        lines += map(_rollout_line, found.get("Rollouts", ()))  # from release 0.5.0 on
         for mark in found.get("Events", ()):
             for token in mark.get("Tokens", ()) if "member" not in query else ():
                 text = f"{mark['Name']}: fired with the token {token} in this minute"
@@ -62,6 +59,14 @@ def run(context: Context) -> int:
     else:
         context.note(f"The agent has run since {since}, and has no entry to show for that time.")
     return 0
+
+
+def _rollout_line(rollout: dict[str, Any]) -> tuple[str, str, str, str]:
+    event = f"{rollout['Name']} {short_payload(rollout['Payload'])}".strip()
+    state = "finished" if rollout["Finished"] else f"not finished, ID {rollout['ID']}"
+    if "Token" in rollout:
+        state += f", started with the token {rollout['Token']}"
+    return rollout["Start"], "-", "rollout", f"{event}: {state}"
 
 
 COMMAND = Command(

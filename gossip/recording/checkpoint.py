@@ -57,12 +57,15 @@ _REPLACED: dict[str, Callable[[Any], object]] = {
     "Exchange._out": lambda _: bytearray(),
     "Exchange.reader": lambda _: None,  # steps hold whole messages
     "Journal._ring": lambda ring: deque(list(ring)[-KEPT_CHANGES:], ring.maxlen),
+    "Node.retained": lambda summary: summary._replace(digest=0),  # it would reveal short payloads
+    "Node.summaries": lambda _: (),
     "Outbox._notices": lambda _: [],
     "Outbox._packets": lambda _: [],
     "RequestExchange._request": lambda _: b"",
     "Runs.changed": lambda _: {},
     "SerfMember.view": lambda _: None,
     "Snapshot._pending": lambda _: [],
+    "StateSync.retained": lambda _: 0,
     "StoredFailures._entries": lambda _: {},
     "StoredFailures._peers": lambda _: {},
     "UserEvents._counted": lambda _: {},  # checksums would reveal short payloads

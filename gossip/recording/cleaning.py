@@ -121,6 +121,7 @@ class Cleaner:
                 case serf.Relay(payload=inner) if not relayed:
                     return data[: len(data) - len(inner)] + self._serf(inner, relayed=True)
                 case serf.StateSync():
+                    message.retained = 0  # a hash of payloads
                     for _, events in message.events:
                         events[:] = [(name, self._payload(payload)) for name, payload in events]
                     return message.encode()

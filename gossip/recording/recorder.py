@@ -77,7 +77,8 @@ _OTHER_INPUTS: dict[str, _Arguments] = {
     "report_query": lambda ltime, query_id, flags, now: (now, ltime, query_id, flags),
     "skip_old_events": lambda skip, now: (now, skip),
     "set_tags": lambda tags, now: (now, dict(tags)),
-    "set_retained": lambda pool, digest, ltime, now: (now, pool, digest, ltime),
+    # The digest could confirm a guessed payload, and the core only passes it on.
+    "set_retained": lambda pool, _digest, ltime, now: (now, pool, 0, ltime),
     "set_reconnect_timeout": lambda seconds, now: (now, seconds),
     **dict.fromkeys(ADDRESS_INPUTS, lambda addr, now: (now, addr)),
 }  # fmt: skip

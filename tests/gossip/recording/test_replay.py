@@ -208,6 +208,33 @@ def test_checkpoints_replay_exactly_and_have_no_secrets(option):
     assert (PAYLOAD in content(saved(run, **option))) == ("payloads" in option)
 
 
+def test_a_member_with_retained_events_replays_exactly_without_their_payloads():
+    async def run():
+        pool = await pool_of(2)
+        await pool["node1"].fire("hidden-fetched", PAYLOAD, retain=True)
+        own = pool[await pool.add("hidden-self", record_size=LARGE)]
+        await own.fire("hidden-own", PAYLOAD, retain=True)
+        await pool["node2"].fire("hidden-told", PAYLOAD, retain=True)
+        assert await own.forget("hidden-fetched")
+        await own.join([pool.address("node1")])  # a push/pull with the last digest
+        assert [event.payload for event in await own.retained()] == [PAYLOAD] * 2
+        records = [await own.record(), await own.record(anonymous=True)]
+        state = packer()(checkpoint.capture([own.node]))
+        assert own.node.retained.digest.to_bytes(8) not in state
+        await pool.close()
+        return own.node.retained, records
+
+    summary, (named, anonymous) = in_virtual_time(run())
+
+    for data in (named, anonymous):
+        replay = replayed(data)
+        assert replay.difference is None
+        assert replay.node.retained.pool == summary.pool != 0
+        assert summary.digest.to_bytes(8) not in content(data), "it can confirm a guessed payload"
+        assert PAYLOAD not in content(data)
+    assert b"hidden" not in content(anonymous)
+
+
 @pytest.mark.parametrize("option", [{}, {"anonymous": True}])
 def test_a_checkpoint_between_two_slices_replays_exactly(option, monkeypatch):
     for module in (merge, push_pull, intents):

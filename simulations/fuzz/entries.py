@@ -9,6 +9,7 @@ from random import Random
 from typing import TYPE_CHECKING, TypeVar
 from zlib import crc32
 
+from gossip.api.retained.table import Table, selects, tombstone
 from gossip.config import Config
 from gossip.errors import WireError
 from gossip.events import MemberFailed, MemberJoined, MemberStatus
@@ -23,6 +24,7 @@ from gossip.serf.tags import encode_own_tags
 from gossip.swim.exchange import RequestExchange
 from gossip.swim.members import NodeInfo
 from gossip.swim.membership import own_versions
+from gossip.system.records import checked_line, from_data, read_line, to_data
 from gossip.wire.address import parse_ip
 from gossip.wire.ask import AskAnswer, AskRequest, AskState
 from gossip.wire.failures import Failure, FailureAnswer, FailureRequest
@@ -45,6 +47,7 @@ from gossip.wire.messages import (
 from gossip.wire.packet import LayerSettings, PacketCodec
 from gossip.wire.pull import Announce, PullAnswer, PullRequest, RunState
 from gossip.wire.receipt import Receipt, ReceiptAnswer, ReceiptQuestion, ReceiptState
+from gossip.wire.retained import Comparison, EventSelector, RetainedEvent, decode_comparison
 from gossip.wire.serf import (
     JoinIntent,
     KeyRequest,
@@ -75,6 +78,7 @@ __all__ = ["NAMES", "targets"]
 
 NAMES = (
     "packet", "compound", "message", "lzw", "sealed", "stream", "snapshot", "pull", "events", "frame",
+    "retained",
 )  # fmt: skip
 
 LIFE = 500
@@ -200,6 +204,7 @@ def targets() -> list[Target]:
         Target("pull", [answer.encode() for answer in _answers()], FuzzedNode().answer),
         Target("events", _event_logs(), _load),
         Target("frame", _frames(), _frame),
+        Target("retained", [message.encode() for message in _comparisons()], _compare),
     ]
 
 
@@ -269,7 +274,35 @@ def _load(data: bytes) -> bool:
     return stored.damaged
 
 
+def _compare(data: bytes) -> bool:
+    """Merge, select, store and pass on the entries. A changed copy would never stop travelling."""
+    table = Table()
+    table.merge(decode_comparison(data).entries)
+    own = describe_member(NodeInfo("me", OURS, PORT, META, VSN), MemberStatus.ALIVE)
+    for event in table.events():
+        selects(event, own, ())
+    lines = (checked_line(to_data(entry)).rstrip() for entry in table.entries())
+    stored = tuple(from_data(RetainedEvent, read_line(line)) for line in lines)
+    again = Table()
+    again.merge(decode_comparison(Comparison(1, 1, (), stored).encode()).entries)
+    if again.digest != table.digest:
+        raise AssertionError("the retained events do not survive a round trip")
+    return False
+
+
 # Corpora
+
+
+def _comparisons() -> list[Comparison]:
+    event = RetainedEvent("deploy", b"v2", "6a2bc537-0000-4000-8000-000000000001", 3)
+    selector = EventSelector(("role=web",), ("ann", "me"), ("dc=^e.*",), "m.")
+    rollout = event._replace(selector=selector, is_rollout=True, origin="ann", fired_at=1.5)
+    return [
+        Comparison(7, 2**63),
+        Comparison(7, 8, (1, 2**63)),
+        Comparison(7, 8, (), (rollout,)),
+        Comparison(7, 8, (1,), (event, tombstone(event, 4))),
+    ]
 
 
 def _stamped(seq: int) -> UserEvent:
@@ -373,7 +406,8 @@ def _sealed(packets: list[bytes]) -> list[bytes]:
 def _sync() -> StateSync:
     events = [(3, [("deploy", b"v2")]), (4, [("a", b""), ("b", b"x" * 40)])]
     stamps = {(4, 0): (Stamp(RUN, 2, 1.5, "ann"), 10, False)}
-    return StateSync(9, {"ann": 3, "bob": 4, "new": 5}, ["bob"], 5, events, 6, stamps, "ann", 5)
+    ltimes = {"ann": 3, "bob": 4, "new": 5}
+    return StateSync(9, ltimes, ["bob"], 5, events, 6, stamps, "ann", 5, pool=7, retained=8)
 
 
 def _streams() -> list[bytes]:

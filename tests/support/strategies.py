@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from hypothesis import strategies as st
 
 from gossip.wire.ask import AskAnswer, AskRequest, AskState
@@ -22,6 +24,7 @@ from gossip.wire.messages import (
 )
 from gossip.wire.pull import Announce, PullAnswer, PullRequest, RunState
 from gossip.wire.receipt import Receipt, ReceiptAnswer, ReceiptQuestion, ReceiptState
+from gossip.wire.retained import Comparison, EventSelector, RetainedEvent
 from gossip.wire.serf import (
     ConflictResponse,
     JoinIntent,
@@ -117,6 +120,29 @@ stamped_states = st.builds(
     ),
     u64, st.tuples(texts, payloads), st.tuples(stamps, u32, st.booleans()), names, u64,
 )  # fmt: skip
+retaining_states = st.builds(
+    replace, states, sender=names, pool=st.integers(1, U64_MAX), retained=u64
+)
+_conditions = st.lists(texts, max_size=2).map(tuple)
+retained_events = st.builds(
+    RetainedEvent,
+    name=names,
+    payload=payloads,
+    id=st.uuids().map(str),
+    ltime=st.integers(1, 2**63 - 1),
+    selector=st.builds(EventSelector, _conditions, _conditions, _conditions, texts, texts, texts),
+    is_rollout=st.booleans(),
+    origin=texts,
+    fired_at=st.integers(0, 2**42).map(lambda n: n / 1000),
+    forgotten=st.integers(0, 2**63 - 1),
+)
+comparisons = st.builds(
+    Comparison,
+    u64,
+    u64,
+    st.none() | st.lists(u64, max_size=3).map(tuple),
+    st.lists(retained_events, max_size=2).map(tuple),
+)
 run_states = st.integers(0, SEQ_MAX).flatmap(
     lambda known: st.builds(
         RunState, runs, names, st.just(known), st.integers(0, known), st.integers(0, known), u32
@@ -151,6 +177,7 @@ serf_messages: st.SearchStrategy[SerfMessage] = st.one_of(
     st.builds(JoinIntent, u64, texts),
     states,
     stamped_states,
+    retaining_states,
     stamped_events,
     pull_messages,
     ask_messages,

@@ -9,7 +9,13 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from gossip.wire.ask import AskAnswer, AskRequest, AskState
+from gossip.wire.frames import encode_frame
+from gossip.wire.messages import PushPull
+from gossip.wire.retained import RETAINED_QUERY, Comparison, EventSelector, RetainedEvent
+from gossip.wire.serf import StateSync
 from tests import ROOT
+from tests.support.wire import stream_codec
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -123,3 +129,33 @@ def test_no_input_crashes_the_command(gossip: Any) -> None:
         for tail in ("", "00", "ff" * 9, "81a55365714e6f0c", "dfffffffff"):
             for stream in ([], ["-stream"]):
                 assert gossip("decode", f"{first:02x}{tail}", *stream).code in {0, 1}
+
+
+def test_both_sides_of_a_comparison_show_their_retained_events(gossip: Any) -> None:
+    ident = "6a2bc537-0000-4000-8000-000000000001"
+    event = RetainedEvent("deploy", b"v2", ident, 3, EventSelector(where=("app=web",)))
+    payload = Comparison(7, 8, (1, 2), (event,)).encode()
+    shown = {
+        "Name": "deploy", "ID": ident, "LTime": 3, "Payload": "7632",
+        "Selector": {"where": ["app=web"]}, "Forgotten": False,
+    }  # fmt: skip
+    for call in (
+        AskRequest(b"session", 1, "ann", RETAINED_QUERY, 5000, payload),
+        AskAnswer(b"session", 1, AskState.ANSWERED, payload),
+    ):
+        frame = encode_frame(stream_codec(), call.encode())
+        (message,) = json.loads(gossip("decode", "-stream", frame.hex()).out)["messages"]
+        assert message["payload_decoded"] == {
+            "Pool": 7,
+            "Digest": 8,
+            "Known": 2,
+            "Retained": [shown],
+        }
+
+
+def test_a_push_pull_shows_the_pool_and_the_digest_of_retained_events(gossip: Any) -> None:
+    state = StateSync(1, {}, [], 1, [], 1, sender="ann", pool=7, retained=8)
+    stream = PushPull(join=False, nodes=[], user_state=state.encode()).encode()
+    out = gossip("decode", "-stream", stream.hex()).out
+    assert '"Pool": 7' in out
+    assert '"Retained": 8' in out

@@ -14,6 +14,7 @@ from gossip.wire.codec import pack
 from gossip.wire.describe import describe_packet, describe_stream
 from gossip.wire.lzw import compress, decompress
 from gossip.wire.messages import decode_message
+from gossip.wire.retained import decode_comparison
 from gossip.wire.serf import decode_serf
 from gossip.wire.stream import StreamReader
 from gossip.wire.values import decode_coordinate, decode_filter, decode_tags
@@ -30,6 +31,7 @@ streams = st.sampled_from([bytes.fromhex(v["hex"]) for v in vectors("tcp") if no
 sealed = st.sampled_from([v for v in vectors("udp", "tcp") if v.get("key")])
 encoded_messages = wire.packet_messages.map(lambda message: message.encode())
 encoded_serf = wire.serf_messages.map(lambda message: message.encode())
+encoded_comparisons = wire.comparisons.map(lambda message: message.encode())
 
 # msgpack in all its forms, well-formed but not what anybody sends.
 anything_packed = st.recursive(
@@ -119,6 +121,11 @@ def test_packet(data: bytes) -> None:
     attempt_packet(packet_codec(label="prod-lbl"), data)
     attempt_packet(packet_codec(KEY, verify_incoming=False), data)
     attempt(describe_packet, data)
+
+
+@given(st.one_of(any_bytes, wire.damaged(encoded_comparisons), anything_packed))
+def test_comparison(data: bytes) -> None:
+    attempt(decode_comparison, data)
 
 
 @given(st.one_of(any_bytes, wire.damaged(encoded_messages), typed))

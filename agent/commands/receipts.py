@@ -109,6 +109,10 @@ def _conclusion(answer: Mapping[str, Any]) -> Iterator[str]:
     for event in answer["Retained"]:
         payload = short_payload(event["Payload"]) or event["ID"]
         yield f"Retained for {event['Flags'] or 'all members'}: {payload}"
+    newest_run = max((last.get("LTime", 0) for last in answer["Members"].values()), default=0)
+    if answer["Retained"] and answer["Retained"][-1]["LTime"] < newest_run:
+        yield "The newest event is not retained, so new machines will get an older one."
+    yield from answer.get("Warnings", ())
     if answer["Behind"]:
         yield f"Behind the retained event: {listed(answer['Behind'])}"
     if rollout := answer["Unfinished"]:

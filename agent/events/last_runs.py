@@ -122,7 +122,7 @@ async def _behind(
 
 def _has_run(report: Report, event: RetainedEvent) -> bool:
     last = report.last
-    return last is not None and (last.rank >= event.rank or last.rollout == event.id)
+    return last is not None and (last.rank >= event.rank or last.rank[1] == event.id)
 
 
 def _last_run(member: Member, report: Report | NoReport | None) -> LastRun:

@@ -82,6 +82,11 @@ class Reports:
         self._asking.start(codec, lambda: FOR_REPORTS + machine.nonce())
         streams.on_report_channel = partial(self._answering.serve, codec, machine.nonce)
 
+    @property
+    def uptime(self) -> float:
+        """The seconds since `start`."""
+        return float(self._machine.clock() - self._started_at)
+
     async def close(self) -> None:
         """End all questions and channels."""
         await self._asking.close()
@@ -119,7 +124,8 @@ class Reports:
             return None
         report = Report(
             now=float(self._machine.wall()),
-            healthy_for=float(self._machine.clock() - self._started_at),
+            healthy_for=self.uptime,
+            uptime=self.uptime,
             is_leaving=self._is_leaving(),
         )
         for source in self.sources:

@@ -103,7 +103,9 @@ class Failures:
     @property
     def has_former_pool(self) -> bool:
         """Whether an earlier start left a pool, and this one has met none yet."""
-        return bool(self._snapshot and self._snapshot.failures.former)
+        former = self._snapshot.failures.former if self._snapshot else []
+        was_always_alone = former == [self._node.config.name] and not any(self.table)
+        return bool(former) and not was_always_alone
 
     # What this node sees
 

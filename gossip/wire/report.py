@@ -133,6 +133,7 @@ class Report(NamedTuple):
         recovered: the check that was the last to stop being critical.
         rollouts: the one that the question names, or else the newest ones without their turns.
         is_behind: a `latest` handler has not finished the retained event, or a newer one.
+        uptime: the seconds since it started.
     """
 
     now: float
@@ -148,6 +149,7 @@ class Report(NamedTuple):
     recovered: CriticalCheck | None = None
     rollouts: tuple[Rollout, ...] = ()
     is_behind: bool = False
+    uptime: float = 0.0
 
     def without_stderr(self) -> Report:
         """Return the report without what its handlers printed."""

@@ -46,7 +46,7 @@ def roll_out(context: Context, name: str, payload: bytes, query: Mapping[str, An
         context.note("The payload is empty. Is a shell variable unset?")
     service, tag = query.get("service", ""), query.get("tag", "")
     event = FiredEvent(options.ident, name, payload, service_filter=service, tag_filter=tag)
-    with heading("Error retrieving members"):
+    with heading("Error planning the rollout"):
         remote, plan = _prepare(context, event, options)
     report = Report(context, plan)
     if context.flags.on("dry-run"):

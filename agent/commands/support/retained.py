@@ -42,6 +42,8 @@ def list_retained(context: Context, query: dict[str, object]) -> int:
         context.print(columns([("LTime", "ID", "Retained", "Name", "Selector", "Payload"), *rows]))
     elif not reason:
         context.note("No event is retained.")
+    for warning in answer.get("Warnings", ()):
+        context.note(printable(warning))
     if reason:
         context.note(printable(f"The list may be out of date: {reason}."))
     return INCOMPLETE if reason else 0

@@ -99,7 +99,7 @@ async def fire(call: Call) -> Reply:
     with ExitStack() as slots:
         if options.large:
             slots.enter_context(call.agent.user_events.sender.large_slot())
-        with _refusals(large=options.large):
+        with _refusals(options):
             payload = await _payload(call)
             selection = await select(call, payload, large=options.large)
         if options.receipts:
@@ -142,11 +142,11 @@ async def _await_join(call: Call, options: FireOptions) -> FireOptions:
 
 
 async def _payload(call: Call) -> bytes:
-    is_large = fire_options(call).large
+    options = fire_options(call)
     try:
-        payload = await call.read_body(LARGE_MAX if is_large else SIZE_LIMIT)
+        payload = await call.read_body(LARGE_MAX if options.large else SIZE_LIMIT)
     except TooLargeError as error:
-        error.text += "" if is_large else USE_LARGE
+        error.text += "" if options.large or options.retain else USE_LARGE
         raise
     if call.rest == "_rexec" and b'"Session"' in payload:  # `consul exec` would report success
         raise REMOTE_EXEC.refusal()
@@ -159,7 +159,7 @@ async def _fire_here(
     if options.ident and call.agent.rollouts.get(call.rest, options.ident):
         raise HttpError(409, "A rollout has this ID. Resume it with -batch, or use a new ID")
     sender, large, filters = call.agent.user_events.sender, options.large, _filters(call)
-    with _refusals(large=large):
+    with _refusals(options):
         if options.serf:
             return await sender.fire_serf(
                 call.rest, payload, coalesce=options.coalesce, large=large
@@ -215,12 +215,14 @@ def _render(fired: Fired) -> dict[str, Any]:
 
 
 @contextmanager
-def _refusals(*, large: bool) -> Iterator[None]:
-    """Explain an event that is too large. Without ``?large``, the status is Consul's."""
+def _refusals(options: FireOptions) -> Iterator[None]:
+    """Explain an event that is too large. For a request that Consul knows, the status is Consul's."""
     try:
         yield
     except LimitError as error:
-        raise HttpError(400 if large else 500, f"{error}{'' if large else USE_LARGE}") from None
+        if options.large or options.retain:
+            raise HttpError(400, str(error)) from None
+        raise HttpError(500, f"{error}{USE_LARGE}") from None
 
 
 # Receipts
@@ -312,7 +314,7 @@ async def _fire_everywhere(call: Call, options: FireOptions) -> Reply:
     """Send the request to each datacenter, ours too, under one ID."""
     deadline = asyncio.get_running_loop().time() + options.wait
     event = new_event(call.rest, await _payload(call), ident=options.ident, **_filters(call))
-    with _refusals(large=options.large):
+    with _refusals(options):
         call.agent.user_events.sender.encode(event, large=options.large)
     datacenters = await _datacenters(call, deadline)
     wait = max(deadline - asyncio.get_running_loop().time(), 0.01) * REMOTE_SHARE

@@ -14,7 +14,7 @@ from agent.http.access import in_path, reads
 from agent.http.api.event import moment
 from agent.http.api.fire_options import read_selection
 from agent.http.api.fire_selection import may_read, require_node_read
-from agent.http.api.retained import doubt_about_pool, render_retained
+from agent.http.api.retained import doubt_about_pool, dropped_warnings, render_retained
 from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
 from gossip.wire.user_event import MILLISECONDS_MAX
 
@@ -65,6 +65,7 @@ async def last_runs(call: Call) -> Reply:
             "Unfinished": unfinished and {"ID": unfinished.id, "Payload": unfinished.payload},
             "Retained": list(map(render_retained, agent.cluster.keeper.table.events(call.rest))),
             "Behind": [name for name in names if name in found.behind],
+            **dropped_warnings(call, call.rest),
         }
     )
 

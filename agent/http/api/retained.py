@@ -19,7 +19,7 @@ from agent.logs.lines import Value
 if TYPE_CHECKING:
     from gossip.wire.retained import RetainedEvent
 
-__all__ = ["doubt_about_pool", "render_retained", "routes"]
+__all__ = ["doubt_about_pool", "dropped_warnings", "render_retained", "routes"]
 
 log = logging.getLogger(__name__)
 
@@ -54,7 +54,8 @@ async def retained(call: Call) -> Reply:
     reason = await doubt_about_pool(call)
     events = call.agent.cluster.keeper.table.events(call.get("name") or None)
     shown = [render_retained(one) for one in events if call.shows is None or call.shows(one)]
-    return Reply({"Events": shown, "Complete": not reason, "Reason": reason})
+    warnings = dropped_warnings(call, call.get("name"))
+    return Reply({"Events": shown, "Complete": not reason, "Reason": reason} | warnings)
 
 
 async def forget(call: Call) -> Reply:
@@ -79,6 +80,18 @@ async def doubt_about_pool(call: Call) -> str:
     if not await call.agent.seeds.joined(JOIN_WAIT):
         return NOT_JOINED
     return "" if await call.agent.cluster.keeper.up_to_date() else NOT_FETCHED
+
+
+def dropped_warnings(call: Call, only: str) -> dict[str, list[str]]:
+    """Return the field that names what this agent has dropped, until that name is retained again."""
+    keeper = call.agent.cluster.keeper
+    warnings = [
+        f'This agent has dropped the retained event "{name}": {reason}.'
+        for name, reason in dict(keeper.dropped).items()
+        if only in {"", name} and not keeper.table.events(name)
+        if call.rights is None or call.rights.reads("event", name)
+    ]
+    return {"Warnings": warnings} if warnings else {}
 
 
 def render_retained(event: RetainedEvent) -> dict[str, Any]:

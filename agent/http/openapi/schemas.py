@@ -115,9 +115,10 @@ SCHEMAS: dict[str, Schema] = {
             "Unfinished": _nullable(_object({"ID": TEXT, "Payload": TEXT})),
             "Retained": array(ref("RetainedEvent")),
             "Behind": TEXTS,
-        }
+        },
+        Warnings=TEXTS,
     ),
-    "RetainedEvents": _object({"Events": array(ref("RetainedEvent")), **_VERDICT}),
+    "RetainedEvents": _object({"Events": array(ref("RetainedEvent")), **_VERDICT}, Warnings=TEXTS),
     "RetainedEvent": _object(
         {
             **{key: _EVENT[key] for key in ("ID", "Name", "Payload", "LTime")},

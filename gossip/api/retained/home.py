@@ -2,8 +2,12 @@
 
 A machine that moves from staging to production must not bring staging's version along. But after a
 power cut, one old machine among new ones must. Serf's pools have no name, so the first retained event
-gives its pool a random ID, which settles the usual case. A pool that retains nothing shows no ID.
-Then the question is whether the operator has pointed this member elsewhere.
+gives its pool a random ID, which settles the usual case. Without that ID, it depends on the *strangers*,
+the members that this one did not know before:
+
+* If the operator has pointed this member elsewhere, strangers mean another pool.
+* If its seeds are unchanged, they are new machines of its own pool, unless one was running before
+  this member stopped. The seeds would have led to that one earlier, so they lead elsewhere now.
 """
 
 from __future__ import annotations
@@ -14,10 +18,11 @@ from gossip.api.retained.table import checksum_of
 from gossip.swim.claims import ID_TAG
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Sequence
 
     from gossip.events import Member
     from gossip.serf.retained import Summary
+    from gossip.wire.retained import RetainedEvent
 
 __all__ = ["MAX_REMEMBERED", "Doubt", "Home", "identity_of", "remembered"]
 
@@ -26,19 +31,21 @@ MAX_REMEMBERED = 1024
 
 
 class Home(NamedTuple):
-    """What a member stores about its pool. All but the ID are hashes, since a seed may hold a secret.
+    """What a member stores about its pool. It keeps only hashes, since a seed may hold a secret.
 
     Attributes:
         pool: the pool's ID. Pools that merge keep the lower one.
         realm: its gossip key, label and datacenter.
         seeds: the addresses and sources through which this member has sought it.
         peers: its members; see `identity_of`.
+        seen_at: a Unix time at which this member still ran. After a clean stop, that of the stop.
     """
 
     pool: int = 0
     realm: int = 0
     seeds: tuple[int, ...] = ()
     peers: tuple[int, ...] = ()
+    seen_at: float = 0.0
 
 
 def identity_of(member: Member) -> int:
@@ -64,6 +71,7 @@ class Doubt:
 
     def __init__(self, home: Home, realm: int) -> None:
         self.is_redirected = realm != home.realm
+        self._realm = realm
         self.met: dict[str, Summary] = {}
         self._home = home
         self._has_seeds = False
@@ -84,18 +92,38 @@ class Doubt:
         """Whether a member that has no doubt itself has shown the stored ID."""
         return any(one.pool == self._home.pool and one.digest for one in self.met.values())
 
-    def is_home(self, others: Iterable[Member]) -> bool:
-        """Decide, given the other live members."""
-        if self.is_vouched_for:
-            return True
+    def strangers(self, others: Iterable[Member]) -> list[str]:
+        """Return the members that are neither remembered nor have shown the stored ID."""
         peers = set(self._home.peers)
         companions = {name for name, one in self.met.items() if one.pool == self._home.pool}
-        known = [one.name in companions or identity_of(one) in peers for one in others]
-        if self.is_redirected:
-            return all(known)  # a known member among strangers may have moved too
-        if companions or any(known):
+        unknown = (one.name for one in others if identity_of(one) not in peers)
+        return [name for name in unknown if name not in companions]
+
+    def holders(self) -> list[str]:
+        """Return the members that have retained events under another ID."""
+        return [
+            name for name, one in self.met.items() if one.digest and one.pool != self._home.pool
+        ]
+
+    def is_home(self, uptimes: Sequence[float | None], own_uptime: float, now: float) -> bool:
+        """Decide, given how long strangers have run. None stands for one that does not say."""
+        if self.is_vouched_for or not uptimes:
             return True
-        if any(one.pool for one in self.met.values()):
-            return False
-        # Strangers that retain nothing: our usual seeds have led to them, or a newcomer joins us.
-        return self._has_seeds or any(one.is_alone for one in self.met.values())
+        if self.is_redirected:
+            # A pool's first machine had no seeds. It may get some, and then be found by new machines.
+            is_founder = not self._home.seeds and self._realm == self._home.realm
+            are_newcomers = all(one is not None and one < own_uptime for one in uptimes)
+            return is_founder and are_newcomers and not self.holders()
+        if not self._has_seeds and any(one.is_alone and not one.pool for one in self.met.values()):
+            return True  # it has joined us
+        absence = max(now - self._home.seen_at, own_uptime)  # the clock may have been set back
+        return all(one is None or one < absence for one in uptimes)
+
+    def successors(self, entries: Iterable[RetainedEvent], clock: int) -> list[RetainedEvent]:
+        """Return those events of strangers that came after our stop, dated after our Lamport `clock`.
+
+        New machines that started while the whole pool was off count from 1 again. What was
+        deployed to them must not lose to the older events that this member brings back.
+        """
+        later = (one for one in entries if one.fired_at > self._home.seen_at)
+        return [one._replace(ltime=one.ltime + clock) for one in later]

@@ -16,19 +16,20 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections import Counter
+from collections import Counter, deque
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, NamedTuple
 
 from gossip.api.retained.home import MAX_REMEMBERED, Doubt, Home, identity_of, remembered
 from gossip.api.retained.spreading import Spreading
 from gossip.api.retained.table import MAX_RETAINED, Table, checksum_of, selects, tombstone
-from gossip.errors import LimitError, WireError
+from gossip.errors import GossipError, LimitError, WireError
 from gossip.events import MemberStatus
 from gossip.serf.retained import Summary
 from gossip.system.log_values import Value
 from gossip.system.record_file import RecordFile
 from gossip.system.tasks import Tasks
+from gossip.wire.report import Question, Report
 from gossip.wire.retained import (
     RETAINED_QUERY,
     Comparison,
@@ -64,6 +65,10 @@ MAX_WAIT = 2.0
 """Seconds that a caller waits for the disk and for other members."""
 PAUSES = (1.0, 2.0, 4.0, 0.0)
 """Seconds after each failed attempt to fetch. After the last, the next push/pull starts anew."""
+MAX_EXAMINED = 16
+"""Strangers that are asked how long they have run."""
+SEEN_INTERVAL = 600.0
+"""Seconds between updates of `Home.seen_at` while nothing else changes."""
 MAX_FETCHES = 4
 """Members from which this one fetches at a time."""
 
@@ -82,6 +87,7 @@ class Keeper:
         services: returns this member's services, for the selectors. Call `recheck` when they change.
         listeners: each is set by `recheck`.
         version: counts the calls of `recheck`.
+        dropped: the name of each event that this process has dropped unasked, and the reason.
     """
 
     def __init__(
@@ -91,6 +97,7 @@ class Keeper:
         self.services: Callable[[], Iterable[Service]] = tuple
         self.listeners: list[asyncio.Event] = []
         self.version = 0
+        self.dropped: deque[tuple[str, str]] = deque(maxlen=MAX_RETAINED)
         self._cluster = cluster
         self._reports = reports
         self._stats = stats
@@ -131,8 +138,8 @@ class Keeper:
 
     async def close(self) -> None:
         """Stop sharing, and write what is left. Idempotent."""
-        if self._context is not None:
-            self._remember_pool()
+        if self._context is not None and self.table.digest:
+            self._save()
         self._context = None
         await self._tasks.cancel()
         await self._file.close()
@@ -158,12 +165,14 @@ class Keeper:
         """Act on what another member's push/pull said."""
         if self._doubt is not None:
             self._doubt.note(summary)
-            if self._doubt.is_vouched_for or not self._doubt.is_redirected:
-                self._decide()
+            if self._doubt.is_vouched_for:
+                self._end_doubt(self._doubt)
             else:
-                self._run_once(self._decide_after_hearing)
+                self._run_once(self._decide)
         elif summary.digest and (summary.pool, summary.digest) != self._opening()[:2]:
             self._begin_fetch(summary.sender)
+        elif self.table.digest and abs(self._machine.wall() - self._home.seen_at) > SEEN_INTERVAL:
+            self._save()
 
     # Changing the table
 
@@ -233,14 +242,14 @@ class Keeper:
     def _after_change(self) -> None:
         self._warned.clear()
         self._advertise()
-        if not self._remember_pool():
-            self._file.rewrite()  # unlike an append, this is synced, and removes old payloads
+        self._save()
         self._run_once(self._offer)
         if self._doubt is None and self.table.digest:
             self._run_once(self._tell_pool)
 
     def _warn_dropped(self, event: RetainedEvent, reason: str) -> None:
         self._stats["retained_dropped"] += 1
+        self.dropped.append((event.name, reason))
         text = "retained event dropped name=%s id=%s reason=%s"
         log.warning(text, Value(event.name), event.id, Value(reason))
 
@@ -250,8 +259,8 @@ class Keeper:
         """Wait a while for a comparison that is due, as after a join. Return False if it still is."""
         try:
             async with asyncio.timeout(HEARING + MAX_WAIT):
-                if hearing := self._jobs.get(self._decide_after_hearing.__name__):
-                    await asyncio.wait([hearing])
+                if self._doubt and (deciding := self._jobs.get(self._decide.__name__)):
+                    await asyncio.wait([deciding])
                 if self._fetches:
                     await asyncio.wait(self._fetches.values())
         except TimeoutError:
@@ -379,17 +388,38 @@ class Keeper:
 
     # Which pool this is
 
-    async def _decide_after_hearing(self) -> None:
-        await asyncio.sleep(HEARING)
-        self._decide()
-
-    def _decide(self) -> None:
+    async def _decide(self) -> None:
+        """Examine a pool that has not vouched for us. Without a result, the next summary tries again."""
         doubt = self._doubt
-        others = self._alive()
-        if doubt is None or not (others or doubt.is_vouched_for):
+        if doubt is None:
             return
-        if not doubt.is_home(others):
+        if doubt.is_redirected:
+            await asyncio.sleep(HEARING)
+        others = self._alive()
+        strangers = doubt.strangers(others)
+        uptimes = await asyncio.gather(*map(self._uptime_of, strangers[:MAX_EXAMINED]))
+        is_home = doubt.is_home(uptimes, self._reports.uptime, self._machine.wall())
+        theirs: tuple[RetainedEvent, ...] = ()
+        if is_home and len(strangers) == len(others) and (holders := doubt.holders()):
+            try:
+                theirs = await self._spreading().read(holders[-1])
+            except GossipError:
+                del doubt.met[holders[-1]]
+                return
+        if self._doubt is None or not others:
+            return
+        if not is_home:
             self._drop_restored()
+        names = {entry.name for entry in self._restored}
+        rivals = (entry for entry in theirs if entry.name in names)
+        self._merge(0, doubt.successors(rivals, self._cluster.event_time))
+        self._end_doubt(doubt)
+
+    async def _uptime_of(self, member: str) -> float | None:
+        report = await self._reports.ask(member, Question(""))
+        return report.uptime if isinstance(report, Report) else None
+
+    def _end_doubt(self, doubt: Doubt) -> None:
         self._doubt = None
         self._restored = []
         self._after_change()
@@ -405,17 +435,23 @@ class Keeper:
                 self._warn_dropped(entry, "this member seems to be in another pool now")
         self._home = Home(self._new_pool_id() if self.table.digest else 0)
 
-    def _remember_pool(self) -> bool:
-        """Store what the next start needs to recognize the pool. Return whether that has changed."""
+    def _remember_pool(self) -> None:
+        """Store new seeds and peers, by which the next start recognizes the pool."""
+        if self._current_home() != self._home:
+            self._save()
+
+    def _current_home(self) -> Home:
+        home = self._home
         if self._doubt is not None or not self.table.digest:
-            return False
-        before = self._home
-        seeds = remembered(before.seeds, self._seeds)
-        peers = remembered(before.peers, map(identity_of, self._others()))
-        self._home = Home(before.pool, self._realm(), seeds, peers)
-        if self._home != before:
-            self._file.rewrite()
-        return self._home != before
+            return home
+        seeds = remembered(home.seeds, self._seeds)
+        peers = remembered(home.peers, map(identity_of, self._others()))
+        return home._replace(realm=self._realm(), seeds=seeds, peers=peers)
+
+    def _save(self) -> None:
+        if self._doubt is None:
+            self._home = self._current_home()._replace(seen_at=float(self._machine.wall()))
+        self._file.rewrite()  # unlike an append, this is synced, and removes old payloads
 
     def _realm(self) -> int:
         keyring = self._cluster.node.keyring

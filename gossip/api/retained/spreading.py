@@ -13,14 +13,14 @@ import asyncio
 from typing import TYPE_CHECKING
 
 from gossip.errors import AskUnsupportedError, GossipError, NoHandlerError
-from gossip.wire.retained import RETAINED_QUERY, decode_comparison
+from gossip.wire.retained import RETAINED_QUERY, Comparison, decode_comparison
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
     from random import Random
 
     from gossip.api.reports import Reports
-    from gossip.wire.retained import Comparison
+    from gossip.wire.retained import RetainedEvent
 
 __all__ = ["Spreading"]
 
@@ -62,6 +62,11 @@ class Spreading:
         candidates = iter(ring)
         searches = (self._compare_with_first(candidates) for _ in range(SUCCESSORS))
         await asyncio.gather(*searches, *map(self.compare_with, shortcuts))
+
+    async def read(self, member: str) -> tuple[RetainedEvent, ...]:
+        """Return a member's entries without giving it ours. Raise `GossipError`."""
+        request = Comparison(0, 0, known=()).encode()
+        return decode_comparison(await self._reports.call(member, RETAINED_QUERY, request)).entries
 
     async def _compare_with_first(self, candidates: Iterator[str]) -> None:
         failed = 0

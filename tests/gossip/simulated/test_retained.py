@@ -196,6 +196,63 @@ async def test_members_that_move_one_by_one_carry_nothing_along(
     assert "seems to be in another pool" in caplog.text
 
 
+def move_seed(monkeypatch, fleet, name):
+    """Let one seed, such as a host name, lead to another member."""
+
+    async def resolve(_seed, _port):
+        return [fleet[name].local_address]
+
+    monkeypatch.setattr("gossip.system.resolve.resolve", resolve)
+
+
+async def test_what_new_machines_retained_during_an_outage_is_not_undone(
+    gossip_cluster, tmp_path, monkeypatch
+):
+    fleet = await a_fleet(gossip_cluster, tmp_path)
+    await fleet["a"].fire("config", b"kept", retain=True)
+    await fleet["a"].fire("deploy", b"v2", retain=True)
+    await asyncio.sleep(100)
+    await fleet.stop(*"abc")
+    await fleet.start("new")
+    await fleet["new"].fire("deploy", b"v3", retain=True)
+    move_seed(monkeypatch, fleet, "new")
+    for name in "bc":
+        await fleet.start(name, "a")
+        await asyncio.sleep(20)
+        assert await fleet.retained(name) == await fleet.retained("new") == ["kept", "v3"]
+        assert (fleet.ran[name], fleet.ran["new"]) == (["v1", "v2", "v3"], ["v3"])
+
+
+async def test_an_unchanged_seed_that_leads_to_an_older_pool_carries_nothing(
+    gossip_cluster, tmp_path, monkeypatch
+):
+    fleet = await a_fleet(gossip_cluster, tmp_path)
+    await fleet.start("production")
+    await fleet.stop(*"abc")
+    move_seed(monkeypatch, fleet, "production")
+    for name in "bc":
+        await fleet.start(name, "a")
+        await asyncio.sleep(60)
+    assert await fleet.retained("production") == fleet.ran["production"] == []
+
+
+async def test_the_first_machine_may_get_seeds_while_the_pool_is_off(gossip_cluster, tmp_path):
+    fleet = await a_fleet(gossip_cluster, tmp_path)
+    await fleet.stop(*"abc")
+    await fleet.start("a", "a")
+    await fleet.start("new", "a")
+    await asyncio.sleep(10)
+    assert fleet.ran["new"] == ["v1"]
+
+
+async def test_a_member_that_was_always_alone_waits_for_no_pool(gossip_cluster, tmp_path):
+    fleet = await a_fleet(gossip_cluster, tmp_path)
+    await fleet.start("lone")
+    await fleet.stop("lone", *"abc")
+    assert not (await fleet.start("lone")).has_former_pool
+    assert (await fleet.start("c")).has_former_pool
+
+
 async def test_nothing_is_fired_beyond_the_limits(gossip_cluster, tmp_path):
     fleet = await a_fleet(gossip_cluster, tmp_path)
     firings = (fleet["a"].fire(f"e{number}", bytes(400), retain=True) for number in range(257))

@@ -59,7 +59,7 @@ def run(seed: int) -> Result:
         patch.object(logging.root, "handlers", [errors]),
         asyncio.Runner(loop_factory=lambda: loop) as runner,
     ):
-        fleet = Fleet(loop, Path(folder), rng)
+        fleet = Fleet(loop, Path(folder), Random(seed))  # its draws must not shift the steps
         runner.run(_Rounds(fleet, rng).run())
     raised = [f"S20 {errors.format(record)}" for record in errors.buffer]
     return Result(fleet.model.violations + raised, fleet.model.covered, fleet.story)

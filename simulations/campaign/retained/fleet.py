@@ -58,7 +58,7 @@ class Fleet:
         self.note("lost disk" if old else "join", f"{name} {install.app} {install.handlers}")
         if old:
             self.model.check_order(old)
-            self.model.lose_disk(old)
+            self.model.allow_loss(old)
         self.installs[name] = install
         self._folders[name] = next(self._new_folders)
         self._folders[name].mkdir(mode=0o700)
@@ -92,6 +92,7 @@ class Fleet:
     async def stop(self, name: str) -> None:
         """Leave and close."""
         self.note("clean stop", name)
+        self.model.note_stop(self.installs[name], len(self.running[name].members()))
         self._joins.pop(name).cancel()
         cluster = self.running.pop(name)
         await cluster.leave()
@@ -100,6 +101,7 @@ class Fleet:
     async def kill(self, name: str) -> None:
         """End a member abruptly."""
         self.note("kill", name)
+        self.model.note_stop(self.installs[name], len(self.running[name].members()))
         # A simulated kill runs cleanup code. The next start must not see what that writes.
         self._folders[name] = shutil.copytree(self._folders[name], next(self._new_folders))
         await self.loop.machines[name].kill()

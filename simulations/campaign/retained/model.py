@@ -43,6 +43,7 @@ class Install:
         handlers: by name, whether the handler is a `latest` one.
         ran: the payloads that they got, in order.
         unshared: its changes since the last calm, of which it may have the only copy.
+        has_met_others: it knew another member at one of its stops.
     """
 
     name: str
@@ -50,6 +51,7 @@ class Install:
     handlers: dict[str, bool]
     ran: list[bytes] = field(default_factory=list)
     unshared: list[Change] = field(default_factory=list)
+    has_met_others: bool = False
 
 
 class Model:
@@ -68,12 +70,19 @@ class Model:
         self.covered: Counter[str] = Counter()
         self.is_reachable = True
         self._certain: set[Change] = set()
-        self._possible: set[Change] = set()  # their only copy may have been on a lost disk
+        self._possible: set[Change] = set()  # their only copy may be gone
         self._obsolete: set[bytes] = set()  # forgotten or replaced before the last calm
 
-    def lose_disk(self, install: Install) -> None:
+    def allow_loss(self, install: Install) -> None:
         """Allow the pool to lose a member's last changes."""
         self._possible.update(install.unshared)
+        install.unshared.clear()
+
+    def note_stop(self, install: Install, members: int) -> None:
+        """A member that has always been alone is a pool of its own, and carries nothing into ours."""
+        install.has_met_others |= members > 1
+        if not install.has_met_others:
+            self.allow_loss(install)
 
     def note_catch_up(self, install: Install, payload: bytes) -> None:
         """Judge a run that cannot have come from an ordinary copy."""

@@ -1,11 +1,14 @@
 """A sample of the campaign for retained events. `test_campaign.py` hunts its planted bugs."""
 
+import pytest
+
 from gossip.api.retained.keeper import Keeper
 from simulations.campaign.retained.__main__ import main
 
 
+@pytest.mark.slow
 def test_e9_to_e13_hold_in_every_situation(capsys):
-    status = main(["-seeds=3"])
+    status = main(["-seeds=7"])
 
     report = capsys.readouterr().out
     assert status == 0, report

@@ -14,7 +14,8 @@ from tests.support.pages import blocks, page, section
 
 
 def test_the_library_page_has_every_exported_name():
-    code = " ".join(re.findall(r"`([^`\n]+)`", page("library")))
+    text = page("library") + page("library-reference") + page("workers")
+    code = " ".join(re.findall(r"`([^`\n]+)`", text))
 
     assert set(gossip.__all__) - set(re.findall(r"\w+", code)) == set()
 
@@ -25,12 +26,12 @@ def test_the_fixture_page_has_every_action_and_option():
     for_the_plugin = {"start", "close", "report", "check_partition", "conclude"}
 
     assert (public | options) - for_the_plugin - set(
-        re.findall(r"`(?:await )?(\w+)", page("fixture"))
+        re.findall(r"`(?:await )?(\w+)", page("fixture-reference"))
     ) == set()
 
 
 async def test_the_workers_of_the_example_join_each_other(tmp_path):
-    (example,) = blocks("python", section("library", "Several workers"))
+    (example,) = blocks("python", section("workers", "Several workers"))
     worker = """
 import time
 cluster = start_member()

@@ -76,7 +76,7 @@ def test_the_first_example_of_the_library_page_prints_its_event() -> None:
 
 
 def test_the_query_example_is_answered() -> None:
-    (program,) = blocks("python", section("library", "Queries"))
+    (program,) = blocks("python", section("library-reference", "Queries"))
 
     printed = output_of(program)
 
@@ -96,7 +96,7 @@ def test_the_example_of_a_call_prints_its_answer() -> None:
 
 
 def test_the_example_for_http_events_prints_a_fired_event() -> None:
-    (program,) = blocks("python", section("library", "Events fired over HTTP"))
+    (program,) = blocks("python", section("library-reference", "Events fired over HTTP"))
     driver = """
 import asyncio, gossip
 async def main():
@@ -128,7 +128,7 @@ def test_the_example_of_owners_runs() -> None:
 
 
 def test_the_example_of_a_members_data_runs() -> None:
-    (program,) = blocks("python", section("library", "Data of a member"))
+    (program,) = blocks("python", section("library-reference", "Data of a member"))
 
     assert output_of(program) == ["b'shards 1-4000'"]
 

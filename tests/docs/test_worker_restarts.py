@@ -81,8 +81,8 @@ class Server:
 
 
 def gunicorn(folder, ports, *options):
-    guide = section("library", "A service under gunicorn")
-    (recipe,) = blocks("python", section("library", "Several workers"))
+    guide = section("workers", "A service under gunicorn")
+    (recipe,) = blocks("python", section("workers", "Several workers"))
     service, hooks = blocks("python", guide)
     (command,) = commands("gunicorn", guide)
     (folder / "recipe.py").write_text(recipe.replace("17950", str(ports.take_range(32)[0])))

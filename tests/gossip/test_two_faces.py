@@ -42,6 +42,6 @@ def test_both_take_the_same_arguments():
 
 
 def test_the_manual_names_every_member():
-    code = " ".join(re.findall(r"`([^`\n]+)`", page("library")))
+    code = " ".join(re.findall(r"`([^`\n]+)`", page("library") + page("library-reference")))
 
     assert public(Cluster) - OF_THE_AGENT - set(re.findall(r"\w+", code)) == set()

@@ -127,6 +127,12 @@ def test_the_example_of_owners_runs() -> None:
     assert output_of(program) == ["one", "None"]
 
 
+def test_both_members_of_the_example_call_the_same_owner() -> None:
+    (program,) = blocks("python", section("library", "Call the owner of a key"))
+
+    assert output_of(program) == ["b'1'", "b'2'"]
+
+
 def test_the_example_of_a_members_data_runs() -> None:
     (program,) = blocks("python", section("library-reference", "Data of a member"))
 

@@ -6,10 +6,13 @@ at -ki-1 to -ki-k, modulo n (Imase and Itoh, 1983). Each member is then the neig
 of k-1 if it is its own, and no path is longer than log n / log k hops, rounded up. A member misses
 an event only if all those copies are lost. The scenario `copies` measures this.
 
-The broadcast queue, with the full number of copies, still takes:
+The full number of copies is Serf's, ``retransmit_mult * ceil(log10(n + 1))``, and k is half of it
+plus one. The broadcast queue, with the full number, still takes:
 
+* news of members and queries, and everything if the full number is below 8;
 * an event at its origin, and one without a stamp;
-* all events while a gossip target cannot pull, or in a pool of fewer than 2k members;
+* all events while a gossip target cannot pull (a failed member stays a target for 30 s), or in a
+  pool of fewer than 2k members;
 * events that meet news of members or a suspect neighbor, because views may then differ;
 * a stream of events, which the queue batches.
 """

@@ -9,6 +9,19 @@ connections, and silence may be a short outage. The ordinary suspicion runs alon
 whenever an examination is dropped. memberlist has no examinations, but needs no new message to act
 as a witness or to accept the verdict.
 
+With the LAN defaults, there are four looks a second. Once the grace is over, a verdict needs all of
+this to hold twice, 0.1 s apart:
+
+* The port still resets connections. None has opened, and nothing has been heard from the member.
+* Three other members agree, or all in a smaller pool. We ask up to nine to ping the member, and no
+  reply of theirs may be overdue.
+* Up to 64 other members have all answered a direct ping (see `gossip.swim.witnesses`).
+* No other member has been suspect for over 0.2 s, or has died in the last 2 s.
+* This node has not stalled.
+
+The grace counts from the first missed ping. That ping may have been lost while the process still
+ran, so for `LOSS_MEMORY` after noticing a lost ping we count from the reset instead.
+
 Durations in this module are multiples of the probe timeout.
 """
 

@@ -240,7 +240,7 @@ COMMAND = Command(
         ),
         Flag(
             "healthy",
-            "With -batch, go on only when each member of the batch has been alive, without a "
+            "With -batch, continue only when each member of the batch has been alive, without a "
             "critical check, for this long. The default -wait is then 10s more than this.",
             value="duration",
         ),

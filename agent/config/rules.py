@@ -526,7 +526,10 @@ def _family_warnings(config: UncheckedConfig) -> Iterator[str]:
         bind_key = own_key if getattr(config, own_key) else "bind_addr"
         ip, bind = getattr(config, key), getattr(config, bind_key)
         if ip and bind != "::" and (":" in bind) != (":" in ip):
-            yield f"{key} {ip} is not of the family of {bind_key} {bind}: :: takes both"
+            yield (
+                f"{key} {ip} does not match {bind_key} {bind}: one is IPv4 and the other IPv6;"
+                " bind to '::' to accept both"
+            )
 
 
 _RULES = (

@@ -181,21 +181,24 @@ class AgentSettings:
     )
     advertise_port: int = setting(
         0,
-        "Port advertised in the LAN pool, if a mapping leads from it to `ports.serf_lan`.",
+        "Port advertised in the LAN pool."
+        " Set it if NAT or Docker publishes `ports.serf_lan` under another number.",
         default_text="-serf-lan-port",
         flag="advertise-port",
         value="port",
     )
     advertise_port_wan: int = setting(
         0,
-        "Port advertised in the WAN pool, if a mapping leads from it to `ports.serf_wan`.",
+        "Port advertised in the WAN pool."
+        " Set it if NAT or Docker publishes `ports.serf_wan` under another number.",
         default_text="-serf-wan-port",
         flag="advertise-port-wan",
         value="port",
     )
     advertise_port_server: int = setting(
         0,
-        "Server port advertised in both pools, if a mapping leads from it to `ports.server`.",
+        "Server port advertised in both pools."
+        " Set it if NAT or Docker publishes `ports.server` under another number.",
         default_text="-server-port",
         flag="advertise-port-server",
         value="port",

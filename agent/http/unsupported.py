@@ -87,7 +87,7 @@ FEATURES = (
     ),
     Feature(
         "the API of Consul's web UI",
-        "use /v1/catalog and /v1/health, or the page at /ui/",
+        "use /v1/catalog and /v1/health, or the web UI at /ui/",
         "/v1/internal/ui/",
     ),
     Feature("the version endpoint", "read Config in /v1/agent/self", "/v1/agent/version"),

@@ -274,7 +274,7 @@ async def follow(clusters: Sequence[LocalCluster], screen: Screen, *, deploys: b
         dig = f"{at} web.service.consul\n{at} members.consul SRV\n"
     screen.say(
         "following",
-        f"\nThe page: {first.agents[0].url}/ui/\n"
+        f"\nWeb UI: {first.agents[0].url}/ui/\n"
         "\nFollowing membership and events; Ctrl-C ends the cluster. Try, in another terminal:\n"
         f"  curl -X PUT -d v2 {first.agents[0].url}/v1/event/fire/deploy\n"
         f"{rollout}"

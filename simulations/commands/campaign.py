@@ -73,7 +73,7 @@ def add_to(commands: Subparsers) -> None:
   python -m simulations campaign --seeds 2000 --minutes 15   for a night
   python -m simulations campaign --replay 17 --minutes 5     replay a seed and trace its failure
 
-After the results, the first failure is shortened to the steps that matter, and written as a plan.
+After the results, the first failure is shrunk to the steps that matter, and written as a plan.
 
 exit status: 1 when an invariant broke, or when some kind of fault never happened in a campaign that is
 long enough for all of them, which the default one is. A shorter one says what it did not cover.
@@ -85,7 +85,7 @@ long enough for all of them, which the default one is. A shorter one says what i
     command.add_argument("--replay", type=int, metavar="SEED", help="run this seed only")
     command.add_argument(
         "--out", type=Path, default=Path("reports/campaign"), metavar="DIR",
-        help=f"the folder for {SMALLEST} (reports/campaign)",
+        help=f"the directory for {SMALLEST} (reports/campaign)",
     )  # fmt: skip
     command.set_defaults(do=campaign)
 

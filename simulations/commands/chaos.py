@@ -148,14 +148,14 @@ class Search(Generic[Run]):
         """Return a failure if the seeds passed without a fault, since that shows nothing."""
         if self._happened.total() or _failures(self.run):
             return []
-        why = "no drawn fault happened: give chaos more time, nodes or seeds"
-        return [Case("chaos", "a drawn fault happens", "failure", why)]
+        why = "no random fault happened: give chaos more time, nodes or seeds"
+        return [Case("chaos", "a random fault happens", "failure", why)]
 
     def lines(self) -> Iterator[str]:
         """Yield the summary. The lines of faults are indented."""
         counts = ", ".join(f"{kind} {count}" for kind, count in self._happened.items())
         seeds = f"{self._done} seed{'s' * (self._done != 1)}"
-        yield f"In {seeds}, {self._happened.total()} of {self._drawn} drawn faults happened: {counts}."
+        yield f"In {seeds}, {self._happened.total()} of {self._drawn} random faults happened: {counts}."
         if not _failures(self.run):
             yield f"The faults of seed {self._seed}, as a plan: {self._folder / DRAWN}"
             return
@@ -187,7 +187,7 @@ class Search(Generic[Run]):
             yield "It had no random fault."
 
     def _overlaps(self) -> Iterator[str]:
-        """Name the plan's own steps that failed under a drawn fault, which may be no bug."""
+        """Name the plan's own steps that failed under a random fault, which may be no bug."""
         record, steps = self.run.record, self._own.steps
         failed = {v.step: v.until for v in record.verdicts if v.until is not None and not v.met}
         failed |= {n: steps[n].at for n in record.failed_steps if n < len(steps)}
@@ -195,7 +195,7 @@ class Search(Generic[Run]):
             for fault in self._faults:
                 if fault.at <= at and steps[number].at <= fault.over_at:
                     yield (
-                        f"Note: the step {steps[number].display_name(number)!r} ran during the drawn "
+                        f"Note: the step {steps[number].display_name(number)!r} ran during the random "
                         f"{fault.kind} at {fault.at:g} s. If it need not work under faults, "
                         f"move it after second {self._chaos.until:g}."
                     )

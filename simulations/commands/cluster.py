@@ -81,7 +81,7 @@ or has no effect, a view is wrong in the end or an event is missing.
         "--seeds", type=positive, default=1, help="number of seeds, up to the first that fails (1)"
     )
     command.add_argument(
-        "--shrink", action="store_true", help="after a failure, find the drawn faults that matter"
+        "--shrink", action="store_true", help="after a failure, find the random faults that matter"
     )
     command.add_argument(
         "--jobs", type=positive, default=1, help="seeds, or tries of --shrink, at a time (1)"
@@ -125,7 +125,7 @@ def _add_common(command: argparse.ArgumentParser, folder: str) -> None:
         type=Path,
         default=Path(folder),
         metavar="DIR",
-        help=f"the report's folder ({folder})",
+        help=f"the report's directory ({folder})",
     )
 
 
@@ -242,7 +242,7 @@ def _search_for(options: argparse.Namespace, plan: Plan) -> Search[Run] | None:
     """Prepare the search of a plan with chaos. Raise PlanError if some seed could not run here."""
     if plan.chaos is None:
         if options.shrink:
-            raise PlanError("--shrink removes drawn faults, but the plan has no [chaos]")
+            raise PlanError("--shrink removes random faults, but the plan has no [chaos]")
         return None
     router_for(plan)
     return Search("cluster", plan, options.plan, options.out, options.seeds)

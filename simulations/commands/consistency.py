@@ -41,7 +41,7 @@ exit status: 1 after a violation. The history and the logs are then kept.
     command.add_argument("--duration", type=duration, default="60s", help="such as 5m or 1h (60s)")
     command.add_argument("--stale", action="store_true", help="read with ?stale")
     command.add_argument(
-        "--keep", type=Path, metavar="DIR", help="keep the logs in a new folder in DIR"
+        "--keep", type=Path, metavar="DIR", help="keep the logs in a new directory in DIR"
     )
     command.set_defaults(do=check_consistency)
 

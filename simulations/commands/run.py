@@ -46,7 +46,7 @@ if TYPE_CHECKING:
 __all__ = ["add_to"]
 
 FOLDER = Path("reports/run")
-"""The report's folder for a plan with chaos, unless ``--out`` names one."""
+"""The report's directory for a plan with chaos, unless ``--out`` names one."""
 
 
 def add_to(commands: Subparsers) -> None:
@@ -61,7 +61,7 @@ def add_to(commands: Subparsers) -> None:
 
 A plan with programs, commands or a workload needs real processes: use cluster.
 A plan with [chaos] stops at the first seed that fails, and writes the faults that matter
-to smallest.toml in the report's folder, by default {FOLDER}.
+to smallest.toml in the report's directory, by default {FOLDER}.
 
 {PLAN_FORMAT}
 exit status: 1 when an expectation is unmet, a step has no effect or an invariant broke.
@@ -72,7 +72,7 @@ exit status: 1 when an expectation is unmet, a step has no effect or an invarian
     command.add_argument("--seed", type=int, default=1, help="the first seed (1)")
     command.add_argument("--seeds", type=positive, default=1, help="number of seeds (1)")
     command.add_argument("--fail-fast", action="store_true", help="stop at the first failure")
-    command.add_argument("--out", type=Path, metavar="DIR", help="write a report to this folder")
+    command.add_argument("--out", type=Path, metavar="DIR", help="write a report to this directory")
     command.set_defaults(do=lambda options: guarded(options, _run), nodes=None)
 
 

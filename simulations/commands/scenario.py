@@ -62,7 +62,7 @@ exit status: 1 when a goal was missed.
         )
     command.add_argument("--seed", type=positive, default=1, help="the first seed (1)")
     command.add_argument(
-        "--out", type=Path, default=FOLDER, metavar="DIR", help=f"the report's folder ({FOLDER})"
+        "--out", type=Path, default=FOLDER, metavar="DIR", help=f"the report's directory ({FOLDER})"
     )
     command.set_defaults(do=scenario, size=Size.QUICK)
 

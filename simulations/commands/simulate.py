@@ -67,7 +67,7 @@ exit status: 1 when a goal was missed, or processes did not agree in the end.
         help="a trial run that takes seconds",
     )
     command.add_argument(
-        "--out", type=Path, default=FOLDER, metavar="DIR", help=f"the report's folder ({FOLDER})"
+        "--out", type=Path, default=FOLDER, metavar="DIR", help=f"the report's directory ({FOLDER})"
     )
     command.set_defaults(do=simulate, size=Size.QUICK, fail_fast=False)
 

@@ -62,4 +62,4 @@ async def result(process):
 
 
 def going_on(output):
-    return output.partition("To go on: ")[2].strip()
+    return output.partition("To resume: ")[2].strip()

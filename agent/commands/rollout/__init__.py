@@ -89,7 +89,7 @@ def _run(batches: Batches, report: Report) -> int:
         report.is_id_refused = error.details.get("Status") == 409
         return 1
     except KeyboardInterrupt:
-        report.error = "Interrupted. Handlers that have started go on."
+        report.error = "Interrupted. Handlers that have started keep running."
         return INTERRUPTED
     return INCOMPLETE
 

@@ -140,7 +140,7 @@ class Report:
         elif self.newer or (self.receipts and reason in {*NO_EVIDENCE, UNKNOWN_MEMBER}):
             self._print(f"{reason[0].upper()}{reason[1:]}.")
         if can_resume:
-            self._print(f"{'To go on' if is_stopped else 'To ask again'}: {resuming}")
+            self._print(f"{'To resume' if is_stopped else 'To ask again'}: {resuming}")
         return not reason
 
     def _remarks(self, *, is_stopped: bool) -> Iterator[str]:
@@ -156,7 +156,7 @@ class Report:
         if self.timed_out and not self.newer:
             advice = "Give a batch more time with a longer -wait"
             if is_stopped:
-                advice += ", or go on without a member with a higher -max-failures"
+                advice += ", or continue without a member with a higher -max-failures"
             yield f"The time ran out after {format_duration(self.timed_out)}. {advice}."
 
     def _having(self, *states: str) -> list[str]:

@@ -65,7 +65,7 @@ def routes() -> tuple[Route, ...]:
 async def members(call: Call) -> Reply:
     """List the members, or with ``?wan=1`` those of the WAN pool (none if this agent is outside it).
 
-    ``Status`` is 1 alive, 2 leaving, 3 left or 4 failed. Unlike in Consul, the answer has an index
+    ``Status`` is 1 alive, 2 leaving, 3 left or 4 failed. Unlike in Consul, the response has an index
     and supports blocking queries, and ``?without-receipts`` lists only the members that give none.
     """
     query = blocking(call.parameters, default=MEMBERS_WAIT)
@@ -141,7 +141,7 @@ async def force_leave(call: Call) -> Reply:
 
 
 async def leave(call: Call) -> Reply:
-    """Leave the pool gracefully; the process ends after the answer."""
+    """Leave the pool gracefully; the process ends after the response."""
     await call.agent.leave()
     return Reply()
 

@@ -274,7 +274,7 @@ async def connect(call: Call) -> Reply:
 
 
 async def of_gateway(call: Call) -> Reply:
-    """List the services behind a gateway. The answer is always null, Consul's value for none."""
+    """List the services behind a gateway. The response is always null, Consul's value for none."""
     return Reply(None, await ready(call, Topic("service", folded(call.rest))))
 
 

@@ -120,7 +120,7 @@ async def _read_prefix(call: Call) -> Reply:
 
 
 async def put(call: Call) -> Reply:
-    """Set value and flags. The answer is false if ``?cas``, ``?acquire`` or ``?release`` fails."""
+    """Set value and flags. The response is false if ``?cas``, ``?acquire`` or ``?release`` fails."""
     verb = _verb(call, _PUT_VERBS, "set")
     flags, index = _unsigned(call, "flags"), _unsigned(call, "cas")
     session = call.get("acquire") or call.get("release")
@@ -130,7 +130,7 @@ async def put(call: Call) -> Reply:
 
 
 async def delete(call: Call) -> Reply:
-    """Delete a KV entry, or a prefix (``?recurse``). The answer is false if ``?cas`` fails."""
+    """Delete a KV entry, or a prefix (``?recurse``). The response is false if ``?cas`` fails."""
     verb = _verb(call, _DELETE_VERBS, "delete")
     return await _write(call, KeyOperation(verb, call.rest, index=_unsigned(call, "cas")))
 

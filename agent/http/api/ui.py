@@ -1,4 +1,4 @@
-"""``/ui/``: the files of the page. They hold no data, so they need no token."""
+"""``/ui/``: the files of the web UI. They hold no data, so they need no token."""
 
 from __future__ import annotations
 
@@ -30,16 +30,16 @@ HEADERS = {
 
 
 def routes() -> tuple[Route, ...]:
-    """Return the route of the page."""
+    """Return the route of the web UI."""
     return (Route("/ui/", Methods.READ, serve, OPEN),)
 
 
 async def serve(call: Call) -> Reply:
-    """Send one file of the page."""
+    """Send one file of the web UI."""
     # The requested name is only looked up in a table, and never reaches the file system.
     files = await asyncio.to_thread(_files)
     if (name := call.rest or "index.html") not in files:
-        raise HttpError(404, "No such file: the page is at /ui/")
+        raise HttpError(404, "No such file: the web UI is at /ui/")
     return Reply(files[name], HEADERS | {"Content-Type": TYPES[Path(name).suffix]})
 
 

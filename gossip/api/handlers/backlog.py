@@ -247,7 +247,7 @@ class Backlog:
             lost = saved.running + saved.delayed
             if not lost and not saved.is_ahead:
                 lost = 1
-            self._on_loss(lost, "its place in the log is lost; the true count is unknown")
+            self._on_loss(lost, "its saved position is lost; the true count is unknown")
             return False
         self.position = position
         if saved.names:

@@ -370,9 +370,9 @@ def test_keys_and_settings_given_by_the_caller_win() -> None:
         (["-bind=0.0.0.0"], "not encrypted"),
         (["-advertise=8.8.8.8"], "not encrypted"),
         (["-node=a+b"], "DNS"),
-        (["-advertise=fd00::1"], "advertise_addr fd00::1 is not of the family of bind_addr 127"),
-        (["-bind=::1", "-advertise=10.0.0.1"], "advertise_addr 10.0.0.1 is not of the family"),
-        (["-server", "-advertise-wan=fd00::1"], "advertise_addr_wan fd00::1 is not of the family"),
+        (["-advertise=fd00::1"], "advertise_addr fd00::1 does not match bind_addr 127"),
+        (["-bind=::1", "-advertise=10.0.0.1"], "advertise_addr 10.0.0.1 does not match"),
+        (["-server", "-advertise-wan=fd00::1"], "advertise_addr_wan fd00::1 does not match"),
     ],
 )
 def test_questionable_settings_cause_warnings(argv: list[str], word: str) -> None:

@@ -1,4 +1,4 @@
-"""Plans with ``[chaos]``: the drawn faults, the shortest failing plan, and the files that repeat them."""
+"""Plans with ``[chaos]``: the random faults, the shortest failing plan, and the files that repeat them."""
 
 import json
 import shlex
@@ -182,7 +182,7 @@ def test_a_fault_that_touches_no_packet_is_not_counted_and_proves_nothing(tmp_pa
     report = json.loads(capsys.readouterr().out)
     assert report["chaos"]["drawn"] > 0
     assert report["chaos"]["happened"] == {"loss": 0}
-    assert "no drawn fault happened" in report["failures"][0]
+    assert "no random fault happened" in report["failures"][0]
 
 
 def test_a_step_that_did_not_work_or_dropped_nothing_had_no_effect():

@@ -99,7 +99,7 @@ def test_the_first_failure_is_kept_beside_the_smallest(search, jobs):
 
     assert f"\nOne fault is enough (2 of 2 runs):  {GUILTY}\n" in output
     for text in (output, (OUT / "report.md").read_text()):
-        assert text.index("writes: lost") < text.index("drawn faults happened")
+        assert text.index("writes: lost") < text.index("random faults happened")
     for folder, steps in ((OUT, 1), (OUT / "first-failure", len(FAULTS))):
         assert len(json.loads((folder / "report.json").read_text())["plan"]["steps"]) == steps
         assert (folder / "node-000.log").read_text() == f"seed 1, {steps} steps"

@@ -17,7 +17,6 @@ from simulations.cluster.node_commands import (
     wait_to_retry,
 )
 from simulations.cluster.results.outcomes import Claim, Verdict
-from simulations.local.agent import ALIVE, FAILED, LEFT
 
 if TYPE_CHECKING:
     from simulations.cluster.observe import Observer
@@ -73,15 +72,9 @@ class Expectations:
         """Run the step with this index until each of its nodes has a verdict."""
         at = self._observer.now
         hosts = self._pool.select(step.nodes, self._rng, step.program)
-        statuses: dict[str, int] = {}
-        empty = [] if hosts else [step.nodes]
-        for selector, status in ((step.alive, ALIVE), (step.failed, FAILED), (step.left, LEFT)):
-            if selector:
-                members = self._pool.select(selector, self._rng)
-                statuses |= {member.name: status for member in members}
-                empty += [] if members else [selector]
-        if empty:
-            self.fail(number, f"{empty[0]} selects no node")
+        claim, empty = Claim.of(step, self._names)
+        if empty or not hosts:
+            self.fail(number, f"{empty if hosts else step.nodes} selects no node")
             return
         verdicts = [Verdict(number, host.name, at) for host in hosts]
         self._record.verdicts += verdicts
@@ -90,10 +83,13 @@ class Expectations:
             if step.command:
                 await self._repeat(step, host, verdict)
             else:
-                await self._follow(step, Claim(statuses, step.event), verdict)
+                await self._follow(step, claim, verdict)
             verdict.until, verdict.met = self._observer.now, not verdict.why
 
         await asyncio.gather(*map(on, hosts, verdicts))
+
+    def _names(self, selector: str) -> list[str]:
+        return [host.name for host in self._pool.select(selector, self._rng)]
 
     async def _follow(self, step: Step, claim: Claim, verdict: Verdict) -> None:
         """Test a claim whenever the node's view or events change."""

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 
 from gossip.events import UserEvent
 from simulations.cluster.results.outcomes import Claim, Verdict
-from simulations.local.agent import ALIVE, FAILED, LEFT
 from simulations.plans.plan import select
 
 if TYPE_CHECKING:
@@ -46,20 +45,14 @@ class VirtualClaims:
     def expect(self, number: int, step: Step) -> None:
         """Begin the step with this index."""
         now = self._world.now - self._begun
-        statuses: dict[str, int] = {}
         nodes = self._select(step.nodes)
-        empty = [] if nodes else [step.nodes]
-        for selector, status in ((step.alive, ALIVE), (step.failed, FAILED), (step.left, LEFT)):
-            if selector:
-                names = self._select(selector)
-                statuses |= dict.fromkeys(names, status)
-                empty += [] if names else [selector]
-        if empty:
-            why = f"{empty[0]} selects no node"
+        claim, empty = Claim.of(step, self._select)
+        if empty or not nodes:
+            why = f"{empty if nodes else step.nodes} selects no node"
             self._record.verdicts.append(Verdict(number, "", now, now, why=why))
             return
         for node in nodes:
-            trial = _Trial(step, Claim(statuses, step.event), Verdict(number, node, now))
+            trial = _Trial(step, claim, Verdict(number, node, now))
             self._record.verdicts.append(trial.verdict)
             self._open.setdefault(node, []).append(trial)
             self._try(trial, last=not step.within)

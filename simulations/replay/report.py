@@ -114,7 +114,11 @@ def finished(lines: list[str], result: dict[str, Any]) -> list[str]:
 
 
 def printable(text: str) -> str:
-    """Escape control characters, so that a record cannot control the terminal."""
+    """Escape control characters, so that a record cannot control the terminal.
+
+    The agent's commands have a copy. Only `gossip` could hold it for both, and short commands
+    start faster without that package.
+    """
     if text.isprintable():
         return text
     return "".join(char if char.isprintable() else ascii(char)[1:-1] for char in text)

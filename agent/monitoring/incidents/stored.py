@@ -14,16 +14,15 @@ A mark without tokens has only three items, as in version 1.
 
 from __future__ import annotations
 
-import json
 import os
 import re
 from dataclasses import asdict, fields
 from typing import TYPE_CHECKING, Any
-from zlib import crc32
 
 from agent.monitoring.incidents.entry import Entry, Gap, Horizon, Mark
 from agent.monitoring.incidents.incident import Ending, Kind
 from gossip.swim.evidence import Change, Probe, State, Tcp, Way
+from gossip.system.records import checked_line, read_line
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -39,8 +38,7 @@ _ANY_HEADER = re.compile(rb"gossip-history ([0-9]{1,9})\n")
 
 def line(kind: str, value: object) -> bytes:
     """Encode one record."""
-    data = json.dumps([kind, value], separators=(",", ":")).encode()
-    return b"%08x %s\n" % (crc32(data), data)
+    return checked_line([kind, value])
 
 
 def mark_line(mark: Mark) -> bytes:
@@ -108,9 +106,9 @@ class Stored:
                 self._is_losing = True
 
     def _take(self, text: bytes) -> None:
-        if not text.endswith(b"\n") or text[:9] != b"%08x " % crc32(text[9:-1]):
-            raise ValueError("wrong checksum")
-        kind, value = json.loads(text[9:])
+        if not text.endswith(b"\n"):
+            raise ValueError("the line is incomplete")
+        kind, value = read_line(text[:-1])
         if kind == "entry":
             entry = _entry(value)
             self.entries[entry.number] = entry, text

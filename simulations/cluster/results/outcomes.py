@@ -5,10 +5,12 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from simulations.local.agent import STATUS
+from simulations.local.agent import ALIVE, FAILED, LEFT, STATUS
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping, Sequence
+
+    from simulations.plans.plan import Step
 
 __all__ = ["Claim", "ProgramRun", "Verdict"]
 
@@ -73,6 +75,19 @@ class Claim:
     """The status that each of these members must have."""
     event: str = ""
     """The name of an event that must have arrived."""
+
+    @classmethod
+    def of(cls, step: Step, select: Callable[[str], Sequence[str]]) -> tuple[Claim, str]:
+        """Return the claim of a step, and the first of its selectors that finds nobody, or ""."""
+        statuses: dict[str, int] = {}
+        empty = ""
+        for selector, status in ((step.alive, ALIVE), (step.failed, FAILED), (step.left, LEFT)):
+            if selector:
+                names = select(selector)
+                statuses |= dict.fromkeys(names, status)
+                if not names and not empty:
+                    empty = selector
+        return cls(statuses, step.event), empty
 
     def objection(self, view: Mapping[str, int], *, has_event: bool) -> str:
         """Say why the claim is false at a node with this `view`. Empty if it is true."""

@@ -3,6 +3,7 @@
 Many projects have a package called ``agent`` or ``simulations``, and pip lets one distribution
 overwrite the files of another. A wheel therefore holds these two packages in a private folder.
 A ``.pth`` file adds it to the path, for ``python -m`` and for type checkers.
+The wheel also gets the manual's examples, for ``gossip simulate examples``.
 An editable install does not run this step.
 """
 
@@ -15,6 +16,8 @@ PRIVATE = "gossip-agent-packages"
 """The packages of simulations/toplevel/ repeat this name, because each must work alone."""
 PATH_FILE = "zz-gossip-agent.pth"
 """These files are read in alphabetical order. Type checkers should see other projects first."""
+EXAMPLES = ("*.py", "*/*.py", "*/*.sh", "*/*.toml")
+"""Not all of docs/examples: following the manual leaves reports and a gossip key there."""
 
 
 class InstallPrivately(install_lib):
@@ -28,6 +31,11 @@ class InstallPrivately(install_lib):
         for package in ("agent", "simulations"):
             (site / package).rename(site / PRIVATE / package)
         (site / PATH_FILE).write_text(f"import gossip_agent_path\n{PRIVATE}\n")
+        for pattern in EXAMPLES:
+            for file in Path("docs/examples").glob(pattern):
+                copy = site / PRIVATE / "simulations" / file.relative_to("docs")
+                copy.parent.mkdir(parents=True, exist_ok=True)
+                copy.write_bytes(file.read_bytes())
 
 
 setup(cmdclass={"install_lib": InstallPrivately})

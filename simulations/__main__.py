@@ -15,7 +15,7 @@ PROGRAM = "python -m simulations"
 """The name in the source of help texts. `command_line` replaces it by the one that was typed."""
 COMMANDS = (
     "agents", "simulate", "campaign", "run", "planted", "fuzz", "scale", "scenario", "model", "cluster",
-    "consistency", "replay",
+    "consistency", "replay", "examples",
 )  # fmt: skip
 """Modules that add their subcommands, in the order of the help."""
 EXAMPLES = """examples:
@@ -35,6 +35,7 @@ EXAMPLES = """examples:
   python -m simulations compare                              one plan on real agents and in virtual time
   python -m simulations consistency --duration 5m            three servers on etcd under faults
   python -m simulations replay incident.rec                  run a file of 'gossip record save' again
+  python -m simulations examples                             copy the manual's plans and programs
 
 exit status: 0 when all went well, 1 when an invariant broke or a goal was missed,
 2 for bad usage, 130 when interrupted. COMMAND --help shows more of each.

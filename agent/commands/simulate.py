@@ -27,6 +27,7 @@ _EXAMPLES = {
     "fuzz": ("--inputs 10000", "Fuzz the decoders of packets, streams and files."),
     "consistency": ("--duration 5m", "Check three servers on etcd under faults."),
     "replay": ("incident.rec", "Run a flight record again, like gossip record replay."),
+    "examples": ("", "Copy the manual's example plans and programs into a new directory."),
 }
 """Arguments and a summary of each subcommand, so that help and completion load no simulator."""
 

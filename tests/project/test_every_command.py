@@ -34,6 +34,7 @@ ALONE = [
     "simulate campaign --seeds 1 --minutes 0.2",
     "simulate cluster --plan plan.json",
     "simulate compare plan.json --seeds 1",
+    "simulate examples",
     "simulate fuzz --entry packet --inputs 10",
     "simulate model --members 8",
     "simulate plan 1",

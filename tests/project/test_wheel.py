@@ -51,13 +51,14 @@ def build_our_wheel(folder):
     """Build it from the sdist, so that a file that is missing there fails the tests too."""
     source = folder / "source"
     ignored = shutil.ignore_patterns("__pycache__")
-    for package in ("agent", "gossip", "simulations"):
-        shutil.copytree(ROOT / package, source / package, ignore=ignored)
-    for name in ("pyproject.toml", "setup.py", "README.md", "LICENSE"):
+    for name in ("agent", "gossip", "simulations", "docs/examples"):
+        shutil.copytree(ROOT / name, source / name, ignore=ignored)
+    for name in ("pyproject.toml", "setup.py", "MANIFEST.in", "README.md", "LICENSE"):
         shutil.copy(ROOT / name, source)
     subprocess.run(["tar", "-xf", build("sdist", source), "-C", folder], check=True)
     unpacked = folder / f"gossip_agent-{VERSION}"
     write(unpacked, {"build/lib/agent/stale.py": ""})  # as `pip install .` of 0.4.0 leaves it
+    write(unpacked, {"docs/examples/.env": "a key"})  # as the recipe for Compose leaves it
     return build("wheel", unpacked)
 
 
@@ -168,6 +169,18 @@ def test_a_start_of_python_loads_only_one_more_module(env, wheel):
     env.unpack(wheel)
 
     assert set(env.run("python", "-c", program).split()) == {*before, "gossip_agent_path"}
+
+
+def test_the_wheel_hands_out_the_examples_and_holds_no_key(env, wheel):
+    env.unpack(wheel)
+
+    env.run("python", "-m", "agent", "simulate", "examples")
+
+    for name in ("redis/plan.toml", "redis/master.sh", "election/worker.py", "asgi_service.py"):
+        original = ROOT / "docs" / "examples" / name
+        assert (env.cwd / "examples" / name).read_text() == original.read_text()
+    assert os.access(env.cwd / "examples/redis/master.sh", os.X_OK)
+    assert not list(env.site.rglob(".env"))
 
 
 def test_a_type_checker_finds_the_simulations(env, wheel):

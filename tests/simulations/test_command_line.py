@@ -43,7 +43,9 @@ def test_the_help_of_every_command_says_what_it_does_and_shows_examples_of_it(na
         command_line().parse_args(example)
 
 
-@pytest.mark.parametrize("name", sorted(COMMANDS.keys() - {"agents", "plan", "scenarios"}))
+@pytest.mark.parametrize(
+    "name", sorted(COMMANDS.keys() - {"agents", "examples", "plan", "scenarios"})
+)
 def test_the_help_of_a_command_that_runs_for_a_while_says_how_long(name: str) -> None:
     assert re.search(r"(seconds|minutes?)\b", COMMANDS[name].epilog or "")
 
@@ -55,6 +57,12 @@ def test_examples_in_help_and_docs_parse(text: str) -> None:
     assert len(examples) > 8
     for example in examples:
         command_line().parse_args(example)
+
+
+def test_a_flag_takes_one_dash_too() -> None:
+    options = command_line(["agents"]).parse_args(["agents", "-http-port=9500"])
+
+    assert options.http_port == 9500
 
 
 def test_help_describes_the_plan_format(
@@ -144,3 +152,15 @@ def test_the_demo_loads_neither_the_simulator_nor_aiohttp():
 
     assert "simulations.local.agent" in loaded
     assert not {"aiohttp", "simulations.world.world"}.intersection(loaded)
+
+
+def test_examples_never_overwrite_an_edited_copy(tmp_path, capsys):
+    command = ["examples", str(tmp_path / "mine")]
+    plan = tmp_path / "mine" / "redis" / "plan.toml"
+    assert main(command) == 0
+    plan.write_text("edited")
+
+    assert main(command) == 1
+
+    assert plan.read_text() == "edited"
+    assert "name a new directory" in capsys.readouterr().err

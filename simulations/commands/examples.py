@@ -1,0 +1,69 @@
+"""``examples``: copy the manual's example plans and programs, for a user without a checkout."""
+
+from __future__ import annotations
+
+import shutil
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from simulations.commands.terminal import add_command, json_option, say, say_json
+
+if TYPE_CHECKING:
+    import argparse
+
+    from simulations.commands.terminal import Subparsers
+
+__all__ = ["add_to"]
+
+IN_WHEEL = Path(__file__).parents[1] / "examples"
+IN_CHECKOUT = Path(__file__).parents[2] / "docs" / "examples"
+PATTERNS = ("*.py", "*/*.py", "*/*.sh", "*/*.toml")
+"""The same files that setup.py puts into a wheel."""
+EXAMPLES = """examples:
+  python -m simulations examples                             creates the directory examples
+  python -m simulations cluster examples/redis/plan.toml     runs one of them
+"""
+
+
+def add_to(commands: Subparsers) -> None:
+    """Add the subcommand."""
+    command = add_command(
+        commands, "examples", "copy the manual's example plans and programs",
+        "Copy the plans and programs of docs/examples into a new directory, and list them.",
+        EXAMPLES, parents=[json_option()],
+    )  # fmt: skip
+    command.add_argument(
+        "directory",
+        nargs="?",
+        type=Path,
+        default=Path("examples"),
+        metavar="DIR",
+        help="the directory to create (examples)",
+    )
+    command.set_defaults(do=copy_examples)
+
+
+def copy_examples(options: argparse.Namespace) -> int:
+    """Run the command. It refuses an existing directory, which may hold the user's edits."""
+    source = IN_WHEEL if IN_WHEEL.is_dir() else IN_CHECKOUT
+    files = sorted(file for pattern in PATTERNS for file in source.glob(pattern))
+    if not files:
+        sys.stderr.write("error: this installation was built without docs/examples\n")
+        return 1
+    if options.directory.exists():
+        sys.stderr.write(f"error: {options.directory} exists: name a new directory\n")
+        return 1
+    copies = []
+    for file in files:
+        copy = options.directory / file.relative_to(source)
+        copy.parent.mkdir(parents=True, exist_ok=True)
+        shutil.copyfile(file, copy)
+        if copy.suffix == ".sh":  # plans run them directly, and not every installer keeps modes
+            copy.chmod(0o755)
+        copies.append(str(copy))
+    if options.json:
+        say_json({"files": copies})
+    else:
+        say("\n".join(copies))
+    return 0

@@ -26,6 +26,7 @@ from typing import TYPE_CHECKING, Any
 from simulations.cluster.cluster import LocalCluster, leader_of
 from simulations.cluster.datacenters import LocalDatacenters
 from simulations.cluster.demo_deployment import deployment_flags, deployment_hint
+from simulations.cluster.demo_receiver import prepare_receiver, printing_receiver
 from simulations.cluster.screen import Screen, clock, payload_text, table_of
 from simulations.commands.terminal import add_command, between
 from simulations.local.agent import STATUS
@@ -60,6 +61,7 @@ meanwhile, in another terminal:
   curl http://127.0.0.1:8500/v1/catalog/nodes
   curl -X PUT -d v2 http://127.0.0.1:8500/v1/event/fire/deploy
   gossip event -where=app=web -batch=2 deploy v2  a rollout; the version "broken" fails on node3
+  gossip notify -test                             this terminal prints the notifications
   dig @127.0.0.1 -p 8600 members.consul SRV
   kill -9 PID                                     kill an agent and watch the others detect it
 """
@@ -246,11 +248,10 @@ async def registered(agents: Sequence[LocalAgent]) -> None:
     )
 
 
-async def follow(clusters: Sequence[LocalCluster], screen: Screen, *, deploys: bool) -> None:
-    """Print membership changes and events until cancelled or all agents have exited.
-
-    `deploys` says whether the agents have the ``deploy`` handler.
-    """
+async def follow(
+    clusters: Sequence[LocalCluster], screen: Screen, options: argparse.Namespace
+) -> None:
+    """Print membership changes and events until cancelled or all agents have exited."""
     first, last = clusters[0], clusters[-1]
     pools = [(cluster.running, False) for cluster in clusters]
     pools += [(cluster.servers, True) for cluster in clusters if len(clusters) > 1]
@@ -267,20 +268,24 @@ async def follow(clusters: Sequence[LocalCluster], screen: Screen, *, deploys: b
             f"  curl {url}/v1/kv/greeting?raw\n"
             f"  curl {url}{HEALTH}?pretty\n"
         )
-    rollout = deployment_hint(first.agents[0].url, first.folder) if deploys else ""
+    rollout = "" if options.program else deployment_hint(first.agents[0].url, first.folder)
+    host, port = first.agents[0].gossip
+    inspect = (
+        "" if options.encrypt else f"  gossip inspect {host}:{port}\n"
+    )  # it would need the key
     dig = ""
     if first.dns_port:
         at = f"  dig @{first.agents[0].http[0]} -p {first.dns_port} +short"
         dig = f"{at} web.service.consul\n{at} members.consul SRV\n"
     screen.say(
         "following",
-        f"\nThe page: {first.agents[0].url}/ui/\n"
+        f"\nThe web UI: {first.agents[0].url}/ui/\n"
         "\nFollowing membership and events; Ctrl-C ends the cluster. Try, in another terminal:\n"
         f"  curl -X PUT -d v2 {first.agents[0].url}/v1/event/fire/deploy\n"
         f"{rollout}"
         f'  curl -X PUT -d \'{{"Name": "web"}}\' {first.agents[-1].url}/v1/agent/service/register\n'
         f"  curl {first.agents[0].url}/v1/health/service/web?pretty\n"
-        f"{dig}{faults}",
+        f"{dig}{inspect}{faults}",
     )
     await asyncio.gather(
         *(follow_leader(cluster, screen) for cluster in clusters if cluster.etcd),
@@ -410,6 +415,8 @@ async def run(options: argparse.Namespace, folder: Path) -> None:
         settings["arguments"].append(f"-encrypt={options.encrypt}")
     if options.program:
         settings["command"] = options.program
+    elif not options.exit:
+        settings["arguments"].append(prepare_receiver(folder))
     if options.datacenters > 1:
         await run_datacenters(options, settings, screen)
     else:
@@ -428,7 +435,9 @@ async def run_cluster(
             cluster = await stack.enter_async_context(LocalCluster(options.n, **settings))
         await show(cluster, screen)
         if not options.exit:
-            await follow([cluster], screen, deploys=not options.program)
+            if not options.program:
+                await stack.enter_async_context(printing_receiver([cluster], screen))
+            await follow([cluster], screen, options)
 
 
 async def run_datacenters(
@@ -453,7 +462,9 @@ async def run_datacenters(
             await show(cluster, screen)
         await show_wan(datacenters, screen)
         if not options.exit:
-            await follow(datacenters.clusters, screen, deploys=not options.program)
+            if not options.program:
+                await stack.enter_async_context(printing_receiver(datacenters.clusters, screen))
+            await follow(datacenters.clusters, screen, options)
 
 
 def agents(options: argparse.Namespace) -> int:

@@ -204,26 +204,6 @@ async def test_every_request_of_the_documentation_succeeds() -> None:
             assert answer.status == 200, command
 
 
-def test_make_run_prints_what_the_readme_shows() -> None:
-    (shown,) = blocks("text", section("README", "The local cluster"))
-
-    with Ports() as ports:
-        port = str(ports.take())  # released again, because the command leases it itself
-    done = subprocess.run(
-        [sys.executable, "-m", "simulations", "agents", "--http-port", port, "--exit"],
-        capture_output=True,
-        text=True,
-        timeout=100,
-        check=True,
-        cwd=ROOT,
-    )
-
-    def without_numbers(text: str) -> str:
-        return " ".join(re.sub(r"\d+", "N", text).split())
-
-    assert without_numbers(shown) in without_numbers(done.stdout)
-
-
 @pytest.mark.slow
 @pytest.mark.parametrize("command", commands("gossip ", AS_MODULE), ids=shlex.join)
 def test_every_command_of_the_documentation_has_only_flags_that_exist(command: list[str]) -> None:

@@ -1,0 +1,96 @@
+"""Types the commands of docs/tutorial.md, and compares their output with the page.
+
+A ``text`` block shows lines of the ``sh`` block before it, or else of the first terminal. Times, IDs,
+ports and pids may differ, and ``...`` stands for any text.
+"""
+
+import asyncio
+import os
+import re
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from simulations.local.process import Process
+from simulations.local.wait import eventually
+from tests.support.pages import blocks, page, section
+
+pytestmark = pytest.mark.timeout(200)
+
+START = "Start five agents"
+ON_THE_AGENTS = ("Fire an event", "Roll out a version", "Break a member")
+FAULTS = "Run a cluster under faults"
+STEP = re.compile(r"(?s)```sh\n(.*?)```(?:\s*```text\n(.*?)```)?")
+VARIES = re.compile(r"[0-9a-f-]{36}|\b\d\d(:\d\d)+|\b\d{5}\b|(?<=pid )\d+|(?<=after )[\d.]+")
+READS = ("gossip events", "gossip explain", "gossip history")
+"""These are repeated until the news has spread, because the test types faster than a reader."""
+
+
+@pytest.fixture(autouse=True)
+def terminal(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
+
+
+def shows(output, shown):
+    def plain(text):
+        return " ".join(VARIES.sub("N", text).split())
+
+    parts = re.split(r"\n|\.\.\.", shown)
+    return re.search(".*".join(re.escape(plain(part)) for part in parts), plain(output))
+
+
+async def type_in(commands):
+    done = await asyncio.to_thread(
+        subprocess.run, ["bash", "-ec", commands], capture_output=True, text=True, timeout=120
+    )
+    output = done.stdout + done.stderr
+    status = re.search(r"# exits with (\d)", commands)
+    assert done.returncode == (int(status[1]) if status else 0), commands + output
+    return output
+
+
+async def take_step(commands, shown):
+    output = await type_in(commands)
+    last = commands.splitlines()[-1]
+
+    async def read_again():
+        nonlocal output
+        output = await type_in(last)
+        return shows(output, shown)
+
+    if last.startswith(READS) and not shows(output, shown):
+        await eventually(read_again, within=30, every=1, what=lambda: f"{shown} in {output}")
+    assert shows(output, shown), output
+
+
+def test_no_section_with_commands_is_left_out():
+    covered = "".join(section("tutorial", title) for title in (START, *ON_THE_AGENTS, FAULTS))
+
+    assert blocks("sh", covered) == blocks("sh", page("tutorial"))
+
+
+async def test_the_parts_on_five_agents(tmp_path):
+    (install,) = blocks("sh", section("tutorial", START))
+    (listed,) = blocks("text", section("tutorial", START))
+    notified = blocks("text", section("tutorial", "Break a member"))[-1]
+    start = shlex.split(install.splitlines()[-1])  # test_wheel.py covers the installation
+
+    async with Process("the first terminal", start, log=tmp_path / "first") as first:
+        printed = first.log.read_text
+        await eventually(lambda: "kill -9" in printed(), within=60, what=printed)
+        assert shows(printed(), listed), printed()
+        assert "node5" in await type_in(re.search(r"gossip inspect .*", printed())[0])
+        pid = re.search(r"node5 .* pid (\d+)", printed())[1]
+        for title in ON_THE_AGENTS:
+            for commands, shown in STEP.findall(section("tutorial", title)):
+                await take_step(commands.replace("PID", pid), shown)
+        await eventually(lambda: shows(printed(), notified), within=60, what=printed)
+
+
+async def test_the_part_on_faults():
+    for commands, shown in STEP.findall(section("tutorial", FAULTS)):
+        await take_step(commands, shown)

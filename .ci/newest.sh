@@ -5,6 +5,7 @@
 #
 # Without micromamba it says so, and takes the system's python3. The sample is what depends on the
 # interpreter: a seed's history, stored records, reference counts, forks and worker processes.
+# It also covers the private names of Python, pytest and time-machine in docs/architecture.md.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -15,6 +16,12 @@ sample=(
   tests/gossip/driver/test_sync.py::test_use_after_fork_raises_with_advice
   tests/gossip/driver/test_plain_handlers.py::test_handlers_outlive_the_main_thread_and_do_not_hold_up_the_exit
   tests/simulations/fixture/test_both_kinds.py::test_a_kill_ends_eager_tasks_and_spares_visitors
+  'tests/simulations/fixture/test_both_kinds.py::test_each_pause_lasts_for_its_own_time[processes]'
+  'tests/simulations/fixture/test_plugin.py::test_a_crash_of_a_spawned_service_fails_the_test[virtual]'
+  tests/simulations/fixture/test_virtual.py::test_real_sockets_never_reach_simulated_addresses
+  tests/simulations/fixture/test_seeds.py::test_each_test_is_one_item_whose_result_says_what_was_tested
+  tests/simulations/fixture/test_clocks.py::test_clocks_follow_virtual_time_however_they_were_imported
+  tests/simulations/test_command_line.py::test_a_flag_takes_one_dash_too
   tests/simulations/test_replay_releases.py
   tests/project/test_installed.py
 )
@@ -37,7 +44,7 @@ with open("pyproject.toml", "rb") as file:
     print(*tomllib.load(file)["project"]["dependencies"], sep="\n")' | grep -v '^google-re2')
 install=("$python" -m pip install --quiet --disable-pip-version-check --no-compile --prefer-binary)
 export PIP_ROOT_USER_ACTION=ignore
-"${install[@]}" "${dependencies[@]}" uvloop hypothesis pytest pytest-asyncio pytest-timeout
+"${install[@]}" "${dependencies[@]}" uvloop anyio hypothesis pytest pytest-asyncio pytest-timeout
 "${install[@]}" --no-deps -e .
 
 (($#)) || set -- "${sample[@]}"

@@ -1,6 +1,6 @@
 """A Consul-compatible agent around a gossip member.
 
-It uses the library through `Cluster`. docs/architecture.md lists its folders by floor.
+It uses the library through `Cluster`. docs/architecture.md lists its folders by layer.
 
 PYTEST_DONT_REWRITE: without this word, pytest warns if the package was imported before it started.
 """

@@ -19,7 +19,7 @@ from tests import ROOT
 if TYPE_CHECKING:
     from pathlib import Path
 
-FLOORS = {
+LAYERS = {
     "gossip": [
         "errors arguments patterns settings wire config",
         "swim",
@@ -47,7 +47,7 @@ FLOORS = {
 }
 """The folders and loose files of each package, from the ground up. Each may import earlier ones."""
 ORDER = [
-    f"{package}.{entry}" for package, floors in FLOORS.items() for entry in " ".join(floors).split()
+    f"{package}.{entry}" for package, layers in LAYERS.items() for entry in " ".join(layers).split()
 ]
 PURE = set(ORDER[: ORDER.index("gossip.serf") + 1])
 SIMULATE = {"agent.commands.simulate"}
@@ -291,16 +291,16 @@ def test_the_rules_name_only_existing_modules() -> None:
     assert SIMULATE.union(*ONLY_IN.values()) <= set(MODULES)
 
 
-def test_every_folder_and_loose_file_has_a_floor() -> None:
-    assert {entry_of(module) for module in MODULES} - set(FLOORS) == set(ORDER)
+def test_every_folder_and_loose_file_has_a_layer() -> None:
+    assert {entry_of(module) for module in MODULES} - set(LAYERS) == set(ORDER)
 
 
 def test_the_map_shows_the_same_order() -> None:
     page = (ROOT / "docs" / "architecture.md").read_text()
     rows = re.findall(r"^\| \d \| (.+?) \|", page, re.MULTILINE)
-    floors = [floor for floors in FLOORS.values() for floor in reversed(floors)]
+    layers = [layer for layers in LAYERS.values() for layer in reversed(layers)]
 
-    assert [" ".join(re.findall(r"`(\w+)(?:/|\.py)`", row)) for row in rows] == floors
+    assert [" ".join(re.findall(r"`(\w+)(?:/|\.py)`", row)) for row in rows] == layers
 
 
 def test_the_agent_does_not_reach_into_the_core() -> None:

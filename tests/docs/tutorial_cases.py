@@ -25,6 +25,8 @@ ON_THE_AGENTS = ("Fire an event", "Roll out a version", "Break a member")
 FAULTS = "Run a cluster under faults"
 STEP = re.compile(r"(?s)```sh\n(.*?)```(?:\s*```text\n(.*?)```)?")
 VARIES = re.compile(r"[0-9a-f-]{36}|\b\d\d(:\d\d)+|\b\d{5}\b|(?<=pid )\d+|(?<=after )[\d.]+")
+CAUSE = re.compile(r"its process ended|Start it again.*")
+"""An agent that only hears of the failure may not know these, as the page says."""
 READS = ("gossip events", "gossip explain", "gossip history")
 """These are repeated until the news has spread, because the test types faster than a reader."""
 
@@ -39,7 +41,7 @@ def shows(output, shown):
     def plain(text):
         return " ".join(VARIES.sub("N", text).split())
 
-    parts = re.split(r"\n|\.\.\.", shown)
+    parts = re.split(r"\n|\.\.\.", CAUSE.sub("...", shown))
     return re.search(".*".join(re.escape(plain(part)) for part in parts), plain(output))
 
 

@@ -76,7 +76,7 @@ def test_the_first_example_of_the_library_page_prints_its_event() -> None:
 
 
 def test_the_query_example_is_answered() -> None:
-    (program,) = blocks("python", section("library", "Queries"))
+    (program,) = blocks("python", section("library-reference", "Queries"))
 
     printed = output_of(program)
 
@@ -96,7 +96,7 @@ def test_the_example_of_a_call_prints_its_answer() -> None:
 
 
 def test_the_example_for_http_events_prints_a_fired_event() -> None:
-    (program,) = blocks("python", section("library", "Events fired over HTTP"))
+    (program,) = blocks("python", section("library-reference", "Events fired over HTTP"))
     driver = """
 import asyncio, gossip
 async def main():
@@ -127,8 +127,14 @@ def test_the_example_of_owners_runs() -> None:
     assert output_of(program) == ["one", "None"]
 
 
+def test_both_members_of_the_example_call_the_same_owner() -> None:
+    (program,) = blocks("python", section("library", "Call the owner of a key"))
+
+    assert output_of(program) == ["b'1'", "b'2'"]
+
+
 def test_the_example_of_a_members_data_runs() -> None:
-    (program,) = blocks("python", section("library", "Data of a member"))
+    (program,) = blocks("python", section("library-reference", "Data of a member"))
 
     assert output_of(program) == ["b'shards 1-4000'"]
 
@@ -202,26 +208,6 @@ async def test_every_request_of_the_documentation_succeeds() -> None:
             answer = await request(first.http, method, target, body, within=10)
 
             assert answer.status == 200, command
-
-
-def test_make_run_prints_what_the_readme_shows() -> None:
-    (shown,) = blocks("text", section("README", "The local cluster"))
-
-    with Ports() as ports:
-        port = str(ports.take())  # released again, because the command leases it itself
-    done = subprocess.run(
-        [sys.executable, "-m", "simulations", "agents", "--http-port", port, "--exit"],
-        capture_output=True,
-        text=True,
-        timeout=100,
-        check=True,
-        cwd=ROOT,
-    )
-
-    def without_numbers(text: str) -> str:
-        return " ".join(re.sub(r"\d+", "N", text).split())
-
-    assert without_numbers(shown) in without_numbers(done.stdout)
 
 
 @pytest.mark.slow

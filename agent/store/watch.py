@@ -1,13 +1,14 @@
 """Blocking queries: one index per topic, and the queries that wait for it to grow.
 
-A write assigns its index to every topic that it may have changed, and wakes only their waiters. The
-`MAX_TOPICS` most recently changed topics are remembered. All others report the index of the last
+A write assigns its index to every topic that it may have changed, and wakes only their waiters. Up to
+`MAX_TOPICS` recently changed topics are remembered. All others report the index of the last
 evicted topic, so indexes never decrease. At worst, one query returns without news.
 """
 
 from __future__ import annotations
 
 from collections import Counter
+from itertools import islice
 from typing import TYPE_CHECKING, NamedTuple
 
 from gossip.system.waiters import Waiters
@@ -29,6 +30,9 @@ __all__ = [
 
 MAX_TOPICS = 65536
 """Topics whose own index is remembered, about 200 bytes each."""
+EVICTED_SHARE = 1 / 256
+"""The share of topics that is evicted together. To find its first key, a dict scans the slots of
+all keys deleted since its last resize, which is too slow to do at each write."""
 
 
 class Topic(NamedTuple):
@@ -84,8 +88,12 @@ class Watch:
             self._topics.pop(topic, None)  # to the end of the order
             self._topics[topic] = index
             self.wake(topic)
-        while len(self._topics) > MAX_TOPICS:
-            self._floor = max(self._floor, self._topics.pop(next(iter(self._topics))))
+        if (excess := len(self._topics) - MAX_TOPICS) > 0:
+            self._evict(excess + int(MAX_TOPICS * EVICTED_SHARE))
+
+    def _evict(self, count: int) -> None:
+        for topic in list(islice(self._topics, count)):
+            self._floor = max(self._floor, self._topics.pop(topic))
             self.forgotten += 1
 
     def wake(self, topic: Topic) -> None:

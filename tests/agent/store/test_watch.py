@@ -37,6 +37,18 @@ def test_excess_topics_are_evicted_oldest_first_and_no_index_falls(
     assert watch.forgotten == 1
 
 
+def test_a_full_table_evicts_in_batches_and_lowers_no_index(monkeypatch) -> None:
+    monkeypatch.setattr(watch_module, "MAX_TOPICS", 1024)
+    watch = Watch()
+    topics = {index: Topic("node", str(index)) for index in range(1, 1024 + 11)}
+    forgotten = set()
+    for index, topic in topics.items():
+        watch.changed([topic], index)
+        forgotten.add(watch.forgotten)
+    assert forgotten == {0, 5, 10}
+    assert all(watch.index(topic) == max(index, 10) for index, topic in topics.items())
+
+
 async def test_a_wait_ends_with_a_change_of_its_topic_above_its_index() -> None:
     watch = Watch()
     watch.changed([A], 5)

@@ -59,9 +59,9 @@ class _Errors(logging.Handler):
 class _Process:
     """One run of an agent. It starts and stops in the daemon's order, but has no listeners."""
 
-    def __init__(self, config: AgentConfig) -> None:
+    def __init__(self, config: AgentConfig, reap_timeout: float) -> None:
         node_id = str(uuid.uuid5(uuid.NAMESPACE_DNS, config.node_name))
-        pool = config.gossip_config(node_id, reconnect_timeout=REAP_TIMEOUT)
+        pool = config.gossip_config(node_id, reconnect_timeout=reap_timeout)
         self.agent = Agent(config, node_id, pool=pool)
         self.monitor = Monitor(self.agent)
 
@@ -90,6 +90,8 @@ class Fleet:
     Attributes:
         inbox: what the receiver got.
         clock_errors: seconds by which the wall clock of each machine is ahead.
+        settings: further fields of `AgentConfig`, for the agents that start from now on.
+        reap_timeout: their reconnect timeout.
     """
 
     def __init__(self, loop: VirtualLoop, record: Record, folder: Path) -> None:
@@ -97,6 +99,9 @@ class Fleet:
         self.record = record
         self.inbox: list[Message] = []
         self.clock_errors: dict[str, float] = defaultdict(float)
+        # The flight recorder costs time, and a seed repeats the run anyway.
+        self.settings: dict[str, Any] = {"record_size": 0}
+        self.reap_timeout = REAP_TIMEOUT
         self._running: dict[str, _Process] = {}
         self._new_folders = (folder / str(number) for number in count())
         self._folders = {name: next(self._new_folders) for name in record.plan.names}
@@ -106,6 +111,10 @@ class Fleet:
     def now(self) -> float:
         """Virtual seconds since the start."""
         return self.loop.time() - START
+
+    def monitor(self, name: str) -> Monitor:
+        """Return the monitor of a running agent, which also leads to the agent."""
+        return self._running[name].monitor
 
     def note(self, action: str) -> None:
         """Add a line to the story."""
@@ -196,11 +205,11 @@ class Fleet:
             server=name == plan.server,
             bootstrap=name == plan.server,
             expect_back=EXPECT_BACK if plan.expects_back else 0.0,
-            record_size=0,  # the flight recorder costs time, and a seed repeats the run anyway
             retry_join=tuple(self._ips[one] for one in plan.names),
             notify=(Receiver(f"http://{self._ips[RECEIVER]}:{RECEIVER_PORT}/hook", Format.JSON),),
+            **self.settings,
         )
-        process = _Process(config)
+        process = _Process(config, self.reap_timeout)
         self._running[name] = process
         self.loop.machines[name].on_kill(process.close)
         process.monitor.incidents.listeners.append(partial(self._note_incident, name))

@@ -56,8 +56,11 @@ __all__ = [
     "AGENT",
     "FAILED_SHARE_MAX",
     "MEMBERS_MAX",
+    "PORT",
     "PROBE_TIMEOUT",
     "SEED",
+    "TAGS",
+    "VERSIONS",
     "Crowd",
     "push_pull",
 ]
@@ -77,8 +80,8 @@ GOSSIP_INTERVAL = 1 / 15
 PACKET_SIZE = 1350
 
 _IP_PKTINFO, _IP_UDP_HEADERS = 8, 28
-_VERSIONS = bytes((1, 5, 2, 2, 5, 4))
-_TAGS = {
+VERSIONS = bytes((1, 5, 2, 2, 5, 4))
+TAGS = {
     "role": "node",
     "dc": "dc1",
     "segment": "",
@@ -107,14 +110,14 @@ def _name_at(address: bytes) -> str:
 
 
 def _meta(number: int) -> bytes:
-    return encode_tags(_TAGS | {"id": str(uuid.uuid5(uuid.NAMESPACE_DNS, _name(number)))})
+    return encode_tags(TAGS | {"id": str(uuid.uuid5(uuid.NAMESPACE_DNS, _name(number)))})
 
 
 @cache
 def _failures(failed: int) -> list[tuple[Failure, int]]:
     """Return so many failures of an hour ago, each with its checksum."""
     failures = (
-        Failure(_name(n), 1, 3600, 1, True, _address(n), PORT, _meta(n), _VERSIONS)  # noqa: FBT003
+        Failure(_name(n), 1, 3600, 1, True, _address(n), PORT, _meta(n), VERSIONS)  # noqa: FBT003
         for n in range(FIRST_FAILED, FIRST_FAILED + failed)
     )
     return [(failure, Entry.received(failure, 0.0).checksum) for failure in failures]
@@ -132,7 +135,7 @@ def push_pull(
     With `ours`, all have the mark of our members.
     """
     nodes = [
-        PushPullNode(_name(n), _address(n), PORT, _meta(n), 1, NodeState.ALIVE, _VERSIONS)
+        PushPullNode(_name(n), _address(n), PORT, _meta(n), 1, NodeState.ALIVE, VERSIONS)
         for n in numbers
     ]
     serf = StateSync(2, {node.name: 1 for node in nodes}, [], 1, [], 1)
@@ -217,7 +220,7 @@ class Crowd:
     def add(self) -> int:
         """Gossip that a new member has joined, and return its number."""
         n = next(self._newcomers)
-        self._news.append(Alive(1, _name(n), _address(n), PORT, _meta(n), _VERSIONS).encode())
+        self._news.append(Alive(1, _name(n), _address(n), PORT, _meta(n), VERSIONS).encode())
         return n
 
     def fail(self, numbers: Iterable[int]) -> None:
@@ -253,7 +256,7 @@ class Crowd:
         """Return the state of a member that knows the agent, by a record too old to refute."""
         if not self._periodic:
             host, port = socket.inet_aton(self.agent[0]), self.agent[1]
-            agent = PushPullNode(AGENT, host, port, b"", 0, NodeState.ALIVE, _VERSIONS)
+            agent = PushPullNode(AGENT, host, port, b"", 0, NodeState.ALIVE, VERSIONS)
             self._periodic = await asyncio.to_thread(
                 push_pull, range(self.size), agent, failed=self.failed
             )

@@ -3,33 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-import gc
-import logging
-import sys
 from functools import partial
-from types import ModuleType
 
 from gossip import Cluster, Config
 from gossip.serf.node import Node
+from tests.support.memory import objects_of
 from tests.support.virtual_time import in_virtual_time
 
 ROUND = 30
 """Events between two kills."""
-
-
-def objects_of(root: object) -> int:
-    """Count the objects that `root` keeps alive, without the loop, the simulator and modules."""
-    seen = {id(vars(module)) for module in list(sys.modules.values()) if module}
-    shared = (type, ModuleType, asyncio.AbstractEventLoop, logging.Logger)
-    waiting, count = [root], 0
-    while waiting:
-        one = waiting.pop()
-        simulated = type(one).__module__.startswith("simulations")
-        if id(one) not in seen and not isinstance(one, shared) and not simulated:
-            seen.add(id(one))
-            count += 1
-            waiting += gc.get_referents(one)
-    return count
 
 
 def test_memory_levels_off_once_the_histories_are_full(monkeypatch) -> None:
@@ -59,7 +41,7 @@ def test_memory_levels_off_once_the_histories_are_full(monkeypatch) -> None:
                 await asyncio.sleep(1)
                 if number == 5:
                     await victim.close()
-            counts.append(objects_of(watched))
+            counts.append(len(objects_of(watched)))
         await sender.close()
         await watched.close()
         return counts

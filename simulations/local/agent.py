@@ -215,6 +215,8 @@ def our_agent(
     arguments: Sequence[str] = (),
     watch: Callable[[float, bytes], None] | None = None,
     fork: bool = False,
+    host: str = HOST,
+    namespace: int | None = None,
 ) -> LocalAgent:
     """Describe a gossip-agent on free ports, without starting it. A server bootstraps itself."""
     role = ["-server", "-bootstrap", f"-server-port={ports.take()}"] if server else []
@@ -228,4 +230,6 @@ def our_agent(
         arguments=[*role, *arguments],
         watch=watch,
         fork=fork,
+        host=host,
+        namespace=namespace,
     )

@@ -40,6 +40,7 @@ class SerfAgent:
         log_level: str = "debug",
         arguments: Sequence[str] = (),
         watch: Callable[[float, bytes], None] | None = None,
+        namespace: int | None = None,
     ) -> None:
         """Describe the agent without starting it.
 
@@ -48,7 +49,8 @@ class SerfAgent:
         or ``local``. `arguments` go to ``serf agent``.
 
         The log is ``NAME.log`` in `folder`. At level ``debug`` it includes memberlist's failed
-        probes and push/pulls. See `Process` for `watch`.
+        probes and push/pulls. See `Process` for `watch` and `namespace`, in which `host` may be
+        any of its addresses.
         """
         self.name = name
         self.gossip = (host, port)
@@ -69,7 +71,9 @@ class SerfAgent:
             command.append(f"-encrypt={encrypt}")
         if keyring is not None:
             command.append(f"-keyring-file={keyring}")
-        self.process = Process(name, command, log=folder / f"{name}.log", watch=watch)
+        self.process = Process(
+            name, command, log=folder / f"{name}.log", watch=watch, namespace=namespace
+        )
         self.events: list[Record] = []
 
     async def __aenter__(self) -> Self:

@@ -23,13 +23,14 @@ from pathlib import Path
 
 from simulations.local.namespace import isolate
 
-__all__ = ["RELAY_DEVICE", "TUN", "Machine", "Router", "private_mounts"]
+__all__ = ["GATEWAY", "RELAY_DEVICE", "TUN", "Machine", "Router", "private_mounts"]
 
 RELAY_DEVICE = "faults0"
 TUN = "/dev/net/tun"
 """The device from which the relay reads packets."""
 MAX_MACHINES = 250 * 250
-_GATEWAY = "10.77.255.254"
+GATEWAY = "10.77.255.254"
+"""The address from which the router itself reaches a machine."""
 _NETWORK = "10.77.0.0/16"
 _RELAY_TABLE = "77"
 _RELAY_RULE = f"not iif {RELAY_DEVICE} to {_NETWORK} lookup {_RELAY_TABLE} priority 1000"
@@ -123,8 +124,8 @@ class Machine:
                 f"link add eth0 type veth peer name m{number} netns /proc/{os.getpid()}/fd/{outside}",
                 f"addr add {self.address}/32 dev eth0",
                 "link set eth0 up",
-                f"route add {_GATEWAY} dev eth0",
-                f"route add default via {_GATEWAY}",
+                f"route add {GATEWAY} dev eth0",
+                f"route add default via {GATEWAY}",
                 inside=self,
             )
         except OSError:
@@ -133,7 +134,7 @@ class Machine:
         finally:
             os.close(outside)
         _ip(
-            f"addr add {_GATEWAY}/32 dev m{number}",
+            f"addr add {GATEWAY}/32 dev m{number}",
             f"link set m{number} up",
             f"route add {self.address} dev m{number}",
         )

@@ -85,3 +85,5 @@ class Figure(Group):
     """A measurement on pools of one system."""
 
     measure: Callable[[Lab, str], Awaitable[Samples]]
+    machines: bool = False
+    """Whether it needs a network namespace for each agent. It then runs only on request."""

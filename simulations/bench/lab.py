@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 
     from simulations.bench.traffic import Traffic, TrafficCounter
+    from simulations.cluster.network.machines import Machine, Router
 
 __all__ = ["Lab", "Pool"]
 
@@ -62,6 +63,8 @@ class Lab:
     """Whether Serf agents keep a snapshot, from which they rejoin after a restart."""
     by_rpc: bool = False
     """Whether our agent and that release run as `RpcParticipant`, without `arguments`."""
+    router: Router | None = None
+    """Connects machines. None unless a figure needs them."""
 
     def read_traffic(self, receivers: Iterable[Participant] | None = None) -> Traffic | None:
         """Return the traffic so far, or None without a counter. `receivers` filters UDP."""
@@ -72,18 +75,31 @@ class Lab:
 
     @contextlib.asynccontextmanager
     async def pool(
-        self, system: str, *, size: int | None = None, joined: bool = True, beside: str = ""
+        self,
+        system: str,
+        *,
+        size: int | None = None,
+        joined: bool = True,
+        beside: str = "",
+        machines: bool = False,
     ) -> AsyncIterator[Pool]:
         """Start agents of kind `system`. If `joined`, join them and let the pool settle.
 
         `size` overrides the lab's size. If `beside` is given, odd-numbered agents are of that kind.
+        With `machines`, each Serf agent or `AgentParticipant` gets a network namespace of its own.
         """
         participants: list[Participant] = []
-        with Ports() as ports, tempfile.TemporaryDirectory(prefix="gossip-bench-") as folder:
+        with (
+            Ports() as ports,
+            tempfile.TemporaryDirectory(prefix="gossip-bench-") as folder,
+            contextlib.ExitStack() as stack,
+        ):
             try:
                 for number in range(1, (size or self.size) + 1):
                     kind = beside if beside and number % 2 else system
-                    participant = self._participant(kind, f"{kind}-{number}", ports, Path(folder))
+                    name = f"{kind}-{number}"
+                    machine = await self._machine(stack) if machines else None
+                    participant = self._participant(kind, name, ports, Path(folder), machine)
                     participants.append(participant)
                     if self.traffic:
                         self.traffic.add_port(participant.gossip[1])
@@ -99,14 +115,21 @@ class Lab:
             finally:
                 await asyncio.gather(*(participant.close() for participant in participants))
 
-    def _participant(self, kind: str, name: str, ports: Ports, folder: Path) -> Participant:
+    async def _machine(self, stack: contextlib.ExitStack) -> Machine:
+        if self.router is None:
+            raise OSError("this figure needs network namespaces, which were refused")
+        return stack.enter_context(contextlib.closing(await self.router.new_machine()))
+
+    def _participant(
+        self, kind: str, name: str, ports: Ports, folder: Path, machine: Machine | None
+    ) -> Participant:
         if kind in {"agent", RELEASE}:
             command = self.release if kind == RELEASE else DEFAULT_COMMAND
             if self.by_rpc:
                 return RpcParticipant(name, ports, folder, command)
-            return AgentParticipant(name, ports, folder, command, self.arguments)
-        if kind == "serf" and self.snapshots:
-            return SerfParticipant(name, ports, folder, snapshot=True)
+            return AgentParticipant(name, ports, folder, command, self.arguments, machine=machine)
+        if kind == "serf":
+            return SerfParticipant(name, ports, folder, snapshot=self.snapshots, machine=machine)
         return SYSTEMS[kind](name, ports, folder)
 
 

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
     from pathlib import Path
 
+    from simulations.cluster.network.machines import Machine
     from simulations.local.ports import Ports
     from simulations.peers.rpc import Record
 
@@ -71,7 +72,15 @@ class Participant(ABC):
 class SerfParticipant(Participant):
     """A genuine Serf agent, driven through its RPC."""
 
-    def __init__(self, name: str, ports: Ports, folder: Path, *, snapshot: bool = False) -> None:
+    def __init__(
+        self,
+        name: str,
+        ports: Ports,
+        folder: Path,
+        *,
+        snapshot: bool = False,
+        machine: Machine | None = None,
+    ) -> None:
         self.news = NewsFeed(log_news)
         self._agent = SerfAgent(
             name,
@@ -81,6 +90,8 @@ class SerfParticipant(Participant):
             log_level="info",
             arguments=[f"-snapshot={folder / name}.snapshot"] if snapshot else [],
             watch=self.news.watch,
+            host=machine.address if machine else HOST,
+            namespace=machine.namespace if machine else None,
         )
         self.name, self.gossip, self.process = name, self._agent.gossip, self._agent.process
 
@@ -164,6 +175,8 @@ class AgentParticipant(HttpParticipant):
         folder: Path,
         command: Sequence[str] = DEFAULT_COMMAND,
         arguments: Sequence[str] = OBSERVED,
+        *,
+        machine: Machine | None = None,
     ) -> None:
         news = NewsFeed(log_news)
         agent = our_agent(
@@ -174,6 +187,8 @@ class AgentParticipant(HttpParticipant):
             command=command,
             arguments=arguments,
             watch=news.watch,
+            host=machine.address if machine else HOST,
+            namespace=machine.namespace if machine else None,
         )
         super().__init__(agent, news)
 

@@ -24,6 +24,7 @@ from simulations.bench.options import chosen
 from simulations.bench.participant import RELEASE, SYSTEMS
 from simulations.bench.report import Report
 from simulations.bench.traffic import TrafficCounter
+from simulations.cluster.network.machines import Router
 from simulations.local.namespace import isolate
 from simulations.peers import find_peer
 
@@ -36,6 +37,7 @@ EXAMPLES = """examples:
   python -m simulations.bench.peers -n 10                            everything, against Serf
   python -m simulations.bench.peers -n 30 -figures event,burst       two figures
   python -m simulations.bench.peers -figures start,idle -systems serf,consul,agent
+  python -m simulations.bench.peers -figures power,cut -systems serf,agent
   python -m simulations.bench.peers -figures event -systems release,agent -release 6367c54
   python -m simulations.bench.peers -small                           30 agents as users run them
   python -m simulations.bench.peers -small -systems release,agent -rounds 1
@@ -81,7 +83,9 @@ def parse_with(
     parser.add_argument(
         "-figures",
         "--figures",
-        default=",".join(name for name in figures if name != "small"),
+        default=",".join(
+            name for name, one in figures.items() if name != "small" and not one.machines
+        ),
         metavar="A,B",
         help=f"any of {', '.join(figures)} (default %(default)s)",
     )
@@ -134,6 +138,7 @@ async def compare(
     release: Sequence[str],
     *,
     isolated: bool,
+    router: Router | None = None,
 ) -> Report:
     """Measure the selected figures on the selected systems."""
     report = Report(
@@ -155,6 +160,7 @@ async def compare(
     with counter as traffic:
         lab = Lab(options.n, options.seconds, options.trials, to_stderr, traffic, release=release)
         lab.by_rpc = options.rpc
+        lab.router = router
         turn = 0
         for number in range(1, options.rounds + 1):
             for name in options.figures:
@@ -182,12 +188,16 @@ def run(options: argparse.Namespace, figures: Mapping[str, Figure]) -> int:
         for system in options.systems:
             if system in {"serf", "consul"}:
                 find_peer(system)
-        isolated = isolate()
+        needs_machines = any(figures[name].machines for name in options.figures)
+        router = Router.open() if needs_machines else None
+        isolated = router is not None or isolate()
         if not isolated:
             to_stderr("no private network namespace: packets are not counted\n")
         started = time.monotonic()
         with installed(options) as release:
-            report = asyncio.run(compare(options, figures, release, isolated=isolated))
+            report = asyncio.run(
+                compare(options, figures, release, isolated=isolated, router=router)
+            )
         to_stderr(f"measured in {time.monotonic() - started:.0f} s")
         return report
 

@@ -1,4 +1,4 @@
-"""Every figure that can be measured, one per module, in the order of the report.
+"""Every figure that can be measured, in the order of the report.
 
 A figure must not know how its samples are reported.
 """
@@ -12,6 +12,7 @@ from simulations.bench.figures import (
     join,
     leave,
     mixed,
+    outage,
     pause,
     rate,
     restart,
@@ -27,4 +28,4 @@ FIGURES: dict[str, Figure] = {
     for module in (
         start, restart, idle, join, event, rate, watch, burst, leave, detect, pause, mixed, small,
     )
-}  # fmt: skip
+} | {figure.name: figure for figure in (outage.POWER, outage.CUT)}  # fmt: skip

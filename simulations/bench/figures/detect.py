@@ -11,7 +11,7 @@ from simulations.bench.figure import Figure, Goal, Quantity, Samples
 from simulations.bench.news import Kind
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Callable, Sequence
 
     from simulations.bench.lab import Lab, Pool
     from simulations.bench.participant import Participant
@@ -37,11 +37,18 @@ async def measure(lab: Lab, system: str) -> Samples:
 
 
 async def kill(
-    pool: Pool, victim: Participant, observers: Sequence[Participant]
+    pool: Pool,
+    victim: Participant,
+    observers: Sequence[Participant],
+    before: Callable[[Participant], None] = lambda _: None,
 ) -> tuple[float, float]:
-    """Kill an agent. Return the seconds until the first and the last observer report it failed."""
+    """Kill an agent. Return the seconds until the first and the last observer report it failed.
+
+    `before` is called with the victim just before the signal.
+    """
     await asyncio.sleep(random.random())  # or the last verdict would fix the phase of this kill
     at = time.monotonic()
+    before(victim)
     await victim.process.kill()
 
     def announced() -> bool:

@@ -29,6 +29,8 @@ TRAFFIC_WINDOW = 3.0
 NEWS_WITHIN = 10.0
 REPEATS = 3
 """Repetitions per round of a push/pull or a member list."""
+EXCHANGES = 3
+"""Samples of CPU time in each repetition of a push/pull. Single ones differ by half."""
 WATCHERS, CHANGES, JOINERS = 20, 5, 30
 BATCH = 10
 """Members in a batch of a rollout. It is fixed, so the number of batches grows with the pool."""
@@ -169,9 +171,9 @@ async def _server(subject: Subject) -> Samples:
 async def _push_pull(subject: Subject) -> Samples:
     state = await subject.crowd.periodic_state()
     before = subject.crowd.fetched
-    cpu = await subject.cost(subject.crowd.exchange(state))
+    cpu = [await subject.cost(subject.crowd.exchange(state)) for _ in range(EXCHANGES)]
     return {
-        "cpu": [cpu],
+        "cpu": cpu,
         **_fetched(subject, before),
         **await _paused(subject, subject.crowd.exchange(state)),
     }

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 PROGRAM = "python -m simulations.bench.page"
 STORED = "docs/performance.json"
 EXAMPLES = f"""examples:
-  {PROGRAM}                    everything, about 15 minutes on two idle cores
+  {PROGRAM}                    everything, about 18 minutes on two idle cores
   {PROGRAM} -parts dns,crowd   measure two parts again, and keep the others
   {PROGRAM} -write             only write pages and plots from {STORED}
 
@@ -73,7 +73,7 @@ def measure(names: Sequence[str], path: Path, *, quick: bool) -> list[str]:
                 results.add(name, PARTS[name].measure(quick=quick), time.monotonic() - started)
                 if PARTS[name].separate:
                     results.parts[name]["conditions"] = current
-            except RuntimeError as error:
+            except (RuntimeError, OSError, ValueError) as error:
                 errors.append(f"{name}: {error}; its output is above")
             results.save(path)
     return errors

@@ -44,6 +44,8 @@ class Part:
 
         Raises:
             RuntimeError: the command failed or hung.
+            OSError: it could not be started.
+            ValueError: its output is not JSON.
         """
         module, *arguments = f"{self.command} {self.quick if quick else ''} -format json".split()
         command = [*python_module(f"simulations.bench.{module}"), *arguments, "-systems"]
@@ -70,30 +72,44 @@ class Part:
         return samples
 
 
-_ALL, _GOSSIP, _API = "node,agent,serf,consul", "node,agent,serf", "agent,consul"
+_ALL = "node,agent,release,serf,consul"
+_GOSSIP = "node,agent,serf"
+_API = "agent,consul"
+_RELEASE = "-release 1e675d8"
 PARTS = {
-    "start": Part("events -figures start -trials 3", _ALL, "-trials 1"),
-    "idle": Part("events -figures idle -seconds 30", _ALL, "-seconds 5", together=True),
+    # A machine's speed drifts by more than two releases differ. So they start in turns, and their
+    # pools are observed at the same time.
+    "start": Part(f"events -figures start -n 3 -rounds 4 {_RELEASE}", _ALL, "-rounds 1"),
+    "idle": Part(f"events -figures idle -seconds 30 {_RELEASE}", _ALL, "-seconds 5", together=True),
     "spread": Part("events -figures spread -seconds 12", _GOSSIP, "-seconds 4"),
     "receipts": Part("events -figures receipts -seconds 6", "agent,serf", "-seconds 2"),
-    "lone": Part("events -figures lone -seconds 10", _GOSSIP, "-seconds 4"),
+    "lone": Part(
+        f"events -figures lone -seconds 10 -trials 3 {_RELEASE}",
+        f"{_GOSSIP},release",
+        "-seconds 4 -trials 1",
+        together=True,
+    ),
     "loss": Part("events -figures loss10,loss -seconds 8", _GOSSIP, "-seconds 2"),
     "burst": Part("peers -figures burst -rpc -trials 2", _GOSSIP, "-trials 1"),
     "return": Part("events -figures return -missed 2000", "agent,serf"),
     "detect": Part(
         "peers -figures detect -rpc -n 20 -trials 7", _GOSSIP, "-trials 3", together=True
     ),
+    "power": Part("peers -figures power -n 20 -trials 5", "agent,serf", "-trials 1", together=True),
+    "cut": Part("peers -figures cut -n 9 -trials 6", "agent,serf", "-trials 1", together=True),
     "http": Part(
-        "http -cases members,health,fire,kv-get,kv-put,wake-health -rounds 3", _API, "-rounds 1"
+        "http -cases members,health,fire,kv-get,kv-put,wake-health -rounds 3",
+        _API,
+        "-rounds 1",
     ),
+    # On servers of its own, so that its many events do not weigh on the other requests.
+    "https": Part("http -cases fire-https -nodes 4 -rounds 3 -seconds 0.5", _API, "-rounds 1"),
     "dns": Part("dns -cases server,client,server-many", _API, "-rounds 1"),
     "blocking": Part("blocking -cases kv,close", _API),
     "crowd": Part("crowd -n 1000 -figures join,pushpull,list,seed", _API),
+    "exchange": Part("crowd -n 5000 -figures pushpull", _API),
     "rollout": Part(
-        "crowd -n 100,1000 -figures rollout -release 1e675d8 -rounds 3",
-        "agent,release",
-        "-rounds 1",
-        separate=True,
+        f"crowd -n 100,1000 -figures rollout {_RELEASE}", "agent,release", separate=True
     ),
     "servers": Part(
         "servers -cases write-leader-1,write-leader-32,consistent-follower-32,kill-etcd,kill-leader"

@@ -39,16 +39,19 @@ class Row:
 
 @dataclass(frozen=True)
 class Table:
-    """Rows with one column for each system."""
+    """Rows with one column for each system. `ratio` adds the first divided by the second."""
 
     head: str
     systems: tuple[str, ...]
     rows: tuple[Row, ...]
+    ratio: bool = False
 
 
 _GOSSIP, _API = ("node", "agent", "serf"), ("agent", "consul")
 _MEMORY = Row("resident memory, MiB", "idle", "idle.rss")
 _CPU = Row("CPU, ms per minute", "idle", "idle.cpu", 1000)
+_START = Row("from its start to its first answer, ms", "start", "start.start", 1000)
+_LONE = Row("CPU per event at a receiver among 12, ms", "lone", "lone.cpu")
 SPREAD = Row("an event reaches all of 30 members, ms", "spread", "spread.all")
 _DETECT = Row("all of up to 20 members announce a killed process, s", "detect", "detect.all")
 PER_CPU = tuple(
@@ -57,6 +60,7 @@ PER_CPU = tuple(
         ("list the members", "http", "members"),
         ("ten instances with their checks", "http", "health"),
         ("fire an event", "http", "fire"),
+        ("fire an event over HTTPS", "https", "fire-https"),
         ("read a key", "http", "kv-get"),
         ("write a key, synced to disk", "http", "kv-put"),
         ("DNS: one service", "dns", "server"),
@@ -71,14 +75,26 @@ _MEMBER = (
     Row("UDP packets sent per second", "idle", "idle.packets"),
     Row("UDP bytes sent per second", "idle", "idle.bytes"),
     Row("TCP bytes sent per second", "idle", "idle.tcp"),
-    Row("from its start to its first answer, ms", "start", "start.start", 1000),
+    _START,
 )
 _NEWS = (
     SPREAD,
     Row("the sender has receipts from all 30, ms", "receipts", "receipts.all", without=("node",)),
     _DETECT,
-    Row("CPU per event at a receiver among 12, ms", "lone", "lone.cpu"),
+    _LONE,
     Row("packets per event and member among 12", "lone", "lone.packets"),
+)
+_UPGRADE = (
+    replace(_CPU, label="idle CPU, ms per minute"),
+    _MEMORY,
+    _START,
+    Row("CPU of that start, ms", "start", "start.cpu", 1000),
+    _LONE,
+)
+_OUTAGES = (
+    Row("all of up to 20 members announce a machine without power, s", "power", "power.all"),
+    Row("healed partitions that caused a false failure, %", "cut", "cut.cuts"),
+    Row("false failures, summed over all members and partitions", "cut", "cut.false"),
 )
 _STRESS = (
     Row("10 % loss: p99 of delivery, ms", "loss", "loss10.p99"),
@@ -105,11 +121,14 @@ _CROWD = tuple(
         ("resident memory, MiB", "join", "later"),
         ("CPU of its join, ms", "join", "cpu"),
         ("UDP sent after its join, kB per second", "join", "bytes"),
-        ("CPU of an exchange of the whole state, ms", "pushpull", "cpu"),
         ("CPU of the member list after a change, ms", "list", "cpu"),
         ("longest pause during its join, ms", "join", "pause"),
         ("longest pause while 30 join through it, ms", "seed", "pause"),
     )
+)
+_EXCHANGE = (
+    Row("among 1,000 members, ms", "crowd", "pushpull at 1000.cpu"),
+    Row("among 5,000 members, ms", "exchange", "pushpull at 5000.cpu"),
 )
 _ROLLOUT = tuple(
     Row(f"{size:,} members: {label}", "rollout", f"rollout at {size}.{quantity}")
@@ -143,11 +162,14 @@ _HEADLINES = (
 )
 TABLES = {
     "member": Table("an idle member among ten", (*_GOSSIP, "consul"), _MEMBER),
+    "upgrade": Table("with default settings", ("agent", "release"), _UPGRADE, ratio=True),
     "news": Table("in a healthy pool", _GOSSIP, _NEWS),
     "stress": Table("under stress", _GOSSIP, _STRESS),
+    "outages": Table("in an outage", ("agent", "serf"), _OUTAGES),
     "requests": Table("answers per CPU second", _API, PER_CPU),
     "waiting": Table("blocking queries", _API, _WAITING),
     "crowd": Table("a client among 1,000 members", _API, _CROWD),
+    "exchange": Table("CPU of an exchange of the whole state", _API, _EXCHANGE, ratio=True),
     "rollout": Table("`gossip event -batch=10`", ("agent", "release"), _ROLLOUT),
     "servers": Table("three servers", _API, (*_SERVERS, _ETCD)),
     "headlines": Table("on one machine", _GOSSIP, _HEADLINES),

@@ -86,7 +86,13 @@ def _table(table: Table, results: Results) -> str:
             one: _median(row, one, results) for one in table.systems if one not in row.without
         }
         lines.append([row.label, *(_cell(row, system, values) for system in table.systems)])
-    text = "\n".join(markdown_table([table.head, *(NAMES[one] for one in table.systems)], lines))
+        if table.ratio:
+            ours, theirs = values.values()
+            lines[-1].append(f"{ours / theirs:.2f}" if theirs > 0 else "-")
+    head = [table.head, *(NAMES[one] for one in table.systems)]
+    if table.ratio:
+        head.append("ratio")
+    text = "\n".join(markdown_table(head, lines))
     part = results.parts[table.rows[0].part]
     if own := part.get("conditions"):
         text += (

@@ -70,6 +70,19 @@ def test_our_figure_is_bold_where_it_is_behind(stored):
     assert "s | 1 | **never** | 2 |" in table
 
 
+def test_a_ratio_divides_our_median_by_the_other(stored):
+    stored.add("exchange", {"pushpull at 5000.cpu": {"agent": [1, 210, 900], "consul": [200]}}, 1)
+
+    assert "ms | 210 | 200 | 1.05 |" in updated(MARKED.format("exchange"), stored)
+
+
+def test_a_part_with_unreadable_output_does_not_stop_the_next(run, tmp_path):
+    silent = "import sys; 'receipts' in sys.argv and sys.exit(); "
+
+    assert run("receipts,spread", silent + report("spread", "all", node=[7])) == 1
+    assert Results.read(tmp_path / command.STORED).samples("spread", "spread.all", "node") == [7]
+
+
 @pytest.mark.slow
 def test_a_measured_part_reaches_both_pages_and_the_plots(run, tmp_path):
     program = report("spread", "all", node=[7], agent=[41, 42, None], serf=[1234])

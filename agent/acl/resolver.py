@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from dataclasses import dataclass
 from hmac import compare_digest
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
@@ -63,8 +62,7 @@ class Grant(NamedTuple):
     management: bool = False
 
 
-@dataclass(slots=True, frozen=True)
-class _Cached:
+class _Cached(NamedTuple):
     outcome: Grant | str  # a string is the reason for refusal
     expires_at: float
 

@@ -7,8 +7,7 @@ them would look protected.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator, Mapping
@@ -202,8 +201,7 @@ _DISABLED = frozenset(
 """Keys that disable a feature this agent lacks. Setting them to true causes no warning."""
 
 
-@dataclass(frozen=True, slots=True)
-class Refusal:
+class Refusal(NamedTuple):
     """Why a value is refused.
 
     Attributes:

@@ -9,8 +9,7 @@ Other user events and queries pass immediately. All subscribers see the same rec
 from __future__ import annotations
 
 import asyncio
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
 from gossip.api.subscriptions import Subscription
 from gossip.events import (
@@ -57,8 +56,7 @@ MEMBER_KINDS: Mapping[type[MemberEvent], str] = {
 _MERGED: tuple[type[Emitted], ...] = (*MEMBER_KINDS, OldFailure, UserEvent, QueryReceived)
 
 
-@dataclass(slots=True, frozen=True)
-class MemberChange:
+class MemberChange(NamedTuple):
     """One kind of change and the members it affected."""
 
     kind: type[MemberEvent]

@@ -18,7 +18,7 @@ from __future__ import annotations
 import json
 import struct
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 from agent.config.blocks import MAX_BODY
 from gossip.errors import WireError
@@ -102,8 +102,7 @@ class Answer:
     lines: AsyncGenerator[str] | None = None
 
 
-@dataclass(slots=True, frozen=True)
-class Challenge:
+class Challenge(NamedTuple):
     """The request was not processed, and must be sent again with this challenge."""
 
     value: str

@@ -8,7 +8,7 @@ the write, the new change has a higher version and stays pending.
 from __future__ import annotations
 
 import enum
-from dataclasses import dataclass
+from typing import NamedTuple
 
 from gossip.system.waiters import Waiters
 
@@ -28,8 +28,7 @@ class Kind(enum.Enum):
     CHECK = enum.auto()
 
 
-@dataclass(slots=True, frozen=True)
-class LocalChange:
+class LocalChange(NamedTuple):
     """A changed service or check.
 
     Later changes have a higher `version`. `urgent` is False if only a check's output changed.

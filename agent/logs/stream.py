@@ -13,8 +13,7 @@ import json
 import logging
 import time
 from collections import deque
-from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from gossip.api.subscriptions import Subscription
 
@@ -41,8 +40,7 @@ _NAMES = {
 }
 
 
-@dataclass(slots=True, frozen=True)
-class LogEntry:
+class LogEntry(NamedTuple):
     """A log record, formatted as one line with secrets redacted.
 
     Attributes:

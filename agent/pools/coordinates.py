@@ -8,7 +8,7 @@ coordinates sent over HTTP.
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from gossip.events import MemberStatus
 
@@ -28,8 +28,7 @@ class NodeCoordinate:
     coordinate: Coordinate
 
 
-@dataclass(slots=True, frozen=True)
-class DatacenterCoordinates:
+class DatacenterCoordinates(NamedTuple):
     """The coordinates of one datacenter's servers.
 
     `area` is ``wan`` or ``lan``. Distances are meaningful only within one area.

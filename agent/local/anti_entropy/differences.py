@@ -5,9 +5,9 @@ The serfHealth check and the ``consul`` service are skipped: the leader maintain
 
 from __future__ import annotations
 
-from dataclasses import dataclass, fields
+from dataclasses import fields
 from operator import attrgetter
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from agent.local.changes import Kind
 from agent.model.definitions import CONSUL_SERVICE
@@ -37,8 +37,7 @@ _check = _owned_fields(CheckEntry)
 _check_but_output = _owned_fields(CheckEntry, "output")
 
 
-@dataclass(slots=True, frozen=True)
-class Difference:
+class Difference(NamedTuple):
     """A service or check that is missing from the catalog, left over in it, or different.
 
     `output_only` marks a check that differs only in its output.

@@ -128,7 +128,7 @@ class Lab:
             if self.by_rpc:
                 return RpcParticipant(name, ports, folder, command)
             return AgentParticipant(name, ports, folder, command, self.arguments, machine=machine)
-        if kind == "serf":
+        if kind == "serf" and (self.snapshots or machine):
             return SerfParticipant(name, ports, folder, snapshot=self.snapshots, machine=machine)
         return SYSTEMS[kind](name, ports, folder)
 

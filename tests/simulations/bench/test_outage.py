@@ -25,7 +25,7 @@ def test_only_new_failures_within_a_side_are_false():
     assert false_failures(side, since=2) == 1
 
 
-@pytest.mark.slow
+@pytest.mark.system
 def test_a_machine_without_power_is_announced_only_after_the_suspicion():
     require_machines()
     flags = ["-n=3", "-trials=1", "-figures=power", "-systems=agent", "-format=json"]

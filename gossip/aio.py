@@ -855,7 +855,9 @@ class Cluster(PoolInsight):
             )
         payload = checked_payload("event payload", payload)
         if not self.has_joined and (self.joiner.misses_seeds or self.rejoining):
-            self.joiner.log.warning("retaining before the join, so an older event may win name=%r", name)
+            self.joiner.log.warning(
+                "retaining before the join, so an older event may win name=%r", name
+            )
         await self.keeper.up_to_date()
         with self.keeper.room_for(name, payload, EventSelector()):
             sent = await self.firing.begin(name, payload, coalesce=coalesce, large=large)

@@ -18,7 +18,12 @@ from agent.durations import parse_duration
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-__all__ = ["DnsConfig", "is_dns_key", "is_domain", "parse_ttl"]
+__all__ = ["MAX_UDP", "PLAIN_UDP", "DnsConfig", "is_dns_key", "is_domain", "parse_ttl"]
+
+PLAIN_UDP = 512
+"""Bytes in a UDP response that every client accepts, even without EDNS."""
+MAX_UDP = 65_507
+"""Bytes in the largest UDP datagram over IPv4."""
 
 
 def _soa(name: str, default: int, text: str) -> Any:
@@ -44,6 +49,10 @@ class DnsConfig:
     service_ttl: Mapping[str, str] = setting(
         {}, 'TTL by service, such as `{"web": "30s", "db*": "10s", "*": "5s"}`. The longest wins.'
     )
+    # The default is high for clients that do not retry over TCP, such as HAProxy.
+    max_udp_size: int = setting(
+        MAX_UDP, "Most bytes in a response over UDP, whatever size the client offers. At least 512."
+    )
     udp_answer_limit: int = setting(3, "Most records in an answer of 512 bytes.")
     a_record_limit: int = setting(0, "Most A or AAAA records in any answer. 0 means no limit.")
     enable_truncate: bool | None = setting(
@@ -63,6 +72,11 @@ class DnsConfig:
     def may_be_stale(self) -> bool:
         """Whether stale answers are allowed."""
         return self.allow_stale and self.max_stale > 0
+
+    @property
+    def udp_size(self) -> int:
+        """`max_udp_size`, or the nearest size that DNS allows."""
+        return min(max(self.max_udp_size, PLAIN_UDP), MAX_UDP)
 
     def ttl_of(self, service: str) -> float:
         """Return the TTL of a service, given in lower case."""

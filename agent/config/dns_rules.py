@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from agent.config.addresses import UNIX, bind_problem
-from agent.config.dns import is_domain, parse_ttl
+from agent.config.dns import MAX_UDP, PLAIN_UDP, is_domain, parse_ttl
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -16,10 +16,16 @@ __all__ = ["dns_warnings"]
 
 
 def dns_warnings(config: UncheckedConfig) -> Iterator[str]:
-    """Yield a warning for each setting of the DNS interface that is ignored."""
+    """Yield a warning for each setting of the DNS interface that is ignored or adjusted."""
     if config.ports.dns < 0:
         return
-    for key, text in config.dns_config.service_ttl.items():
+    settings = config.dns_config
+    if settings.udp_size != settings.max_udp_size:
+        yield (
+            f"dns_config.max_udp_size: {settings.max_udp_size} is not between {PLAIN_UDP} and"
+            f" {MAX_UDP}; using {settings.udp_size}"
+        )
+    for key, text in settings.service_ttl.items():
         if parse_ttl(text) is None:
             yield f'dns_config.service_ttl: {key!r} is ignored: {text!r} is not a duration such as "5s"'
     for key, domain in (("domain", config.domain), ("alt_domain", config.alt_domain)):

@@ -13,17 +13,17 @@ from dns.name import Name
 from dns.rdataclass import RdataClass
 from dns.rdatatype import RdataType
 
+from agent.config.dns import MAX_UDP, PLAIN_UDP
+
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from dns.edns import Option
 
-__all__ = ["HEADER", "PLAIN_UDP", "Query", "parse_query"]
+__all__ = ["HEADER", "Query", "parse_query"]
 
 HEADER = struct.Struct(">6H")
 """The ID, the flags, and the number of entries in each of the four sections."""
-PLAIN_UDP, MAX_UDP = 512, 65_507
-"""Bytes in an answer over UDP: without EDNS, and with it (the largest datagram)."""
 
 _DO = int(EDNSFlag.DO)
 _MAX_LABEL = 63

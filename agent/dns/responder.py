@@ -15,7 +15,8 @@ from dns.rdatatype import RdataType
 from dns.rdtypes.ANY.OPT import OPT
 from dns.renderer import ADDITIONAL, ANSWER, AUTHORITY, Renderer
 
-from agent.dns.queries import HEADER, PLAIN_UDP, Query, parse_query
+from agent.config.dns import PLAIN_UDP
+from agent.dns.queries import HEADER, Query, parse_query
 from agent.dns.records import Record, record
 from agent.dns.sources import Sources
 from agent.dns.zone import SLICE, Outcome, Question, Zone
@@ -79,10 +80,13 @@ class Responder:
             rcode = Rcode.NOTIMP if flags & _OPCODE else Rcode.FORMERR
             answer = HEADER.pack(id_, flags | rcode, 0, 0, 0, 0)
         else:
+            settings = self._agent.config.dns_config
+            if query.payload > settings.udp_size:
+                query = query._replace(payload=settings.udp_size)
             size = MAX_TCP if tcp else query.payload
             most = size // _SMALLEST_RECORD
             if size == PLAIN_UDP:
-                most = min(max(self._agent.config.dns_config.udp_answer_limit, 1), most)
+                most = min(max(settings.udp_answer_limit, 1), most)
             outcome = _refusal(query) or await self._zone.answer(
                 Question(query.name, query.type, most)
             )

@@ -182,6 +182,23 @@ async def test_answers_are_trimmed_to_what_the_client_takes(ask):
     assert len((await ask(WEB)).answer) == 5
 
 
+async def test_max_udp_size_limits_responses_over_udp_only(ask):
+    bodies = [instance(f"{n:050}", f"10.0.0.{n}") for n in range(1, 51)]
+    await asyncio.gather(*(register(ask.agent, body) for body in bodies))
+    large = f"{WEB} SRV +ignore +bufsize=8192"
+    whole = await ask(large)
+    assert len(whole.answer) == 50
+    assert whole.size > 4096
+
+    for setting, least, most in (1232, 1100, 1232), (0, 300, 512):
+        ask.configure(max_udp_size=setting)
+        reply = await ask(large)
+        assert least <= reply.size <= most
+        assert "tc" in reply.flags
+        assert (await ask(f"{WEB} SRV +ignore +bufsize=600")).size <= 600
+        assert len((await ask(f"{WEB} SRV +tcp")).answer) == 50
+
+
 async def test_members_are_found_in_a_pool_without_servers():
     config = Config.lan("Plain", bind="127.0.0.1", port=0, tags={"Role": "web"}, **FAST)
     async with running("client", pool=HASTY) as client, serving(client) as ask:

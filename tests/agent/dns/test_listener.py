@@ -195,3 +195,11 @@ def test_settings_are_read_and_bad_ones_only_warn():
     causes = ["node_ttl: 5 is not", 'mean "only_passing"', "'soon'", "'a b'", '"localhost"']
     for warning, cause in zip(config.warnings(), causes, strict=True):
         assert cause in warning
+
+
+@pytest.mark.parametrize(("given", "used"), [(0, 512), (512, 512), (1232, 1232), (65_535, 65_507)])
+def test_an_impossible_udp_size_is_replaced_with_a_warning(given, used):
+    config = parse(["-dev", "-node=a", f"-hcl=dns_config {{ max_udp_size = {given} }}"])
+
+    assert config.dns_config.udp_size == used
+    assert any(f"using {used}" in warning for warning in config.warnings()) == (given != used)

@@ -253,7 +253,7 @@ async def test_the_unit_starts_with_a_key_that_others_cannot_read(start, tmp_pat
         "STATE_DIRECTORY": f"/var/lib/{service['StateDirectory']}",
     }
     config, state, sockets = tmp_path / "config", tmp_path / "state", tmp_path / "sockets"
-    _, create_key, _ = blocks("sh", section("deployment", "systemd"))
+    _, create_key, _ = blocks("sh", section("systemd", "Install"))
     for theirs, ours in {
         folders["CONFIGURATION_DIRECTORY"]: shlex.quote(str(config)),
         f"-g {service['Group']}": f"-g {usable_id(user)}",

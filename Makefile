@@ -24,7 +24,7 @@ HTTP_PORT ?= 8500
 BENCH  ?= -n 10
 
 .DEFAULT_GOAL = help
-.PHONY: help run lint check test test-system lowest newest bench performance simulate pictures clean
+.PHONY: help run lint check test test-system test-systemd lowest newest bench performance simulate pictures clean
 
 help:  ## This list
 	@echo "usage: make TARGET"
@@ -65,6 +65,9 @@ test-system: $(BROWSER)  ## All other tests: the slow ones, and those with peers
 	@$(MAKE) --no-print-directory -s $(CACHED)
 	$(TESTS) -n 6 --tier=system $(PYTEST)
 
+test-systemd: $(READY)  ## Follow docs/systemd.md in two Debian containers; needs root, debootstrap and systemd-nspawn
+	@MIRROR="$(MIRROR)" tests/docs/systemd/run.sh $(PY) .systemd $(PYTEST)
+
 lowest: | $(VENV)/bin/pip  ## Test with the lowest allowed versions of the dependencies
 	@$(NEW_PIP)
 	@$(PY) .ci/lowest.py
@@ -85,7 +88,7 @@ pictures: $(BROWSER)  ## Take the manual's pictures again; needs Chromium and Re
 	@$(PY) -m tests.docs.pictures
 
 clean:  ## Remove the environment, caches and reports
-	rm -rf $(VENV) .venv-lowest .venv-newest .run reports tests/clients/node_modules .mypy_cache .pytest_cache .ruff_cache .hypothesis *.egg-info
+	rm -rf $(VENV) .venv-lowest .venv-newest .run .systemd reports tests/clients/node_modules .mypy_cache .pytest_cache .ruff_cache .hypothesis *.egg-info
 
 # Debian ships ensurepip separately, in python3-venv.
 $(VENV)/bin/pip:

@@ -1,0 +1,215 @@
+"""Follows docs/systemd.md on two machines with real systemd. `make test-systemd` runs this file.
+
+The tests are the steps of one story, as the page's sections are, so each needs those before it.
+"""
+
+import json
+import os
+import shutil
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+
+from tests.docs.systemd.machines import CHECKOUT, Machine, host
+from tests.support.pages import ROOT, blocks, page, section
+
+pytestmark = [pytest.mark.system, pytest.mark.timeout(900)]
+
+WEB_SERVICE = """
+[Service]
+DynamicUser=yes
+RuntimeDirectory=web
+ExecStartPre=grep -qv broken /srv/web/version
+ExecStartPre=cp /srv/web/version /run/web/running
+ExecStart=sleep infinity
+
+[Install]
+WantedBy=multi-user.target
+"""
+"""The reader's own service. It shows the version with which it started."""
+RUNNING = "cat /run/web/running"
+BOTH_ALIVE = "test $(gossip members | grep -c alive) = 2"
+MAIN_PID = "systemctl show --value --property=MainPID gossip-agent"
+
+
+def steps(heading):
+    return blocks("sh", section("systemd", heading))
+
+
+def copy_checkout(target):
+    listed = host("git", "-C", ROOT, "ls-files", "--cached", "--others", "--exclude-standard")
+    for name in listed.splitlines():
+        if (ROOT / name).is_file():
+            (target / name).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(ROOT / name, target / name)
+
+
+@pytest.fixture(scope="module")
+def machines(tmp_path_factory):
+    cache = Path(os.environ["GOSSIP_SYSTEMD_CACHE"])
+    machines = [Machine(name, tmp_path_factory.getbasetemp() / name) for name in ("web-1", "web-2")]
+    host("ip", "link", "add", "web-1", "type", "veth", "peer", "name", "web-2")
+    with ExitStack() as stack:
+        for number, machine in enumerate(machines, 1):
+            name = machine.name
+            host("ip", "netns", "add", name)
+            host("ip", "link", "set", name, "netns", name)
+            host("ip", "-n", name, "address", "add", f"10.0.0.{number}/24", "dev", name)
+            host("ip", "-n", name, "link", "set", name, "up")
+            host("ip", "-n", name, "link", "set", "lo", "up")
+            host("cp", "--archive", "--reflink=auto", cache / "debian", machine.root)
+            (machine.root / "etc/hostname").write_text(f"{name}\n")
+            (machine.root / "etc/machine-id").write_text(f"{number:032}\n")
+            (machine.root / "etc/resolv.conf").write_text("")
+            (machine.root / "etc/systemd/system/web.service").write_text(WEB_SERVICE)
+            copy_checkout(machine.root / CHECKOUT)
+            stack.enter_context(machine.booted(cache / "wheels"))
+        yield machines
+
+
+def handle(machine, command, status=0):
+    """Run a command as an event handler, and return what the sender sees."""
+    settings = {"event_handlers": [f"user:try={command}"]}
+    (machine.root / "etc/gossip-agent/try.json").write_text(json.dumps(settings))
+    machine.run("gossip reload")
+    return machine.run(f"gossip event -member={machine.name} -handled -wait=1m try v1", status)
+
+
+def test_the_installed_agents_form_a_pool(machines):
+    one, two = machines
+    install, create_key, start = steps("Install")
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(lambda machine: machine.run(install), machines))
+    for machine in machines:
+        machine.run(create_key)
+    key = "etc/gossip-agent/encrypt.hcl"
+    (two.root / key).write_text((one.root / key).read_text())
+
+    for machine in machines:
+        machine.run(start)
+
+    one.until(BOTH_ALIVE)
+    assert "Gossip: true" in one.run("journalctl -u gossip-agent")
+
+
+def test_a_reload_applies_valid_files_only(machines):
+    one, two = machines
+    (reload,) = steps("Reload")
+    process = one.run(MAIN_PID)
+    for machine in machines:
+        machine.run(reload)
+    one.until("test $(gossip members -detailed | grep -c app=web) = 2")
+
+    one.run("echo 'tags {' >/etc/gossip-agent/rack.hcl; systemctl reload gossip-agent")
+    one.until("journalctl -u gossip-agent | grep rack.hcl")
+    assert "rack.hcl" in one.run("gossip reload", status=1)
+
+    one.run("echo 'rack = \"r7\" }' >>/etc/gossip-agent/rack.hcl; systemctl reload gossip-agent")
+    two.until("gossip members -detailed | grep rack=r7")
+    assert one.run(MAIN_PID) == process
+
+
+def test_the_handler_of_the_guides_can_write_its_file(machines):
+    one, _ = machines
+
+    handle(one, "cat >installed-version")
+
+    assert one.run("cat /var/lib/gossip-agent/installed-version") == "v1\n"
+
+
+@pytest.mark.parametrize(
+    ("command", "error"),
+    [
+        ("touch /srv/version", "Read-only file system"),
+        ("systemctl restart web.service", "Interactive authentication required"),
+        ("sudo true", 'The "no new privileges" flag is set'),
+    ],
+)
+def test_a_handler_without_rights_fails_as_documented(machines, command, error):
+    assert error in handle(machines[0], command, status=2)
+    assert f"`{error}`" in page("systemd")
+
+
+def test_a_rollout_restarts_the_service(machines):
+    one, _ = machines
+    grant, roll_out = steps("Let a handler deploy")
+    for machine in machines:
+        machine.run(grant)
+        machine.run("echo v1 >/srv/web/version; systemctl enable --now web")
+    one.until(BOTH_ALIVE)
+
+    one.run(roll_out)
+
+    assert [machine.run(RUNNING) for machine in machines] == ["v2\n", "v2\n"]
+
+
+@pytest.mark.parametrize(
+    ("version", "error"), [("../v3", "not a version"), ("broken", "web.service")]
+)
+def test_a_bad_version_stops_the_rollout(machines, version, error):
+    one, two = machines
+    _, roll_out = steps("Let a handler deploy")
+
+    assert error in one.run(roll_out.replace("v2", version), status=2)
+
+    assert two.run(RUNNING) == "v2\n"
+
+
+def test_a_rebooted_machine_returns_with_its_version(machines):
+    one, two = machines
+    grant, reboot = steps("Let a handler reboot")
+    for machine in machines:
+        machine.run(grant)
+
+    one.run(reboot)
+
+    assert (one.boots, two.boots) == (1, 2)
+    assert two.run(RUNNING) == "v2\n"
+    assert "v2" in one.run("gossip receipts -member=web-2 deploy")
+    assert "stopped exit=0" in two.run("journalctl -u gossip-agent --boot=-1 --lines=15")
+
+
+@pytest.mark.parametrize(
+    ("command", "error"),
+    [
+        ("touch /srv/version", "Read-only file system"),
+        ("systemctl stop web.service", "Interactive authentication required"),
+        ("systemctl restart systemd-journald.service", "Interactive authentication required"),
+        ("systemd-run true", "Interactive authentication required"),
+    ],
+)
+def test_the_grants_allow_nothing_else(machines, command, error):
+    assert error in handle(machines[1], command, status=2)
+
+
+def test_a_deployment_during_a_shutdown_runs_after_the_boot(machines):
+    one, two = machines
+    two.run("systemctl stop gossip-agent")
+    one.run("gossip event -where=app=web -handled -wait=1m deploy v3")
+
+    two.run("systemctl start gossip-reboot.timer")
+
+    two.until(f"{RUNNING} | grep v3")
+    one.until("gossip receipts deploy")
+
+
+def test_systemd_restarts_a_crashed_agent(machines):
+    _, two = machines
+
+    two.run("systemctl kill --kill-whom=main --signal=KILL gossip-agent")
+
+    two.until("systemctl show --property=NRestarts gossip-agent | grep =1")
+    two.until(BOTH_ALIVE)
+
+
+def test_a_retired_machine_stays_out(machines):
+    one, two = machines
+    (retire,) = steps("Retire a machine")
+
+    two.run(retire)
+
+    two.until("systemctl is-active gossip-agent | grep -x inactive")
+    one.until("gossip members | grep 'web-2.*left'")
+    assert two.run("systemctl is-enabled gossip-agent", status=1) == "disabled\n"

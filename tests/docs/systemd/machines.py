@@ -1,0 +1,144 @@
+"""Debian containers that boot systemd under systemd-nspawn."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import signal
+import subprocess
+import threading
+import time
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+CHECKOUT = "root/checkout"
+ENVIRONMENT = {
+    "PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
+    "PIP_NO_INDEX": "1",
+    "PIP_FIND_LINKS": "/wheels",
+}
+REBOOT = 133
+"""The exit status by which `systemd-nspawn --keep-unit` asks to be started again."""
+PATIENCE = 120
+
+
+def host(*command: str | Path) -> str:
+    """Run a command outside the containers, and return its output."""
+    return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout
+
+
+class Machine:
+    """A container in the network namespace of the same name."""
+
+    def __init__(self, name: str, root: Path) -> None:
+        self.name = name
+        self.root = root
+        self.boots = 0
+        self._nspawn: subprocess.Popen[bytes] | None = None
+
+    @contextmanager
+    def booted(self, wheels: Path) -> Iterator[None]:
+        """Keep the machine running, through its reboots, and then shut it down."""
+        supervisor = threading.Thread(target=self._supervise, args=(wheels,))
+        supervisor.start()
+        try:
+            self.until("systemctl is-active multi-user.target")
+            yield
+        finally:
+            while supervisor.is_alive():
+                if self._nspawn is not None:
+                    # The first signal shuts the container down, and the second kills it.
+                    self._nspawn.send_signal(signal.SIGTERM)
+                supervisor.join(PATIENCE)
+
+    def run(self, script: str, status: int = 0) -> str:
+        """Run shell commands as root in the checkout, and return their output."""
+        found, output = self._attempt(script)
+        print(f"{self.name}# {script.strip()}\n{output}")  # pytest shows it after a failure
+        assert found == status, output
+        return output
+
+    def until(self, script: str) -> None:
+        """Repeat shell commands until they succeed."""
+        deadline = time.monotonic() + PATIENCE
+        while True:
+            status, output = self._attempt(script)
+            if status == 0:
+                return
+            assert time.monotonic() < deadline, f"{self.name}: {script}\n{output}"
+            time.sleep(0.5)
+
+    def _attempt(self, script: str) -> tuple[int | None, str]:
+        init = self._init()
+        if not init:
+            return None, f"not running; see {self.root}.console"
+        enter = ["nsenter", f"--target={init}", "--all", "--root"]
+        done = subprocess.run(
+            [*enter, "sh", "-ec", f"cd /{CHECKOUT}\n{script}"],
+            env=ENVIRONMENT,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            check=False,
+        )
+        return done.returncode, done.stdout
+
+    def _init(self) -> str:
+        """Return the process ID of the container's systemd, or "" while there is none."""
+        if self._nspawn is None or self._nspawn.returncode is not None:
+            return ""
+        command = ["pgrep", "--exact", f"--parent={self._nspawn.pid}", "systemd"]
+        return subprocess.run(command, capture_output=True, text=True, check=False).stdout.strip()
+
+    def _supervise(self, wheels: Path) -> None:
+        nspawn = [
+            "systemd-nspawn",
+            "--boot",
+            f"--directory={self.root}",
+            f"--network-namespace-path=/run/netns/{self.name}",
+            f"--bind-ro={wheels}:/wheels",
+            "--resolv-conf=off",
+            "--link-journal=no",
+            # With these two, the host need not run systemd.
+            "--register=no",
+            "--keep-unit",
+        ]
+        status = REBOOT
+        while status == REBOOT:
+            with _cgroups(self.name) as join, Path(f"{self.root}.console").open("ab") as console:
+                self.boots += 1
+                self._nspawn = subprocess.Popen(
+                    ["sh", "-ec", f'{join}exec "$@"', "sh", *nspawn],
+                    stdin=subprocess.DEVNULL,
+                    stdout=console,
+                    stderr=console,
+                )
+                status = self._nspawn.wait()
+
+
+@contextmanager
+def _cgroups(name: str) -> Iterator[str]:
+    """Make temporary cgroups below ours, and yield the shell commands that join them.
+
+    systemd-nspawn takes over the cgroup in which it starts, so it must not share one.
+    """
+    top = Path("/sys/fs/cgroup")
+    if (top / "cgroup.procs").exists():
+        hierarchies = {"": top}
+    else:
+        hierarchies = {"": top / "unified", "name=systemd": top / "systemd"}
+    with ExitStack() as stack:
+        join = ""
+        for line in Path("/proc/self/cgroup").read_text().splitlines():
+            _, controllers, ours = line.split(":", 2)
+            if controllers in hierarchies and hierarchies[controllers].exists():
+                group = hierarchies[controllers] / ours.lstrip("/") / f"gossip-{os.getpid()}-{name}"
+                group.mkdir()
+                stack.callback(host, "find", group, "-type", "d", "-delete")
+                join += f"echo $$ >{shlex.quote(str(group))}/cgroup.procs\n"
+        yield join

@@ -435,7 +435,9 @@ async def test_no_endpoint_changes_state_for_another_network(
     one: TestAgent, path: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("agent.http.app.remote_ip", lambda _request: "192.0.2.1")
-    answer = await one.put(path + "x" if path.endswith("/") else path)
+    route = next(route for route in ROUTES if route.path == path and route.writes)
+    method = "DELETE" if route.methods is Methods.DELETE else "PUT"
+    answer = await one.ask(method, path + "x" if path.endswith("/") else path)
     assert answer.status == 403
     assert "http_config.allow_write_http_from" in answer.text
     assert (await one.get("/v1/agent/members")).status == 200

@@ -54,7 +54,7 @@ async def test_only_the_addresses_in_the_output_count(printed):
         ("cat", "printed nothing"),
         ("echo None", "exec=echo ...: the command printed no IP address"),
         ("echo 127.0.0.2; echo bad >&2; exit 3", "exited with code 3: bad"),
-        ("no-such-program", "not found"),
+        ("/no/such/program", "not found"),
         ("kill -9 $$", "killed by signal 9"),
         ("yes 127.0.0.2", "printed more than 1048576 bytes"),
         ("yes >&2", "printed more than 1048576 bytes"),

@@ -214,6 +214,7 @@ SHOWS_THE_TIME = {
     "agent.process.watchdog": {"clock_gettime"},  # CLOCK_BOOTTIME, which is monotonic
     "agent.commands.tls": {"now"},
     "agent.tls.contexts": {"now"},
+    "agent.tls.https": {"now"},
     "agent.commands.members": {"strftime"},  # timestamps of -watch
     "agent.commands.support.moments": {"now"},  # whether a timestamp is of today
     "agent.commands.top.frames": {"time"},  # the age of a change

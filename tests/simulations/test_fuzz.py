@@ -22,6 +22,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 INPUTS = 50_000
+HALVES = [pytest.param(INPUTS // 2, seed, marks=pytest.mark.slow) for seed in (1, 2)]
+"""In one piece, the costliest target takes 30 s of CPU, which is minutes beside the other workers."""
 QUERIES = (
     b"index=5&wait=300ms", b"wait=1h30m&stale", b"consistent=&dc=east", b"index=18446744073709551615",
     b"name=a%2Fb%20c&node=w.*&tag=%ff", b"a=1&a=2&&=&pretty", b"index=007&wait=-1.5s", "é=ü".encode(),
@@ -39,13 +41,14 @@ def query(data: bytes) -> bool:
 ENTRIES = [*targets(), Target("query", QUERIES, query)]
 
 
-@pytest.mark.parametrize("inputs", [3_000, pytest.param(INPUTS, marks=pytest.mark.slow)])
+@pytest.mark.parametrize(("inputs", "seed"), [(3_000, 1), *HALVES])
 @pytest.mark.parametrize(
     "target", ENTRIES, ids=[f"f{rule}_{target.name}" for rule, target in enumerate(ENTRIES, 1)]
 )
-def test_g03_no_input_causes_an_exception_stall_or_memory_growth(target: Target, inputs) -> None:
-    report = fuzz(target, inputs)
+def test_g03_no_input_causes_an_exception_stall_or_memory_growth(target, inputs, seed) -> None:
+    report = fuzz(target, inputs, seed)
 
+    assert report.growth <= fuzzing.MAX_GROWTH // 2
     assert report.findings == []
     assert report.inputs == inputs
     assert inputs // 10 < report.refused < inputs, "all refused, or none: nothing was tried"

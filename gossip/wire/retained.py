@@ -153,7 +153,7 @@ def _event_from(row: object) -> RetainedEvent:
                 selector=selector,
                 is_rollout=is_rollout,
                 origin=decode_text(origin, b"Origin"),
-                fired_at=fired_at,
+                fired_at=abs(fired_at),  # -0.0 would be stored as 0.0, which has another checksum
                 forgotten=int(forgotten),
             )
             if not excess_of(event.name, payload, selector):

@@ -112,6 +112,7 @@ class Keeper:
         self._joined: set[str] = set()  # since the last `_welcome`
         self._jobs: dict[str, asyncio.Task[None]] = {}
         self._fetches: dict[str, asyncio.Task[None]] = {}
+        self._differing = ""  # a member that showed another digest, until a comparison succeeds
         self._tasks = Tasks(log)
         self._context: Context | None = None  # set while the cluster runs
         self._spreader: Spreading | None = None
@@ -170,9 +171,13 @@ class Keeper:
             else:
                 self._run_once(self._decide)
         elif summary.digest and (summary.pool, summary.digest) != self._opening()[:2]:
+            self._differing = summary.sender
             self._begin_fetch(summary.sender)
-        elif self.table.digest and abs(self._machine.wall() - self._home.seen_at) > SEEN_INTERVAL:
-            self._save()
+        elif self.table.digest:
+            if summary.digest:
+                self._differing = ""
+            if abs(self._machine.wall() - self._home.seen_at) > SEEN_INTERVAL:
+                self._save()
 
     # Changing the table
 
@@ -265,7 +270,8 @@ class Keeper:
                     await asyncio.wait(self._fetches.values())
         except TimeoutError:
             return False
-        return True
+        differing = self._cluster.member(self._differing)  # the fetch may have given up
+        return differing is None or differing.status is not MemberStatus.ALIVE
 
     def newest(self, name: str, services: Iterable[Service]) -> RetainedEvent | None:
         """Return the newest event of a name that selects this member."""
@@ -351,6 +357,7 @@ class Keeper:
         """Try several times: the push/pull that ends a partition comes from a "failed" member."""
         for pause in PAUSES:
             if await self._spreading().compare_with(member) is not False:
+                self._differing = ""
                 return
             self._stats["retained_fetches_failed"] += 1
             await asyncio.sleep(pause)

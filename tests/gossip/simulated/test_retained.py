@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from gossip import Cluster, Config, LimitError, UserEvent
+from gossip import AskError, Cluster, Config, LimitError, UserEvent
 from gossip.api.handlers.ids import part_id
 from gossip.consul_events import EVENT_PREFIX, FiredEvent, encode_event
 from gossip.wire.retained import EventSelector, RetainedEvent
@@ -268,6 +268,22 @@ async def test_nothing_is_fired_beyond_the_limits(gossip_cluster, tmp_path):
     assert len(await diskless.retained()) == 256
     assert fleet.ran["diskless"] == ["v2"]
     assert b"payload" not in (fleet.folder / "diskless.retained").read_bytes()
+
+
+async def test_a_member_that_cannot_fetch_is_not_up_to_date(gossip_cluster, tmp_path, monkeypatch):
+    async def unanswered(*_):
+        raise AskError("no answer")
+
+    fleet = await a_fleet(gossip_cluster, tmp_path)
+    with monkeypatch.context() as outage:
+        outage.setattr("gossip.api.reports.Reports.call", unanswered)
+        new = await fleet.start("new", "a")
+        for _ in range(10):
+            assert not await new.keeper.up_to_date()
+            await asyncio.sleep(3)
+    await asyncio.sleep(60)
+    assert await new.keeper.up_to_date()
+    assert fleet.ran["new"] == ["v1"]
 
 
 async def test_members_that_agree_make_no_calls(gossip_cluster, tmp_path, monkeypatch):

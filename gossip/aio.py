@@ -279,6 +279,7 @@ class Cluster(PoolInsight):
                 snapshot=self._snapshot.snapshot if self._snapshot else None,
                 event_log=event_log,
                 save_keys=save_keys,
+                worker=self._worker is not None,
             )
         except BaseException:
             await self._stop()
@@ -309,12 +310,18 @@ class Cluster(PoolInsight):
             await self._stop()
 
     async def _drain(self) -> None:
-        """Finish the running calls while their handlers can still use the cluster."""
+        """Let the running handlers end while they can use the cluster, and report how they ended."""
         if self._worker is not None:
             await self._worker.leave(self.leave)
         if self._event_handlers is not None:
             self._event_handlers.stop()  # so that their time runs meanwhile
         await self._answering.drain()
+        if self._event_handlers is not None:
+            await self._event_handlers.finish()
+        if not self._closed:
+            self.node.send_receipts(self._clock())
+            self._driver.wake()
+            await asyncio.sleep(0)  # the driver's turn sends them
 
     async def _stop(self) -> None:
         self._closed = True
@@ -547,7 +554,8 @@ class Cluster(PoolInsight):
         The call ends when every state is final, after `timeout` seconds, or when the cluster closes.
         Unlike `fire`, it coalesces only if asked to. With `handled`, it also waits for the handlers
         of agents and of `on_event`, and the receipts are complete only if at least one has run.
-        A member that leaves without an outcome is `left`, and the call waits for its return.
+        A member that leaves without an outcome is `left`. The call waits for its return, unless it
+        is a worker. A worker that leaves before its handler begins has no receipt.
 
         Raises:
             LimitError: as for `fire`, or 256 events wait for receipts; nothing was sent.

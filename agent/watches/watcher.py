@@ -40,6 +40,7 @@ from gossip.api.handlers.selection import count_unfinished
 from gossip.consul_events import fired_event
 from gossip.errors import GossipError
 from gossip.system.tasks import Tasks
+from gossip.wire.receipt import ReceiptState
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
@@ -210,14 +211,15 @@ class Watches:
 
     def outcome_of(self, logged: UserEvent) -> Receipt:
         """Return the worst outcome of all handlers for a logged event."""
-        if self._starting or self._closed:
+        if self._starting:
             return RUNNING
         readers = (*(one.reader for one in (*self._running, *self._stopping)), *self._removed)
         outcome = worst(reader.outcome_of(logged) for reader in readers if reader)
-        if (
-            outcome == RECEIVED and self._journal is not None
-        ):  # a deployment may replace its handler
-            return self._journal.outcome_of(fired_event(logged)) or RECEIVED
+        if self._closed and outcome.exit is None and outcome.state is not ReceiptState.HANDLED:
+            return RUNNING  # the next start may still run it
+        if outcome == RECEIVED and self._journal is not None:
+            # A deployment may replace its handler.
+            return self._journal.outcome_of(fired_event(logged)) or outcome
         return outcome
 
     def _report(self, question: Question, report: Report) -> Report:
@@ -293,10 +295,13 @@ class Watches:
             one.runner.holdup.close()
         else:
             one.runner.holdup.release()
+        if one.reader is not None:
+            one.reader.close()
+        if self._closed:
+            return  # it stays in `_stopping`, for the last receipts
         with suppress(ValueError):
             self._stopping.remove(one)
         if one.reader is not None:
-            one.reader.close()
             self._removed.append(one.reader)
 
     # Running

@@ -18,7 +18,7 @@ from gossip.recording.cleaning import MESSAGES, blank, stream_message
 from gossip.recording.format import ADDRESS_INPUTS
 from gossip.serf.incoming_queries import IN_THE_CLEAR, INTERNAL_PREFIX
 from gossip.serf.outgoing_queries import KEY_QUERIES
-from gossip.serf.tags import encode_own_tags, is_capable, is_our_kind, tags_of
+from gossip.serf.tags import encode_own_tags, is_capable, is_our_kind, is_worker, tags_of
 from gossip.swim.claims import ID_TAG
 from gossip.swim.exchange import TIMED_OUT
 from gossip.wire import serf
@@ -113,7 +113,7 @@ class Anonymizer:
         if name == "meta" and data:
             tags = self._value("", tags_of(data))
             if is_our_kind(data):
-                return encode_own_tags(tags, marked=is_capable(data))
+                return encode_own_tags(tags, marked=is_capable(data), worker=is_worker(data))
             return serf.encode_tags(tags)
         if name in {"filters", "user_state"}:
             return self._recoded(decode_filter if name == "filters" else serf.decode_serf, data)

@@ -53,7 +53,7 @@ LARGE = 16 << 10
 """Bytes beyond which only the length of a payload is kept. Its content would flush the ring."""
 
 _OTHER_INPUTS: dict[str, _Arguments] = {
-    **dict.fromkeys(("leave", "event_pause", "close_queries"), lambda now: (now,)),
+    **dict.fromkeys(("leave", "event_pause", "close_queries", "send_receipts"), lambda now: (now,)),
     "accept": lambda addr, now: (now, addr),
     "join": lambda addresses, now, ignore_old=True: (now, addresses, ignore_old),
     "join_members": lambda peers, now, **_: (now, peers),

@@ -100,6 +100,7 @@ class Node:
         save_keys: persists each keyring change, which takes effect on `KeyChange.saved`. None keeps
             keys in memory only.
         journal_size: status changes kept. 0 turns the journal and the meter off.
+        worker: tell the other members not to wait for this one's return once it has left.
 
     Raises:
         ConfigError: the tags do not fit.
@@ -107,6 +108,7 @@ class Node:
 
     failures: Failures | None = None
     """None in the flight record of a release without them."""
+    worker = False
     retained = Summary("", 0, 0)
     """What our push/pulls say about retained events."""
     summaries: tuple[Summary, ...] = ()
@@ -127,8 +129,10 @@ class Node:
         event_log: EventLog | None = None,
         save_keys: Callable[[KeyChange], None] | None = None,
         journal_size: int = JOURNAL_SIZE,
+        worker: bool = False,
     ) -> None:
         self.config = config
+        self.worker = worker
         self.lifecycle = Lifecycle.ALIVE
         self.keyring = keyring
         self._local_clock = LocalClock(now)
@@ -150,7 +154,7 @@ class Node:
         }
         self.membership = Membership(
             config,
-            NodeInfo(config.name, addr, port, encode_own_tags(config.tags), vsn),
+            NodeInfo(config.name, addr, port, encode_own_tags(config.tags, worker=worker), vsn),
             packet_codec=PacketCodec(**layers),
             stream_codec=StreamCodec(**layers),
             delegate=SerfDelegate(self, admit),
@@ -360,6 +364,11 @@ class Node:
         """Stop collecting the receipts of a tally."""
         self.receipts.close(number, self.enter(now))
 
+    def send_receipts(self, now: float) -> None:
+        """Before a shutdown, answer the members that still wait for one of our receipts."""
+        self.enter(now)
+        self.receipts.answer_waiting()
+
     def query(
         self,
         question: Question,
@@ -414,7 +423,7 @@ class Node:
         Raises:
             ConfigError: they do not fit; nothing was changed.
         """
-        self.membership.update_meta(encode_own_tags(tags), self.enter(now))
+        self.membership.update_meta(encode_own_tags(tags, worker=self.worker), self.enter(now))
         self._check_mark()
 
     def set_reconnect_timeout(self, seconds: float, _now: float) -> None:

@@ -6,7 +6,8 @@ library without a visible tag. `gossip.serf.leave` uses it to decide whether to 
 agents.
 
 The byte `MARK` behind the map says that a member is *capable*: it stamps its events and answers
-pulls. Decoders ignore it, and it is left out if the tags fill the meta.
+pulls. `WORKER_MARK` behind that says that it is a *worker*, for whose return nobody should wait.
+Decoders ignore both, and they are left out if the tags fill the meta.
 """
 
 from __future__ import annotations
@@ -22,16 +23,17 @@ from gossip.wire.values import decode_tags, encode_tags
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-__all__ = ["BACK_TAG", "encode_own_tags", "is_capable", "is_our_kind", "tags_of"]
+__all__ = ["BACK_TAG", "encode_own_tags", "is_capable", "is_our_kind", "is_worker", "tags_of"]
 
 OUR_HEADER = b"\xff\xdf"
 MARK = b"\x01"
+WORKER_MARK = b"\x02"
 FIXMAP_LIMIT = 16
 BACK_TAG = "gback"
 """``SECONDS`` on a member that returns after a shutdown, and ``SECONDS.KEY`` once it shuts down."""
 
 
-def encode_own_tags(tags: Mapping[str, str], *, marked: bool = True) -> bytes:
+def encode_own_tags(tags: Mapping[str, str], *, marked: bool = True, worker: bool = False) -> bytes:
     """Encode our tags as member meta.
 
     Raises:
@@ -42,7 +44,8 @@ def encode_own_tags(tags: Mapping[str, str], *, marked: bool = True) -> bytes:
     meta = OUR_HEADER + len(tags).to_bytes(4, "big") + plain[header:]
     if len(meta) > META_MAX:
         raise ConfigError(f"tags of {len(meta)} bytes, encoded, exceed the limit of {META_MAX}")
-    return meta + MARK if marked and len(meta) < META_MAX else meta
+    marks = MARK + WORKER_MARK if worker else MARK
+    return (meta + marks)[:META_MAX] if marked else meta
 
 
 def tags_of(meta: bytes) -> dict[str, str]:
@@ -60,8 +63,18 @@ def is_our_kind(meta: bytes) -> bool:
 
 @lru_cache(maxsize=1024)
 def is_capable(meta: bytes) -> bool:
-    """Whether a member with this meta has the mark. A tag may end in the same byte."""
+    """Whether a member with this meta has the mark."""
+    return _marks(meta).startswith(MARK)
+
+
+def is_worker(meta: bytes) -> bool:
+    """Whether a member with this meta is one of a service's worker processes."""
+    return _marks(meta).startswith(MARK + WORKER_MARK)
+
+
+def _marks(meta: bytes) -> bytes:
+    """Return the bytes behind the tags. Decode the tags first, because one may end in a mark."""
     try:
-        return is_our_kind(meta) and unpack(meta[1:], "tags")[1].startswith(MARK)
+        return unpack(meta[1:], "tags")[1] if is_our_kind(meta) else b""
     except WireError:
-        return False
+        return b""

@@ -53,7 +53,10 @@ class ReceiptState(StrEnum):
     SILENT = "silent"
     """It has not answered."""
     LEFT = "left"
-    """It left after the event was fired, without an outcome. It may return with one."""
+    """It left after the event was fired, without an outcome. It may return with one.
+
+    As a member's own answer, it means that a worker is leaving and will never begin the event.
+    """
 
     @property
     def is_good(self) -> bool:
@@ -157,6 +160,8 @@ class ReceiptAnswer:
         receipt = {"State": self.receipt.state.value, "Exit": self.receipt.exit}
         if self.receipt.state is ReceiptState.SUPERSEDED:  # release 0.3.0 refuses an unknown state
             receipt |= {"State": ReceiptState.HANDLED.value, "Superseded": True}
+        if self.receipt.state is ReceiptState.LEFT:  # earlier releases should not wait either
+            receipt |= {"State": ReceiptState.FILTERED.value, "Left": True}
         if self.receipt.stderr:
             receipt["Stderr"] = self.receipt.stderr
         if self.receipt.newer:
@@ -180,6 +185,8 @@ def answer_from(f: Fields) -> ReceiptAnswer:
         raise FieldError(b"State", "it is no state that a member reports")
     if state is ReceiptState.HANDLED and boolean(f, b"Superseded"):
         state = ReceiptState.SUPERSEDED
+    if state is ReceiptState.FILTERED and boolean(f, b"Left"):
+        state = ReceiptState.LEFT
     status = None if f.get(b"Exit") is None else int64(f, b"Exit")
     receipt = Receipt(state, status, text(f, b"Stderr"), text(f, b"Newer"))
     return ReceiptAnswer(name(f, b"From"), _subject(f), receipt)

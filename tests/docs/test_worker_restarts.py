@@ -141,3 +141,34 @@ async def test_uvicorn_reloads_and_recycles_its_workers(tmp_path, ports):
     assert server.outcomes.pop("hung up", 0) <= CLIENTS * (len(server.pids()) - 3)
     assert set(server.outcomes) == {"200"}, (server.outcomes, server.text())
     assert "Traceback" not in server.text()
+
+
+FLUSHING = """
+import sys
+import time
+
+from recipe import start_member
+
+
+def join_pool():
+    global cluster
+    cluster = start_member(lambda cluster: cluster.on_event("flush", lambda _: time.sleep(0.01)))
+
+
+def app(environ, respond):
+    receipts = cluster.deliver("flush", handled=True)
+    if not receipts.complete:
+        print(receipts, file=sys.stderr)
+    respond("200 OK" if receipts.complete else "502 Incomplete", [("Content-Length", "0")])
+    return []
+"""
+
+
+async def test_deliveries_are_complete_while_gunicorn_recycles_its_workers(tmp_path, ports):
+    serving = gunicorn(tmp_path, ports, "--max-requests=20", "--max-requests-jitter=0")
+    (tmp_path / "service.py").write_text(FLUSHING)
+    async with serving as server:
+        await server.serves(300)
+
+    assert set(server.outcomes) == {"200"}, server.text()
+    assert server.text().count("Autorestarting worker") >= 10

@@ -186,7 +186,7 @@ class Steps:
         subject = logged.series, logged.seq or 0, True
         with self._cluster.firing.collect(subject, wait, asked=[name]) as collection:
             await collection.wait()
-            return collection.receipts().members[name]
+            return collection.receipts().members.get(name)  # none from a worker that leaves
 
     def _outcome(self, report: Report, receipt: Receipt | None) -> Receipt | None:
         """Prefer the stored outcome, which outlasts the log. A later run of our payload replaces it."""

@@ -168,6 +168,11 @@ class EventReader:
         """Return this handler's outcome for a logged event."""
         return self._reporter.outcome_of(self._feed.position(logged.cursor or "") or 0, logged)
 
+    def may_be_running(self, logged: UserEvent) -> bool:
+        """Whether a run has begun that may include a logged event, and has no outcome."""
+        is_taken = (self._feed.position(logged.cursor or "") or 0) <= self._backlog.position
+        return is_taken and self._run_state in {RunState.RUNNING, RunState.INTERRUPTED}
+
     # Between runs
 
     async def take(

@@ -144,8 +144,8 @@ class EventHandlers:
             if handler.runner is not None:
                 handler.runner.stop()
 
-    async def close(self) -> None:
-        """After `stop`, wait for the current runs and write the progress files. Idempotent."""
+    async def finish(self) -> None:
+        """After `stop`, wait for the current runs."""
         handlers, current = self._handlers.values(), asyncio.current_task()
         is_handler = any(one.call is current for one in handlers)  # it may close its own cluster
         tasks = [one.runner.task for one in handlers if one.runner and one.call is not current]
@@ -156,6 +156,11 @@ class EventHandlers:
             if not is_handler:  # else its time is up like the others', but it must finish closing
                 await self._tasks.cancel()
                 raise
+
+    async def close(self) -> None:
+        """`finish`, and write the progress files. Idempotent."""
+        try:
+            await self.finish()
         finally:
             while self._handlers:
                 self._handlers.popitem()[1].close()
@@ -172,7 +177,12 @@ class EventHandlers:
         if not handled:
             return RECEIVED
         first = self._ids.first_copy(logged) if logged.cursor else self._ids.visible_copy(logged)
-        return handler.reader.outcome_of(first) if first and handler.selects(first) else FAILED
+        if not (first and handler.selects(first)):
+            return FAILED
+        outcome = handler.reader.outcome_of(first)
+        if outcome == RUNNING and self._is_leaving() and not handler.reader.may_be_running(first):
+            return Receipt(ReceiptState.PENDING)  # this process will not begin it
+        return outcome
 
     def report(self, question: Question, report: Report) -> Report:
         """Add this member's runs to its report. Its services are those of the event's handler."""

@@ -2,6 +2,12 @@
 
 The sender asks in rounds, each for the members without a final state. Members only send answers,
 so the sender controls the traffic, and the next round replaces a lost answer.
+
+A member that has left is still asked, because it runs until its handlers have ended. It cannot wait
+for the next round then, so it answers the open questions once more as it closes.
+
+A worker never returns. If it leaves before it has begun an event, it owes no receipt, like a member
+that left before the firing. If it leaves in a run, the sender waits only while it answers.
 """
 
 from __future__ import annotations
@@ -15,8 +21,10 @@ from gossip.errors import GossipError, LimitError
 from gossip.events import MemberStatus
 from gossip.serf.event_log.tcp_receipts import TcpReceipts
 from gossip.serf.event_log.verdict import reason_at
-from gossip.serf.tags import is_capable
+from gossip.serf.leave import Lifecycle
+from gossip.serf.tags import is_capable, is_worker
 from gossip.swim.members import Status
+from gossip.swim.recipients import addressed_to
 from gossip.wire.messages import UserMessage
 from gossip.wire.receipt import Receipt, ReceiptAnswer, ReceiptQuestion, ReceiptState
 
@@ -38,6 +46,10 @@ WRITE_TIME = 0.01
 """Seconds that an answer waits if the question has just hurried the write of its event."""
 MAX_LATE = 256
 """Answers that wait in this way."""
+MAX_WAITING = 256
+"""Open questions that a member remembers for its last answers. It forgets the oldest first."""
+WORKER_SILENCE = 1.5
+"""Seconds without an answer after which a worker that has left is taken to have ended."""
 
 _SILENT, _DOWN = Receipt(ReceiptState.SILENT), Receipt(ReceiptState.DOWN)
 _UNSUPPORTED, _FILTERED = Receipt(ReceiptState.UNSUPPORTED), Receipt(ReceiptState.FILTERED)
@@ -85,6 +97,11 @@ class Tally:
         self.deadline: Timer | None = None
         self.next_round: Timer | None = None
 
+    @cached_property
+    def silent_since(self) -> dict[str, float]:
+        """For the workers that have left: since when they have not answered. Older records lack it."""
+        return {}
+
     def receipts(self) -> Receipts:
         """Return the states so far."""
         members = dict(sorted(self.members.items()))
@@ -114,6 +131,16 @@ class ReceiptDesk:
 
     # Answering
 
+    @cached_property
+    def _waiting(self) -> dict[tuple[str, Subject], None]:
+        """The questions whose last answer was not final. Older flight records lack this field."""
+        return {}
+
+    def _own_state(self, subject: Subject) -> Receipt:
+        receipt = self.own_receipt(subject)
+        is_ending = self._node.worker and self._node.lifecycle is not Lifecycle.ALIVE
+        return _LEFT if is_ending and receipt.state is ReceiptState.PENDING else receipt
+
     def own_receipt(self, subject: Subject) -> Receipt:
         """Return this member's state. Flight records store the result, since they omit the log."""
         return self._node.event_log.receipt(subject)
@@ -128,7 +155,8 @@ class ReceiptDesk:
             node.stats["receipt_questions_refused"] += 1
             return None
         subject = question.subject
-        answer = ReceiptAnswer(node.config.name, subject, self.own_receipt(subject))
+        answer = ReceiptAnswer(node.config.name, subject, self._own_state(subject))
+        self._remember(question, answer.receipt)
         if over_tcp:
             return answer.encode()
         series, seq, _ = subject
@@ -141,6 +169,19 @@ class ReceiptDesk:
         else:
             node.membership.send_to(record, [UserMessage(answer.encode()).encode()])
         return None
+
+    def _remember(self, question: ReceiptQuestion, receipt: Receipt) -> None:
+        waiting, key = self._waiting, (question.sender, question.subject)
+        waiting.pop(key, None)
+        if not receipt.state.is_final:
+            waiting[key] = None
+            if len(waiting) > MAX_WAITING:
+                del waiting[next(iter(waiting))]
+
+    def answer_waiting(self) -> None:
+        """Answer the open questions again, without being asked."""
+        for sender, subject in list(self._waiting):
+            self.answer(ReceiptQuestion(sender, subject), is_late=True)
 
     def _answer_late(self, question: ReceiptQuestion, _now: float) -> None:
         self._may_wait += 1
@@ -184,7 +225,7 @@ class ReceiptDesk:
             if name in tally.open and name not in tally.away:
                 self._note(tally, name, _FILTERED)
             elif name in tally.open:
-                del tally.open[name], tally.members[name]
+                self._excuse(tally, name)
         tally.deadline = self._timers.call_at(now + timeout, partial(self.close, tally.number))
         self._begin_round(tally, now)
         return tally
@@ -193,7 +234,7 @@ class ReceiptDesk:
         """Note a member's answer in each tally that waits for it."""
         for tally in [one for one in self.tallies.values() if one.subject == answer.subject]:
             if answer.sender in tally.open:
-                self._note(tally, answer.sender, answer.receipt)
+                self._note_answer(tally, answer.sender, answer.receipt)
                 self._close_if_final(tally, now)
 
     def close(self, number: int, now: float) -> None:
@@ -215,18 +256,37 @@ class ReceiptDesk:
         if receipt.state.is_final:
             del tally.open[name]
 
+    def _note_answer(self, tally: Tally, name: str, receipt: Receipt) -> None:
+        tally.silent_since.pop(name, None)
+        if receipt == _LEFT:
+            self._excuse(tally, name)
+        else:
+            self._note(tally, name, receipt)
+
+    def _note_left(self, tally: Tally, name: str, *, returns: bool) -> None:
+        """Note a member that has left without an outcome. The event itself may have stopped it."""
+        self._note(tally, name, _LEFT)
+        now = self._node.local_time
+        if not returns and now - tally.silent_since.setdefault(name, now) >= WORKER_SILENCE:
+            del tally.open[name]
+
+    def _excuse(self, tally: Tally, name: str) -> None:
+        del tally.open[name], tally.members[name]
+
     def _judge(self, tally: Tally) -> None:
         """Note the receipts that need no question: ourselves, and those that cannot answer."""
         node = self._node
         for name in list(tally.open):
             member = node.members.get(name)
             if name == node.config.name:
-                self._note(tally, name, self.own_receipt(tally.subject))
+                self._note_answer(tally, name, self._own_state(tally.subject))
             elif member is None or member.status is MemberStatus.LEFT:
                 if name in tally.away:
-                    del tally.open[name], tally.members[name]
-                else:  # the event itself may have stopped it
-                    self._note(tally, name, _LEFT)
+                    self._excuse(tally, name)
+                else:
+                    self._note_left(
+                        tally, name, returns=not (member and is_worker(member.info.meta))
+                    )
             elif member.status is MemberStatus.FAILED:
                 self._note(tally, name, _DOWN)
             elif not is_capable(member.info.meta):
@@ -238,7 +298,7 @@ class ReceiptDesk:
         self._judge(tally)
         self._close_if_final(tally, now)
         if not tally.done:
-            tally.to_ask = [name for name in tally.open if tally.members[name] != _LEFT]
+            tally.to_ask = list(tally.open)
             self._asking.append(tally)
             if self._timer is None:
                 self._ask(now)
@@ -271,7 +331,10 @@ class ReceiptDesk:
         record = membership.table.get(name) if name in tally.open else None
         if record and record is not membership.own and is_capable(record.info.meta):
             question = ReceiptQuestion(node.config.name, tally.subject)
-            membership.send_to(record, [UserMessage(question.encode()).encode()])
+            parts = [UserMessage(question.encode()).encode()]
+            if record.gone:  # another node may have taken its address
+                parts.insert(0, addressed_to(name))
+            membership.send_to(record, parts)
             node.stats["receipt_questions"] += 1
             self._allowance -= 1
             is_overdue = tally.pause == LAST_PAUSE and tally.members[name] == _SILENT

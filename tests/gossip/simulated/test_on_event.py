@@ -225,10 +225,11 @@ async def test_wrong_calls_are_refused_and_leave_nothing(web):
 
 
 @pytest.mark.parametrize("returns", [False, True])
-async def test_a_member_that_leaves_during_its_run_stays_in_the_receipts(web, returns):
+async def test_a_member_that_leaves_before_its_run_stays_in_the_receipts(web, returns):
     web.pool["node1"].on_event("deploy", lambda _: None)
     await web.run()
-    delivery = asyncio.create_task(web.pool["node1"].deliver("deploy", b"4", 60, handled=True))
+    await web.fire(b"4")
+    delivery = asyncio.create_task(web.pool["node1"].deliver("deploy", b"", 60, handled=True))
     await asyncio.sleep(0.5)
     await web.cluster.leave()
     await web.cluster.close()

@@ -937,6 +937,7 @@ class Cluster(PoolInsight):
 
     def _announce_tags(self, tags: Mapping[str, str]) -> None:
         self.node.set_tags(tags, self._clock())
+        self.feed.note_tags(tags)
         self.keeper.recheck()
         self._driver.wake()
 

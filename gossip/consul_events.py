@@ -8,7 +8,8 @@ is a msgpack map (current specification) with keys in this order and empty field
     nf  node filter                                        v   version, 1
     p   payload
 
-The events of a rollout add ``ro``: its ID in 16 bytes, its age and the `Step`. Consul ignores that key.
+The events of a rollout add ``ro``: its ID in 16 bytes, its age and the `Step`. Events whose members
+were selected by tag add the lists ``mw`` and ``mt`` of a `TagSelector`. Consul ignores these keys.
 
 Every member receives the event and applies the filters itself.
 
@@ -27,7 +28,7 @@ from functools import lru_cache
 from hashlib import blake2b
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
-from gossip.arguments import checked_names, checked_text
+from gossip.arguments import checked_names, checked_tags, checked_text
 from gossip.errors import GossipError, WireError
 from gossip.events import UserEvent
 from gossip.patterns import Budget, PatternError, compile_pattern, searches
@@ -49,6 +50,7 @@ __all__ = [
     "FiredEvent",
     "InRollout",
     "Step",
+    "TagSelector",
     "checked_services",
     "decode_event",
     "encode_event",
@@ -109,6 +111,40 @@ class InRollout(NamedTuple):
     step: Step
 
 
+class TagSelector(NamedTuple):
+    """The conditions that a member's tags must meet.
+
+    The sender names the members that meet them. Each of those checks them again, because it may have
+    returned with other tags than the sender knew.
+
+    Attributes:
+        where: each ``KEY=VALUE``.
+        patterns: each ``KEY=PATTERN``. A missing tag counts as empty.
+    """
+
+    where: tuple[str, ...] = ()
+    patterns: tuple[str, ...] = ()
+
+    def selects(self, tags: Mapping[str, str]) -> bool:
+        """Whether these tags meet all conditions. An invalid pattern selects nobody."""
+        if any(tags.get(key) != value for key, value in _pairs(self.where)):
+            return False
+        budget = Budget()
+        try:
+            return all(
+                searches(compile_pattern(pattern, budget), tags.get(key, ""))
+                for key, pattern in _pairs(self.patterns)
+            )
+        except PatternError:
+            return False
+
+
+def _pairs(texts: Iterable[str]) -> Iterable[tuple[str, str]]:
+    for text in texts:
+        key, _, value = text.partition("=")
+        yield key, value
+
+
 @dataclass(slots=True, frozen=True)
 class FiredEvent:
     """A user event as it was fired, and as Consul's HTTP API shows it.
@@ -125,6 +161,7 @@ class FiredEvent:
     version: int = VERSION
     ltime: int = 0
     rollout: InRollout | None = field(default=None, compare=False, repr=False, kw_only=True)
+    tag_selector: TagSelector | None = field(default=None, compare=False, repr=False, kw_only=True)
     json: bytes = field(default=b"", init=False, compare=False, repr=False)
     """The event's JSON, cached by the agent's HTTP API when the event is first listed."""
 
@@ -152,7 +189,11 @@ class _Offered(NamedTuple):
 
 
 def read_event(
-    event: object, node: str, *, services: Mapping[str, Iterable[str]] | None = None
+    event: object,
+    node: str,
+    *,
+    services: Mapping[str, Iterable[str]] | None = None,
+    tags: Mapping[str, str] | None = None,
 ) -> FiredEvent | None:
     """Return the name, payload and ID of a user event, whether Consul's kind or plain Serf's.
 
@@ -160,23 +201,29 @@ def read_event(
         event: anything that a subscription yields.
         node: this member's name, for the node filter.
         services: the tags of this member's services by service name, for the other two filters.
+        tags: this member's tags. With them, an event that selected it by its former tags is excluded.
 
     Returns:
         None if it is not a user event, its filters exclude this member, or it is internal to Consul
         (a new leader, remote execution). Also None for a damaged event, which is logged.
 
     Raises:
-        TypeError: `node` or `services` has the wrong type.
+        TypeError: `node`, `services` or `tags` has the wrong type.
     """
     checked_text("node", node)
     offered = checked_services(services)
+    if tags is not None:
+        tags = checked_tags("tags", tags)
     if not isinstance(event, UserEvent):
         return None
     try:
-        return select_event(event, node, offered)
+        fired = select_event(event, node, offered)
     except (WireError, EventError) as error:
         logger.warning("event dropped name=%r error=%r", event.name, str(error))
         return None
+    if fired and fired.tag_selector and tags is not None and not fired.tag_selector.selects(tags):
+        return None
+    return fired
 
 
 def checked_services(services: Mapping[str, Iterable[str]] | None) -> list[Service]:
@@ -247,6 +294,8 @@ def encode_event(event: FiredEvent) -> bytes:
     kept = {key: value for key, value in fields.items() if value or key in {"ID", "n"}}
     if rollout := event.rollout:
         kept["ro"] = [bytes.fromhex(rollout.id.replace("-", "")), rollout.age, int(rollout.step)]
+    if selector := event.tag_selector:
+        kept |= {key: texts for key, texts in zip(("mw", "mt"), selector, strict=True) if texts}
     return codec.pack_current(kept | {"v": event.version})
 
 
@@ -269,12 +318,19 @@ def decode_event(payload: bytes, ltime: int) -> FiredEvent:
             version=codec.int64(fields, b"v"),
             ltime=ltime,
             rollout=_rollout_from(fields.get(b"ro"), ltime),
+            tag_selector=_tag_selector_from(fields),
         )
     except codec.FieldError as error:
         raise WireError(f"{_LAYER}: {error.key!r}: {error.reason}", layer=_LAYER) from None
     if not event.name:
         raise WireError(f"{_LAYER}: it has no name", layer=_LAYER)
     return event
+
+
+def _tag_selector_from(fields: codec.Fields) -> TagSelector | None:
+    if b"mw" not in fields and b"mt" not in fields:
+        return None
+    return TagSelector(tuple(codec.texts(fields, b"mw")), tuple(codec.texts(fields, b"mt")))
 
 
 def _rollout_from(value: object, ltime: int) -> InRollout | None:

@@ -10,8 +10,10 @@ from agent.commands.support.client import DEFAULT_TIMEOUT, ApiError, Response, s
 from agent.commands.support.requests import heading
 from agent.commands.support.selection import (
     SELECTOR_FLAGS,
+    refuse_empty,
     refuses_selectors,
     selector_query,
+    warn_of_empty,
     warn_of_partial_matches,
 )
 from agent.durations import parse_duration
@@ -52,13 +54,18 @@ def run(context: Context) -> int:
         raise UsageError(["Event name must be specified"])
     if len(args) > 1:
         raise UsageError(["too many arguments: after the name there is one payload"])
+    if flags.on("forget"):
+        refuse_empty(flags)  # or it would forget another event
+    else:
+        warn_of_empty(context)
     query = _delivery(flags) | _query(flags)
     if flags.on("forget"):
         from agent.commands.support.retained import forget  # noqa: PLC0415 - rarely needed
 
         return forget(context, name, args, query)
+    warned = []
     if not ("dc" in query and _guard(query)):  # then each datacenter's answer has the warnings
-        warn_of_partial_matches(context, query)
+        warned = warn_of_partial_matches(context, query)
     if "batch" in flags.values:
         from agent.commands.rollout import roll_out  # noqa: PLC0415 - most events have no batches
 
@@ -67,11 +74,13 @@ def run(context: Context) -> int:
         raise UsageError(f"flag -{flag} needs -batch; nothing was fired" for flag in alone)
     with heading("Error firing event"):
         event = _fire(context, name, query, _payload(context, args))
-    return _report(context, query, event)
+    return _report(context, query, event, warned)
 
 
-def _report(context: Context, query: dict[str, object], event: dict[str, Any]) -> int:
-    """Print the agent's answer, and return the exit status."""
+def _report(
+    context: Context, query: dict[str, object], event: dict[str, Any], warned: list[str]
+) -> int:
+    """Print the agent's answer, except what the user was `warned` of, and return the exit status."""
     if query.get("id", event["ID"]) != event["ID"]:
         context.note("This agent ignores -id, so a retry fires the event again.")
     if event.get("Joining"):
@@ -84,7 +93,7 @@ def _report(context: Context, query: dict[str, object], event: dict[str, Any]) -
         from agent.commands.support.receipts import judge, repeat_notes, selection_warnings  # noqa: PLC0415 - most events have none
 
         try:
-            warnings = selection_warnings(event) if "dc" in query else []
+            warnings = [text for text in selection_warnings(event) if text not in warned]
             for note in (*warnings, *repeat_notes(event)):
                 context.note(note)
             results, is_good = judge(
@@ -217,9 +226,10 @@ COMMAND = Command(
     "members, if no member matches or confirms the event, or if receipts are unavailable. It exits "
     "with 1 on any other error.\n\n"
     "-where and -member compare whole values at the moment of firing. A selected member that has "
-    "left is named, and gets the event on its return. An unknown -member gives status 2.\n\n"
+    "left is named, and gets the event on its return if its tags still match. An unknown -member gives status 2.\n\n"
     "-node, -service and -tag are regular expressions that may match any part of a value. Of "
-    "several -node, or several -service, one has to match. An empty selector is an error.\n\n"
+    "several -node, or several -service, one has to match. An empty one excludes no member, and gets a "
+    "warning. An empty -where or -member, or -tag=key= without a value, is an error.\n\n"
     "-serf fires a plain Serf event, which runs the matching handlers of Serf agents and "
     "cannot have filters. This is the default on an agent with serf_events set.",
     flags=(

@@ -11,8 +11,8 @@ from agent.commands.support.requests import heading, known, unknown
 from agent.commands.support.selection import (
     EXACT_FLAGS,
     exact_query,
-    refuse_empty,
     refuses_selectors,
+    warn_of_empty,
     warn_of_partial_matches,
 )
 from agent.flags import Flag, UsageError
@@ -77,10 +77,10 @@ def run(context: Context) -> int:
 def _send_to_selected(context: Context, query: dict[str, object], payload: bytes) -> dict[str, Any]:
     """Check the selectors, and send the query with them and their guards."""
     flags = context.flags
-    refuse_empty(flags)
+    warn_of_empty(context)
     exact = exact_query(flags)
-    nodes = list(dict.fromkeys(flags.list("node")))
-    tags = list(dict.fromkeys(flags.list("tag")))
+    nodes = list(dict.fromkeys(filter(None, flags.list("node"))))
+    tags = list(dict.fromkeys(filter(None, flags.list("tag"))))
     if wrong := [tag for tag in tags if tag.find("=") < 1]:
         raise UsageError(f'flag -tag: "{tag}" is not name=regexp' for tag in wrong)
     guards = [_EXACT] if exact else []

@@ -10,7 +10,12 @@ from agent.commands.support.moments import spoken_moment
 from agent.commands.support.payloads import short_payload
 from agent.commands.support.receipts import ending_of, last_line, listed
 from agent.commands.support.requests import heading
-from agent.commands.support.selection import SELECTOR_FLAGS, selector_query, warn_of_partial_matches
+from agent.commands.support.selection import (
+    SELECTOR_FLAGS,
+    refuse_empty,
+    selector_query,
+    warn_of_partial_matches,
+)
 from agent.flags import Flag, UsageError
 
 TYPE_CHECKING = False
@@ -31,6 +36,7 @@ def run(context: Context) -> int:
     """Print one line for the members with the same event and outcome, the newest event first."""
     if len(context.args) != 1 or not context.args[0]:
         raise UsageError(["give the name of one event, as in: gossip receipts deploy"])
+    refuse_empty(context.flags)
     query = selector_query(context.flags)
     if datacenter := context.flags.text("datacenter"):
         query["dc"] = datacenter

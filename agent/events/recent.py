@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     import asyncio
     from collections.abc import Callable, Sequence
 
+    from gossip.consul_events import TagSelector
     from gossip.events import EventsMissed, Gap
     from gossip.serf.event_log.entries import Entry
 
@@ -54,9 +55,11 @@ def new_event(
     service: str = "",
     tag: str = "",
     ident: str = "",
+    tag_selector: TagSelector | None = None,
 ) -> UserEvent:
     """Create an event, by default with a new ID. Raise `EventError` if it is invalid."""
-    event = UserEvent(ident or str(uuid.uuid4()), name, payload, node, service, tag)
+    ident = ident or str(uuid.uuid4())
+    event = UserEvent(ident, name, payload, node, service, tag, tag_selector=tag_selector)
     check_event(event)
     return event
 

@@ -37,7 +37,7 @@ log = logging.getLogger(__name__)
 
 NEW_LEADER = "consul:new-leader"
 """The event that a server fires when it becomes leader. The payload is its name."""
-_INTERNAL, _REPEAT, _FILTERED = "internal", "repeat", "filtered"
+_INTERNAL, _REPEAT, _FILTERED, _OTHER_TAGS = "internal", "repeat", "filtered", "other tags"
 
 
 class Screening:
@@ -81,7 +81,7 @@ class Screening:
         self.ids = KnownIds(self.feed)
 
     def _reason_to_hide(self, event: UserEvent) -> str:
-        """Return one of the three reasons above, or the error of a damaged event, or nothing."""
+        """Return one of the four reasons above, or the error of a damaged event, or nothing."""
         if not event.name.startswith(INTERNAL_PREFIX):
             return ""
         if not event.name.startswith(EVENT_PREFIX):
@@ -91,7 +91,9 @@ class Screening:
         try:
             if (fired := fired_event(event)).rollout:
                 asyncio.get_running_loop().call_soon(self._on_rollout, fired)
-            return "" if self._is_for_us(event) else _FILTERED
+            if not self._is_for_us(event):
+                return _FILTERED
+            return "" if self.feed.has_tags_for(fired) else _OTHER_TAGS
         except (WireError, EventError) as error:
             return str(error)
 
@@ -100,6 +102,9 @@ class Screening:
             self._on_new_leader()
         elif reason == _INTERNAL:
             log.warning("unknown internal event name=%s", Value(event.name))
+        elif reason == _OTHER_TAGS:
+            name = Value(event.name.removeprefix(EVENT_PREFIX))
+            log.info("event skipped, because it is for this agent's former tags name=%s", name)
         elif reason not in {_REPEAT, _FILTERED}:
             log.warning("event dropped name=%s error=%s", Value(event.name), Value(reason))
 
@@ -113,6 +118,8 @@ class Screening:
             if not is_for_us:
                 return Receipt(ReceiptState.FILTERED)
             visible = self.ids.visible_copy(logged)
+            if visible is None and fired_event(logged).tag_selector:
+                return Receipt(ReceiptState.FILTERED)
             if visible and self.feed.withholds(visible):
                 return Receipt(ReceiptState.PENDING)
         if not handled:

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from gossip.aio import Cluster
     from gossip.api.firing import Sent
     from gossip.api.handlers.ids import KnownIds
-    from gossip.consul_events import FiredEvent
+    from gossip.consul_events import FiredEvent, TagSelector
 
 __all__ = ["EventSender", "Fired"]
 
@@ -79,6 +79,7 @@ class EventSender:
         ident: str = "",
         large: bool = False,
         more_nodes: Sequence[str] = (),
+        tag_selector: TagSelector | None = None,
         **filters: str,
     ) -> Fired:
         """Fire a Consul event, unless the log has one with this name and the ID `ident`.
@@ -86,7 +87,7 @@ class EventSender:
         Each node filter of `more_nodes` gives a further part.
         The result has no Lamport time. Raise `EventError` if the name or a filter is invalid.
         """
-        event = new_event(name, payload, ident=ident, **filters)
+        event = new_event(name, payload, ident=ident, tag_selector=tag_selector, **filters)
         return await self.fire_once(event, is_new=not ident, large=large, more_nodes=more_nodes)
 
     async def fire_once(

@@ -34,7 +34,7 @@ from gossip.api.handlers.cursors import UNKNOWN, ProgressFiles
 from gossip.api.handlers.event_reader import EventReader, warn_missed
 from gossip.api.handlers.holdup import BUSY, NOT_STARTED, REFUSED
 from gossip.api.handlers.journal import RunJournal
-from gossip.api.handlers.outcomes import FAILED, RECEIVED, RUNNING, worst
+from gossip.api.handlers.outcomes import FAILED, FILTERED, RECEIVED, RUNNING, worst
 from gossip.api.handlers.runner import OUTCOMES, NotStartedError
 from gossip.api.handlers.selection import count_unfinished
 from gossip.consul_events import fired_event
@@ -217,7 +217,7 @@ class Watches:
         outcome = worst(reader.outcome_of(logged) for reader in readers if reader)
         if self._closed and outcome.exit is None and outcome.state is not ReceiptState.HANDLED:
             return RUNNING  # the next start may still run it
-        if outcome == RECEIVED and self._journal is not None:
+        if outcome in {RECEIVED, FILTERED} and self._journal is not None:
             # A deployment may replace its handler.
             return self._journal.outcome_of(fired_event(logged)) or outcome
         return outcome

@@ -18,9 +18,10 @@ from gossip.system.waiters import Waiters
 from gossip.wire.receipt import Receipt, ReceiptState
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable, Iterable, Iterator
+    from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Mapping
 
     from gossip.config import Config
+    from gossip.consul_events import FiredEvent
     from gossip.serf.event_log.entries import Entries, Entry, Extent
 
 __all__ = ["NOW", "OLDEST", "EventFeed", "LogSubscription"]
@@ -33,6 +34,8 @@ OLDEST = "oldest"
 """Stands for the cursor before the oldest entry, as an empty text does."""
 PAGE = 256
 """Entries that a subscription reads before it lets other tasks run."""
+MAX_FORMER_TAGS = 64
+"""Earlier tags of this member that are kept, for the events that arrived under them."""
 
 
 class EventFeed:
@@ -75,6 +78,8 @@ class EventFeed:
         self._followers: Waiters[None] = Waiters()
         self._awaiting = 0  # open `awaited` blocks
         self._closed = False
+        self._tags: Mapping[str, str] = {}
+        self._former_tags: deque[tuple[int, Mapping[str, str]]] = deque(maxlen=MAX_FORMER_TAGS)
 
     @property
     def is_open(self) -> bool:
@@ -140,6 +145,20 @@ class EventFeed:
         if is_withheld:
             self._want()
         return is_withheld
+
+    def has_tags_for(self, event: FiredEvent, position: int | None = None) -> bool:
+        """Whether this member has the tags that an event asks for, or had them at its `position`.
+
+        So a handler that changes a tag does not cancel the events that wait behind it. The events
+        of earlier starts are judged by the tags of this one: the machine may have a new purpose.
+        """
+        selector = event.tag_selector
+        if selector is None or selector.selects(self._tags):
+            return True
+        if position is None:
+            return False
+        former = next((tags for until, tags in self._former_tags if until >= position), None)
+        return former is not None and selector.selects(former)
 
     def listen(self, listener: asyncio.Event) -> None:
         """Set an event whenever entries are released, until `unlisten`."""
@@ -208,6 +227,7 @@ class EventFeed:
 
     def new_log(self, config: Config, nonce: bytes) -> EventLog:
         """Return an empty log that puts its questions to this feed."""
+        self._tags = config.tags
         return EventLog(
             config,
             nonce,
@@ -222,6 +242,13 @@ class EventFeed:
         self._start = log.entries.end
         self._released = log.entries.extent
         self._wake()
+
+    def note_tags(self, tags: Mapping[str, str]) -> None:
+        """Note that this member has other tags from now on."""
+        former = self._former_tags
+        if not former or former[-1][0] < self.logged:  # or no event arrived under the old ones
+            former.append((self.logged, self._tags))
+        self._tags = tags
 
     def is_awaited(self) -> bool:
         """Whether somebody waits, or may wait, for the withheld entries."""

@@ -68,6 +68,7 @@ class Remote:
         self._event = event
         self._options = options
         self._filters = {k: v for k, v in options.selectors.items() if k in {"service", "tag"}}
+        self._tags = {k: v for k, v in options.selectors.items() if k in {"where", "member-tag"}}
         self._has_answered = False  # before that, a missing agent is a wrong address
         self._state: dict[str, Any] = {"ID": event.id, "Payload": b64encode(event.payload).decode()}
 
@@ -124,6 +125,8 @@ class Remote:
         body = json.dumps(self._state | fields | {"Step": step}).encode()
         path = f"/v1/internal/rollout/step/{segment(self._event.name)}"
         query = self._selectors() if step == "finish" else self._filters
+        if step == "send":
+            query = query | self._tags
         return self._request("PUT", path, query, body)
 
     def _request(

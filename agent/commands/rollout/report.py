@@ -27,6 +27,10 @@ __all__ = ["Report"]
 
 _ORDER = dict.fromkeys(("handled", *ReceiptState, NO_HANDLER, UNHEALTHY, NOT_STARTED, AWAY))
 _NOBODY = "No member is selected."
+NO_HANDLER_ADVICE = (
+    "A selected member without a handler fails a rollout. To pass over it, narrow the selectors, "
+    "or give it a handler that does nothing: -event-handler=user:EVENT=true"
+)
 _DOUBTS = {
     "Down": "Down, which counts as a failure",
     "CannotConfirm": "Cannot confirm a handler's run, so no batch waits for it",
@@ -146,6 +150,8 @@ class Report:
     def _remarks(self, *, is_stopped: bool) -> Iterator[str]:
         if names := self._having(ReceiptState.RECEIVED):
             yield f"No handler, so nothing ran: {listed(names)}"
+        if self._having(NO_HANDLER):
+            yield NO_HANDLER_ADVICE
         if names := self._having(AWAY):
             fate = "will get the event on return" if self.has_addressed_away else "not addressed"
             yield f"Away, and {fate}: {listed(names)}"

@@ -11,7 +11,7 @@ from agent.flags import Flag, UsageError
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Container, Mapping
     from typing import Any
 
     from agent.commands.support.base import Context
@@ -24,6 +24,7 @@ __all__ = [
     "refuse_empty",
     "refuses_selectors",
     "selector_query",
+    "warn_of_empty",
     "warn_of_partial_matches",
 ]
 
@@ -48,6 +49,7 @@ SELECTOR_FLAGS = (
         many=True,
     ),
 )
+_PATTERN_FLAGS = ("node", "service", "tag")
 _REPEATED_MEMBER = '"member" - Given twice'
 """Release 0.4.0 refuses several ``?member=`` with this, before it reads a guard."""
 
@@ -56,15 +58,14 @@ def selector_query(flags: ParsedFlags) -> dict[str, Any]:
     """Return the query parameters for those `SELECTOR_FLAGS` that are given, without guards.
 
     ``node``, ``service`` and ``tag`` are patterns. ``member-tag``, ``where`` and ``member`` are lists.
+    Call `refuse_empty` or `warn_of_empty` first.
 
     Raises:
-        UsageError: a value is empty.
         CommandError: a value is malformed, or several cannot be combined.
     """
-    refuse_empty(flags)
     query: dict[str, Any] = exact_query(flags)
-    for key in ("node", "service", "tag"):
-        if not (values := flags.list(key)):
+    for key in _PATTERN_FLAGS:
+        if not any(values := flags.list(key)):
             continue
         if key == "tag" and "service" not in query:
             query["member-tag"] = _member_tags(values)
@@ -81,11 +82,26 @@ def exact_query(flags: ParsedFlags) -> dict[str, list[str]]:
     return query
 
 
-def refuse_empty(flags: ParsedFlags) -> None:
+def warn_of_empty(context: Context) -> None:
+    """Like `refuse_empty`, but only warn of ``-node=``, ``-service=`` and ``-tag=``.
+
+    Scripts for Consul pass these as optional filters.
+    """
+    refuse_empty(context.flags, optional=_PATTERN_FLAGS)
+    for key in _PATTERN_FLAGS:
+        if "" in context.flags.list(key):
+            context.note(
+                f"Warning: -{key} is empty, so it excludes no member. Is a shell variable unset?"
+            )
+
+
+def refuse_empty(flags: ParsedFlags, optional: Container[str] = ()) -> None:
     """Raise `UsageError` for selectors without a value. As patterns, they would match all members."""
     errors = []
     for flag in SELECTOR_FLAGS:
         for text in flags.list(flag.name):
+            if not text and flag.name in optional:
+                continue
             is_pair = flag.name in {"where", "tag"} and "=" in text
             value = text.partition("=")[2] if is_pair else text
             if not value:
@@ -102,19 +118,19 @@ def refuses_selectors(error: ApiError, refusal_of_guard: str) -> bool:
     return refusal_of_guard in str(error) or _REPEATED_MEMBER in str(error)
 
 
-def warn_of_partial_matches(context: Context, query: Mapping[str, Any]) -> None:
-    """Warn if a plain word in a `selector_query` matches only a part of a name or tag.
+def warn_of_partial_matches(context: Context, query: Mapping[str, Any]) -> list[str]:
+    """Warn if a plain word in a `selector_query` matches only a part of a value. Return the warnings.
 
     This sees only the members of the agent's own datacenter that the token may read.
     """
     if not query.keys() & {"node", "member-tag"}:
-        return
+        return []
     from agent.events.selectors import Selector, SelectorError  # noqa: PLC0415 - see above
 
     try:
         selector = Selector.of_query(query)
         if not selector.has_plain_words:
-            return
+            return []
         members = context.client().get("/v1/agent/members").objects()
         warnings = selector.partial_matches(
             (one["Name"], one["Tags"])
@@ -122,9 +138,10 @@ def warn_of_partial_matches(context: Context, query: Mapping[str, Any]) -> None:
             if query.get("dc", "*") in {"*", one["Tags"].get("dc")}
         )
     except (SelectorError, ApiError, KeyError, TypeError, AttributeError):
-        return  # the request itself may still work, and otherwise reports its own error
+        return []  # the request itself may still work, and otherwise reports its own error
     for warning in warnings:
         context.note(printable(warning))
+    return warnings
 
 
 def _validate(*, tags: list[str], where: list[str]) -> None:

@@ -6,6 +6,7 @@ Each step can be repeated, at any agent, and costs in proportion to the members 
 from __future__ import annotations
 
 import asyncio
+import logging
 from base64 import b64encode
 from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple
@@ -15,9 +16,10 @@ from agent.events.absence import AWAY, status_of
 from agent.events.parts import filter_for, part_id
 from agent.events.rollouts.records import checksum_of
 from agent.events.rollouts.rivals import Winner, find_winner, rivals_of
+from agent.logs.lines import Value
 from gossip.api.reports import MAX_ASKED, NoReport
 from gossip.consul_events import FiredEvent, InRollout, Step
-from gossip.errors import GossipError
+from gossip.errors import GossipError, LimitError
 from gossip.events import MemberStatus
 from gossip.serf.event_log.latest import rank_of
 from gossip.wire.limits import U32_MAX
@@ -30,8 +32,11 @@ if TYPE_CHECKING:
     from agent.events.rollouts.records import RolloutRecords
     from agent.events.sending import EventSender, Fired
     from gossip.aio import Cluster
+    from gossip.consul_events import TagSelector
 
 __all__ = ["Sighting", "Steps", "UsedIdError", "recall"]
+
+log = logging.getLogger(__name__)
 
 
 class UsedIdError(GossipError):
@@ -122,7 +127,7 @@ class Steps:
         event = FiredEvent(str(uuid4()), self._event.name, payload, filter_for([]), rollout=rollout)
         await self._sender.fire_once(event, is_new=True, large=True)
 
-    async def send(self, members: Sequence[str], step: Step) -> list[str]:
+    async def send(self, members: Sequence[str], step: Step, tags: TagSelector | None) -> list[str]:
         """Fire the events of some members. Return those whose event only the log knew of."""
         turns = self._records.turns(self._event.name, self._event.id)
         known = {name for name in members if name in turns}
@@ -130,19 +135,28 @@ class Steps:
         for name in members:
             # An absent member cannot say whether it ran the first event, whose ID may have expired.
             if step is Step.TURN or name not in known:
-                fired = await self._fire(part_id(self._event.id, name), [name], step)
+                fired = await self._fire(part_id(self._event.id, name), [name], step, tags)
                 if fired.repeat and name not in known:
                     repeats.append(name)
         return repeats
 
-    async def _fire(self, ident: str, members: list[str], step: Step) -> Fired:
+    async def _fire(
+        self, ident: str, members: list[str], step: Step, tags: TagSelector | None = None
+    ) -> Fired:
         rollout = InRollout(self._event.id, self._age, step)
         event = replace(self._event, id=ident, node_filter=filter_for(members), rollout=rollout)
         cluster = self._cluster
         if any(cluster.member(name) and not cluster.gives_receipts(name) for name in members):
-            event = replace(event, rollout=None)  # it could not fetch a large event
-        # The rollout's key can make an event too large for gossip, although its payload is allowed.
-        fired = await self._sender.fire_once(event, large=True)
+            event, tags = replace(event, rollout=None), None  # it could not fetch a large event
+        # Our keys can make an event too large for gossip, although its payload is allowed.
+        try:
+            fired = await self._sender.fire_once(replace(event, tag_selector=tags), large=True)
+        except LimitError:
+            if tags is None:
+                raise
+            fired = await self._sender.fire_once(event, large=True)
+            text = "the event has no room for the selected tags, so it runs whatever they become member=%s"
+            log.warning(text, Value(members[0]))
         if fired.event.payload != event.payload:
             receiver = members[0] if members else "the pool"
             raise UsedIdError(f"{receiver} got another payload under this ID")

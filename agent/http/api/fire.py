@@ -166,7 +166,13 @@ async def _fire_here(
             )
         filters["node"], *more = selection.filters if selection else [filters["node"]]
         firing = sender.fire(
-            call.rest, payload, ident=options.ident, large=large, more_nodes=more, **filters
+            call.rest,
+            payload,
+            ident=options.ident,
+            large=large,
+            more_nodes=more,
+            tag_selector=selection.tag_selector if selection else None,
+            **filters,
         )
         # All parts are fired, also if the client stops waiting.
         return await (asyncio.shield(firing) if more else firing)

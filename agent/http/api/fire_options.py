@@ -23,7 +23,7 @@ from agent.events.selectors import (
 from agent.http.endpoint import EVERY_DATACENTER
 from agent.http.error_responses import HttpError, refuse_controls
 from agent.http.query import MAX_WAIT, parse_truth, unquote
-from gossip.consul_events import EventError
+from gossip.consul_events import EventError, TagSelector
 from gossip.wire.report import Question
 from gossip.wire.retained import EventSelector
 
@@ -37,6 +37,7 @@ __all__ = [
     "prepare_fire",
     "read_selection",
     "selector_of",
+    "tag_selector_of",
 ]
 
 WAIT = 10.0
@@ -110,6 +111,14 @@ def event_selector(call: Call) -> EventSelector:
         tuple(sorted(set(call.all(key)))) for key in ("where", "member", "member-tag")
     )
     return EventSelector(where, member, member_tag, *(in_order(call.get(key)) for key in FILTERS))
+
+
+def tag_selector_of(call: Call) -> TagSelector | None:
+    """Return the request's conditions on a member's tags, if it has any."""
+    selector = event_selector(call)
+    if not (selector.where or selector.member_tag):
+        return None
+    return TagSelector(selector.where, selector.member_tag)
 
 
 def read_selection(call: Call) -> tuple[Selector, Question]:

@@ -2,12 +2,14 @@
 
 A selected member that has left or is leaving is *away*; the others are *present*. An away member may
 only be rebooting, so a filter names it too, and it fetches the event on its return. It may also be
-gone for good, so it never makes a request fail or wait for a receipt.
+gone for good, so it never makes a request fail or wait for a receipt. It may return with other tags,
+so the event carries the conditions on them too.
 """
 
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 from itertools import islice
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -15,10 +17,11 @@ from agent.events.absence import AWAY, known_members, status_of
 from agent.events.parts import filter_for, filter_room, name_order, node_filters, why_unnameable
 from agent.events.recent import new_event
 from agent.events.sending import NAMES_PER_TURN
-from agent.http.api.fire_options import selector_of
+from agent.http.api.fire_options import selector_of, tag_selector_of
 from agent.http.error_responses import HttpError
 from gossip.api.handlers.ids import MAX_PARTS
 from gossip.errors import LimitError
+from gossip.events import MemberStatus
 from gossip.patterns import compile_pattern, searches
 
 if TYPE_CHECKING:
@@ -27,6 +30,7 @@ if TYPE_CHECKING:
     from agent.events.selectors import Selector
     from agent.events.sending import Fired
     from agent.http.endpoint import Call
+    from gossip.consul_events import TagSelector
     from gossip.events import Member
 
 __all__ = ["Selection", "matching", "may_read", "require_node_read", "select"]
@@ -36,6 +40,10 @@ MAX_AWAY_PARTS = 16
 TOO_MANY_AWAY = "too many selected members have left"
 IS_SERF = "it is a Serf agent, which knows no filters"
 NOT_IN_FIRST = "it was not selected when this ID was first fired"
+NO_ROOM_FOR_TAGS = (
+    "The event has no room for the selected tags, so a machine that returns with other tags "
+    "will run it too. Shorten the payload, or use -large."
+)
 
 
 class Selection(NamedTuple):
@@ -49,6 +57,7 @@ class Selection(NamedTuple):
         away: for each away member, why no filter names it, or an empty string.
         unknown: the names in ``?member=`` that are not in the member list.
         warnings: about plain words that match only a part of a value.
+        tag_selector: the conditions that the event carries.
     """
 
     names: list[str]
@@ -58,6 +67,7 @@ class Selection(NamedTuple):
     away: dict[str, str]
     unknown: list[str]
     warnings: list[str]
+    tag_selector: TagSelector | None
 
     def without(self, excluded: list[list[str]], owing: Collection[str]) -> Selection:
         """Return the selection of a retry, given the members that each earlier part excluded.
@@ -107,11 +117,14 @@ async def select(call: Call, payload: bytes, *, large: bool) -> Selection | None
     if (selector := selector_of(call)) is None:
         return None
     cluster = call.agent.cluster
-    filters = {key: call.get(key) for key in ("service", "tag")}
-    event = new_event(call.rest, b"" if large else payload, **filters)
-    room = filter_room(event, cluster.config.user_event_size_limit)
     unknown = sorted(name for name in selector.members if not status_of(cluster, name))
     members = await matching(call, selector)
+    warnings = selector.warnings_about([(one.name, one.tags) for one in members])
+    room, tag_selector = await _room(call, b"" if large else payload, members)
+    if tag_selector != tag_selector_of(call) and any(
+        one.status is not MemberStatus.ALIVE for one in members
+    ):
+        warnings.append(NO_ROOM_FOR_TAGS)
     present = _obstacles(call, (one for one in members if one.status not in AWAY), room)
     away = _obstacles(call, (one for one in members if one.status in AWAY), room)
     if all(why_unnameable(name, room) for name in present or [""]):
@@ -127,8 +140,33 @@ async def select(call: Call, payload: bytes, *, large: bool) -> Selection | None
         patterns += further
         away |= dict.fromkeys(omitted, TOO_MANY_AWAY)
     unreachable = {name: reason for name, reason in present.items() if reason}
-    warnings = selector.warnings_about([(one.name, one.tags) for one in members])
-    return Selection(list(present), patterns, awaited, unreachable, away, unknown, warnings)
+    return Selection(
+        list(present), patterns, awaited, unreachable, away, unknown, warnings, tag_selector
+    )
+
+
+async def _room(
+    call: Call, payload: bytes, members: list[Member]
+) -> tuple[int, TagSelector | None]:
+    """Return the bytes for a node filter, and the conditions on tags if the event can carry them.
+
+    They are left out if they would cost a member its event: earlier releases fired such a request.
+    """
+    limit = call.agent.cluster.config.user_event_size_limit
+    event = new_event(call.rest, payload, service=call.get("service"), tag=call.get("tag"))
+    room = filter_room(event, limit)
+    if (tag_selector := tag_selector_of(call)) is None:
+        return room, None
+    smaller = filter_room(replace(event, tag_selector=tag_selector), limit)
+    names = [one.name for one in members if not why_unnameable(one.name, room)]
+    if any(why_unnameable(name, smaller) for name in names or [""]):
+        return room, None
+    if len(names) > MAX_PARTS:
+        for count, _ in enumerate(node_filters(sorted(names, key=name_order), smaller), 1):
+            if count > MAX_PARTS:
+                return room, None
+            await asyncio.sleep(0)
+    return smaller, tag_selector
 
 
 async def matching(call: Call, selector: Selector) -> list[Member]:

@@ -15,7 +15,7 @@ from agent.events.rollouts.steps import Steps, UsedIdError, recall
 from agent.events.selectors import FILTERS, MEMBER_SELECTORS
 from agent.http.access import in_path, lists, writes
 from agent.http.admission import record_firing
-from agent.http.api.fire_options import event_selector, read_selection
+from agent.http.api.fire_options import event_selector, read_selection, tag_selector_of
 from agent.http.api.fire_selection import matching, may_read, require_node_read
 from agent.http.endpoint import Call, Methods, Reply, Route
 from agent.http.error_responses import HttpError
@@ -133,7 +133,7 @@ async def _take(call: Call, body: Body) -> dict[str, Any]:
             return await _look(call, steps, body)
         case "send":
             kind = Step.ABSENT if body.truth("Absent") else Step.TURN
-            repeats = await steps.send(members, kind)
+            repeats = await steps.send(members, kind, tag_selector_of(call))
             record_firing(call, ident, "send")
             return {"Repeats": repeats}
         case "stop":

@@ -108,6 +108,10 @@ class Backlog:
             return False
         return self._selection.was_wanted(position, name)
 
+    def has_tags_for(self, position: int, event: FiredEvent) -> bool:
+        """See `EventFeed.has_tags_for`."""
+        return self._feed.has_tags_for(event, position)
+
     def newer_than(self, event: FiredEvent) -> str:
         """Return the ID that supersedes an event, if the handler wants only the latest of its name."""
         return self._ahead.latest.newer_than(event)

@@ -13,6 +13,7 @@ if TYPE_CHECKING:
 
 __all__ = [
     "FAILED",
+    "FILTERED",
     "FORGOTTEN",
     "HANDLED",
     "RECEIVED",
@@ -28,9 +29,9 @@ MAX_RUNS = 4096
 
 RECEIVED, HANDLED = Receipt(ReceiptState.RECEIVED), Receipt(ReceiptState.HANDLED)
 RUNNING, FAILED = Receipt(ReceiptState.RUNNING), Receipt(ReceiptState.FAILED)
-SUPERSEDED = Receipt(ReceiptState.SUPERSEDED)
+SUPERSEDED, FILTERED = Receipt(ReceiptState.SUPERSEDED), Receipt(ReceiptState.FILTERED)
 FORGOTTEN = Receipt(ReceiptState.FAILED, stderr="the outcome is unknown")
-_WORSE = [one.state for one in (RECEIVED, HANDLED, SUPERSEDED, RUNNING, FAILED)]
+_WORSE = [one.state for one in (RECEIVED, FILTERED, HANDLED, SUPERSEDED, RUNNING, FAILED)]
 
 
 def failure(reason: str) -> Receipt:

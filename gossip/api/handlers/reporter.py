@@ -6,7 +6,15 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from gossip.api.handlers.backlog import Skip
-from gossip.api.handlers.outcomes import FAILED, FORGOTTEN, RECEIVED, RUNNING, Outcomes, failure
+from gossip.api.handlers.outcomes import (
+    FAILED,
+    FILTERED,
+    FORGOTTEN,
+    RECEIVED,
+    RUNNING,
+    Outcomes,
+    failure,
+)
 from gossip.consul_events import fired_event
 from gossip.wire.receipt import Receipt, ReceiptState
 
@@ -47,6 +55,8 @@ class Reporter:
         found = self._outcomes.of(position, event.name, is_coalescable=backlog.coalesces(logged))
         if found is FORGOTTEN:
             return self._journal.outcome_of(event, self.key) or FORGOTTEN
+        if found == RECEIVED and not backlog.has_tags_for(position, event):
+            return FILTERED
         if found == RECEIVED and backlog.newer_than(event):
             return self._superseded(event)
         if found == RUNNING:

@@ -62,7 +62,9 @@ class Selection:
             return None
         event = fired_event(logged)
         is_wanted = all("" in names or event.name in names for names in self._since(position))
-        return Taken(position, event, logged) if is_wanted else None
+        if is_wanted and self._feed.has_tags_for(event, position):
+            return Taken(position, event, logged)
+        return None
 
     def was_wanted(self, position: int, name: str) -> bool:
         """Whether an event was for the handler when it was logged."""

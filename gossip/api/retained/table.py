@@ -18,9 +18,9 @@ from gossip.consul_events import (
     FiredEvent,
     InRollout,
     Step,
+    TagSelector,
     is_for_us,
 )
-from gossip.patterns import Budget, PatternError, compile_pattern, searches
 from gossip.wire.codec import pack_large
 from gossip.wire.retained import EventSelector
 
@@ -143,19 +143,9 @@ def selects(event: RetainedEvent, member: Member, services: Iterable[Service]) -
     selector = event.selector
     if selector.member and member.name not in selector.member:
         return False
-    if any(member.tags.get(key) != value for key, value in _pairs(selector.where)):
+    if not TagSelector(selector.where, selector.member_tag).selects(member.tags):
         return False
-    budget = Budget()
     try:
-        return is_for_us(as_fired(event), member.name, services) and all(
-            searches(compile_pattern(pattern, budget), member.tags.get(key, ""))
-            for key, pattern in _pairs(selector.member_tag)
-        )
-    except (EventError, PatternError):
+        return is_for_us(as_fired(event), member.name, services)
+    except EventError:
         return False
-
-
-def _pairs(texts: Iterable[str]) -> Iterable[tuple[str, str]]:
-    for text in texts:
-        key, _, value = text.partition("=")
-        yield key, value

@@ -175,6 +175,23 @@ async def test_a_rebooting_member_is_spared_a_bad_version_and_gets_a_good_one(po
     assert len((await pool.agents["web-1"].feed())[0]) == 1
 
 
+async def test_a_machine_that_returns_with_another_tag_runs_nothing_of_its_former_one(pool):
+    await asyncio.gather(shut_down(pool, "web-1"), shut_down(pool, "web-2"))
+    assert (await pool.run("gossip event -tag=app=web -handled deploy v5"))[0] == 0
+    assert (await pool.run(f"{ROLL} deploy v6"))[0] == 0
+    await pool.add("web-1", app="db", flags=[pool.seed])
+    await boot(pool, "web-2")
+
+    # A sender's events arrive in order, so this one comes after the two.
+    status, output = await pool.run(
+        f"gossip event -member=web-1 -handled -wait={WITHIN}s deploy db"
+    )
+
+    assert (status, pool.ran()["web-1"]) == (0, ["db"]), output
+    assert len((await pool.agents["web-1"].feed())[0]) == 1
+    await eventually(lambda: pool.ran()["web-2"][-1:] == ["v6"], within=WITHIN)
+
+
 async def test_batches_follow_services_handlers_and_checks(pool):
     for name in ("web-2", "web-3"):
         service = json.dumps({"Name": "shop", "Check": {"TTL": "1h"}}).encode()
@@ -184,6 +201,7 @@ async def test_batches_follow_services_handlers_and_checks(pool):
 
     status, output = await pool.run(f"gossip event -tag=app=. -batch=1 -wait={WITHIN}s deploy v1")
     assert (status, "Stopped: 1 no handler, 3 not started." in output) == (2, True), output
+    assert "give it a handler that does nothing" in output
     longest = "x" * 375  # it fitted before a rollout's events had their additional key
     status, output = await pool.run(f"gossip event -batch=4 -wait={WITHIN}s deploy {longest}")
     assert (status, "No handler, so nothing ran: ops" in output) == (0, True), output

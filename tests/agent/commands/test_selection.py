@@ -7,10 +7,30 @@ from tests.agent.commands.fake_agent import Answer, member
 
 @pytest.mark.parametrize("command", ["event", "event -batch=1", "event -service=db", "query"])
 def test_an_empty_or_contradictory_selector_sends_nothing(fake, gossip, command):
-    empty = ("-tag=env=", "-tag=", "-node=", "-service=", "-where=env=", "-where=", "-member=")
+    empty = ("-tag=env=", "-where=env=", "-where=", "-member=")
     for flags in (*empty, "-where=env", "-where=env=a -where=env=b", "-member=a -member="):
         code, out, _ = gossip(*command.split(), *flags.split(), "deploy")
         assert (code, out, fake.requests) == (1, "", []), flags
+
+
+@pytest.mark.parametrize(
+    "command", ["event -node=", "event -service=", "event -service= -tag=", "query -node= -tag="]
+)
+def test_an_empty_optional_filter_only_gets_a_warning(fake, gossip, command):
+    fake.answer("/v1/agent/query/x", Answer.of({"Replies": []}))
+
+    code, _, err = gossip(*command.split(), "x")
+
+    (request,) = fake.requests
+    assert (code, request.query.keys() & {"node", "service", "tag"}) == (0, set())
+    assert err.count("is empty, so it excludes no member") == command.count("=")
+
+
+@pytest.mark.parametrize("command", ["event -forget", "receipts"])
+def test_an_empty_filter_neither_forgets_nor_judges(fake, gossip, command):
+    code, _, _ = gossip(*command.split(), "-node=", "deploy")
+
+    assert (code, fake.requests) == (1, [])
 
 
 @pytest.mark.parametrize(

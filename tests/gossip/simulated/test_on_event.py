@@ -7,7 +7,7 @@ import pytest
 
 from gossip import Cluster, Config, FiredEvent, GossipError, UserEvent
 from gossip.api.handlers.runner import GRACE
-from gossip.consul_events import EVENT_PREFIX, encode_event
+from gossip.consul_events import EVENT_PREFIX, TagSelector, encode_event
 
 pytestmark = pytest.mark.gossip_cluster(nodes=1)
 
@@ -206,6 +206,45 @@ async def test_latest_skips_the_older_waiting_events(web):
     assert (await web.deliver(b"new")).state == "handled"
     assert (await older).state == "superseded"
     assert web.seen == [b"5", b"new"]
+
+
+@pytest.mark.parametrize("is_logged", [False, True], ids=["fetched", "logged before the stop"])
+@pytest.mark.parametrize(("app", "state"), [("web", "handled"), ("db", "filtered")])
+async def test_an_event_for_a_tag_runs_after_a_return_only_if_the_tag_is_the_same(
+    web, is_logged, app, state
+):
+    async def start(app):
+        web.new(tags={"app": app}).on_event("deploy", web.handle)
+        await web.start()
+
+    await start("web")
+    await web.fire(b"4")  # the next event waits behind this one
+    delivery = asyncio.create_task(web.over_http(b"v5", tag_selector=TagSelector(("app=web",))))
+    if not is_logged:
+        await web.pool.partition(["web"], ["node1"])
+    await asyncio.sleep(0.2)
+    await web.cluster.close()
+    await web.pool.heal()
+    await start(app)
+    await delivery
+    await asyncio.sleep(30)
+
+    assert web.seen == ([b"4", b"v5"] if state == "handled" else [b"4"])
+    assert await web.over_http(b"v6", tag_selector=TagSelector((), ("app=^w",))) == state
+
+
+async def test_a_changed_tag_does_not_cancel_the_events_that_wait(web):
+    web.new(tags={"state": "old"}).on_event("deploy", web.handle)
+    await web.start()
+    await web.fire(b"4")
+    delivery = asyncio.create_task(web.over_http(b"a", tag_selector=TagSelector(("state=old",))))
+    await asyncio.sleep(1)
+
+    await web.cluster.set_tags({"state": "new"})
+
+    assert await delivery == "handled"
+    assert await web.over_http(b"b", tag_selector=TagSelector(("state=old",))) == "filtered"
+    assert web.seen == [b"4", b"a"]
 
 
 async def test_wrong_calls_are_refused_and_leave_nothing(web):

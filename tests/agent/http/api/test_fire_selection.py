@@ -93,6 +93,18 @@ async def test_all_tags_and_one_of_the_nodes_must_match():
     assert nobody["Receipts"]["Reason"] == "no member matches the filters"
 
 
+async def test_a_payload_that_leaves_no_room_for_the_tags_is_still_fired():
+    async with invented() as (agent, others):
+        others.join("a", tags=WEB | {"purpose": "x" * 60})
+        others.leave("a")
+        others.join("b", tags=WEB | {"purpose": "x" * 60})
+        answers = [await fire(agent, f"x?where=purpose={'x' * 60}", b"p" * n) for n in (9, 380)]
+        newest, oldest = map(fired_event, agent.agent.cluster.feed.events())
+
+    assert (bool(oldest.tag_selector), bool(newest.tag_selector)) == (True, False)
+    assert [len(answer["Selection"]["Warnings"]) for answer in answers] == [0, 1]
+
+
 async def test_members_that_no_filter_reaches_are_named():
     async with invented(tags={"app": "web"}) as (agent, others):
         others.join("serf", tags={"app": "web"})

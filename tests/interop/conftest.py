@@ -57,6 +57,13 @@ def release_0_4_0(tmp_path_factory: pytest.TempPathFactory) -> tuple[str, ...]:
     return require_release(release, tmp_path_factory.mktemp("release"))
 
 
+@pytest.fixture(scope="session")
+def release_0_5_0(tmp_path_factory: pytest.TempPathFactory) -> tuple[str, ...]:
+    """The command that starts an agent of release 0.5.0, the first that retains events."""
+    release = os.environ.get("GOSSIP_0_5_0_BIN", "a263e285")
+    return require_release(release, tmp_path_factory.mktemp("release"))
+
+
 @pytest.fixture
 async def start_serf(tmp_path: Path, ports: Ports) -> AsyncIterator[StartSerf]:
     """A function that starts one more genuine Serf agent, ended with the test."""

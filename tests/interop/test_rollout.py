@@ -172,6 +172,21 @@ async def test_a_member_of_0_4_0_takes_part_and_keeps_the_rollback(tmp_path, por
         assert (status, "keeps no outcomes" in output) == (2, True), output
 
 
+async def test_members_of_0_5_0_take_part_and_take_steps(tmp_path, ports, release_0_5_0):
+    async with contextlib.AsyncExitStack() as stack:
+        pool = Pool(tmp_path, ports, stack)
+        await asyncio.gather(pool.add("web-1"), pool.add("web-2", command=release_0_5_0))
+        await pool.join()
+        for at in pool.agents:
+            for flags in ("-handled", "-batch=1 -retain"):
+                command = f"gossip event -where=app=web {flags} -wait={WITHIN}s deploy {at}"
+                status, output = await pool.run(command, at)
+                assert status == 0, output
+                assert (await pool.run("gossip receipts deploy", at))[0] == 0
+
+        assert pool.ran() == {name: ["web-1", "web-1", "web-2", "web-2"] for name in pool.agents}
+
+
 async def test_an_earlier_release_refuses_to_retain_and_gets_an_ordinary_event(pool):
     for flags in ("-retain", "-retain -serf", "-retain -batch=1", "-forget"):
         status, output = await pool.run(f"gossip event {flags} deploy", "db")

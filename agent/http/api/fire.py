@@ -319,7 +319,8 @@ async def _progress(
 async def _fire_everywhere(call: Call, options: FireOptions) -> Reply:
     """Send the request to each datacenter, ours too, under one ID."""
     deadline = asyncio.get_running_loop().time() + options.wait
-    event = new_event(call.rest, await _payload(call), ident=options.ident, **_filters(call))
+    payload = await _payload(call)
+    event = new_event(call.rest, payload, ident=options.ident, tag_selector=None, **_filters(call))
     with _refusals(options):
         call.agent.user_events.sender.encode(event, large=options.large)
     datacenters = await _datacenters(call, deadline)

@@ -320,8 +320,7 @@ class Cluster(PoolInsight):
             await self._event_handlers.finish()
         if not self._closed:
             self.node.send_receipts(self._clock())
-            self._driver.wake()
-            await asyncio.sleep(0)  # the driver's turn sends them
+            self._driver.flush()
 
     async def _stop(self) -> None:
         self._closed = True

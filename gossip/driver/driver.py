@@ -124,6 +124,11 @@ class Driver:
             loop = asyncio.get_running_loop()
             self._next_turn = loop.call_soon(self._turn, self._node, context=self._context)
 
+    def flush(self) -> None:
+        """Send the node's packets now, because `close` would drop them."""
+        if self._node is not None and (packets := self._node.take_packets()):
+            self._datagrams.send(packets)
+
     def _accept(self, address: Address) -> Exchange | None:
         if self._node is None or self._closed:
             return None

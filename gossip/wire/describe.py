@@ -206,6 +206,8 @@ def _ask(message: AskRequest | AskAnswer) -> dict[str, Any]:
         body |= {"From": message.source, "Name": message.name, "TimeoutMs": message.timeout_ms}
         if message.sent_ms is not None:
             body |= {"SentMs": message.sent_ms, "Depth": message.depth}
+        if message.thread_depth is not None:
+            body["ThreadDepth"] = message.thread_depth
     else:
         name, body["State"] = "askAnswer", message.state.name.lower()
     described = {"serf_name": name, "body": body | {"Payload": message.payload.hex()}}

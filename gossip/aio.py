@@ -12,7 +12,7 @@ import os
 import random
 from contextvars import Context, copy_context
 from functools import cached_property, partial
-from math import inf
+from math import inf, isnan
 from operator import index
 from pathlib import Path
 from typing import TYPE_CHECKING, Self
@@ -63,6 +63,7 @@ from gossip.serf.incoming_queries import INTERNAL_PREFIX, NOTIFY_QUERY
 from gossip.serf.leave import Lifecycle
 from gossip.serf.node import Node
 from gossip.serf.outgoing_queries import Question
+from gossip.system.exits import EXIT_TIMEOUT, ExitWait
 from gossip.system.machine import machine_of
 from gossip.wire.address import normal_ip, parse_ip
 from gossip.wire.keyring import Keyring
@@ -116,7 +117,9 @@ class Cluster(PoolInsight):
         workers: makes this one of a service's worker processes. `start` then takes a free port and
             joins the other workers, and `close` leaves.
         handler_threads: how many plain handlers of `on_query` may run at a time, up to 256. The
-            calls that handlers make have as many again, so that they cannot wait for each other.
+            calls that they make have as many again, so that they cannot wait for each other.
+        exit_timeout: seconds that the exit of the process waits for handlers that run in threads.
+            It then logs an error and kills them. ``math.inf`` waits for ever.
         rng: random choices; None seeds one from the system.
         feed: for the agent, whose feed hides events and gives receipts. None makes a plain one.
     """
@@ -131,6 +134,7 @@ class Cluster(PoolInsight):
         keyring_file: Path | str | None = None,
         workers: Workers | None = None,
         handler_threads: int = HANDLER_THREADS,
+        exit_timeout: float = EXIT_TIMEOUT,
         rng: random.Random | None = None,
         feed: EventFeed | None = None,
     ) -> None:
@@ -143,6 +147,7 @@ class Cluster(PoolInsight):
         super().__init__(config, feed or EventFeed(judges=self._receipt))
         self._admit = None if admit is None else Admission(admit)
         self._rng = rng
+        self._exit_wait = ExitWait(config.name, _checked_exit_timeout(exit_timeout))
         self._recorder = Recorder(config.record_size) if config.record_size else None
         self._exporting = asyncio.Lock()
         self._driver = Driver(self._clock, self._stats, self._publish)
@@ -179,6 +184,7 @@ class Cluster(PoolInsight):
             self._driver.wake,
             self._clock,
             self._stats,
+            exit_wait=self._exit_wait,
             threads=handler_threads,
         )
         """Carries out `on_query`. The agent adds its programs to it."""
@@ -300,7 +306,8 @@ class Cluster(PoolInsight):
         """Stop; every task has ended when this returns. With `workers`, leave first. Idempotent.
 
         Running handlers of calls and events get 5 s to end, and are then cancelled. New calls are
-        refused meanwhile, in a way that tells their callers that no handler ran.
+        refused meanwhile, in a way that tells their callers that no handler ran. A thread cannot be
+        cancelled: it goes on, and the exit of the process waits up to `exit_timeout` for it.
         """
         try:
             if self._context is not None and not self._closed:
@@ -889,7 +896,12 @@ class Cluster(PoolInsight):
 
         if self._event_handlers is None:
             self._event_handlers = EventHandlers(
-                self, self.keeper, self._cursors_path, lambda: self._left is not None, self._stats
+                self,
+                self.keeper,
+                self._cursors_path,
+                lambda: self._left is not None,
+                self._stats,
+                exit_wait=self._exit_wait,
             )
             self.reports.sources.append(self._event_handlers.report)
         return self._event_handlers
@@ -942,7 +954,14 @@ class Cluster(PoolInsight):
     def _new_reports(self) -> Reports:
         """Give reports channels of their own, which reach none of the application's handlers."""
         driver = self._driver
-        nobody = QueryHandlers(self.respond, self._usable, driver.wake, self._clock, self._stats)
+        nobody = QueryHandlers(
+            self.respond,
+            self._usable,
+            driver.wake,
+            self._clock,
+            self._stats,
+            exit_wait=self._exit_wait,
+        )
         answering = Answering(nobody, self._clock, self._stats, max_channels=MAX_ASKERS)
         asking = Asking(
             self.config,
@@ -1020,3 +1039,11 @@ class Cluster(PoolInsight):
 
 def _name_of(member: str | Member) -> str:
     return member.name if isinstance(member, Member) else member
+
+
+def _checked_exit_timeout(seconds: object) -> float:
+    if not isinstance(seconds, int | float):
+        raise TypeError(f"exit_timeout is {type(seconds).__name__}, not a number of seconds")
+    if seconds < 0 or isnan(seconds):
+        raise ConfigError(f"exit_timeout {seconds} is not 0 or more seconds")
+    return seconds

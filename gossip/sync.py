@@ -36,10 +36,10 @@ from typing import (
 
 from gossip.aio import Cluster
 from gossip.api.queries import HANDLER_THREADS
+from gossip.api.running import HandlerThreads
 from gossip.errors import GossipError
 from gossip.events import QueryReply
-from gossip.system.exits import at_child_exit
-from gossip.system.threads import DaemonThreads
+from gossip.system.exits import EXIT_TIMEOUT, at_child_exit
 
 if TYPE_CHECKING:
     from collections.abc import (
@@ -78,7 +78,7 @@ if TYPE_CHECKING:
 __all__ = ["SyncCluster", "SyncReplies", "SyncSubscription"]
 
 LOOP_THREADS = 8
-"""Threads in which the event loop looks up names and reads files."""
+"""Threads in which the event loop looks up names, reads files, and runs `asyncio.to_thread`."""
 
 _P = ParamSpec("_P")
 _T = TypeVar("_T")
@@ -135,6 +135,7 @@ class SyncCluster:
         keyring_file: as for `gossip.Cluster`.
         workers: as for `gossip.Cluster`.
         handler_threads: as for `gossip.Cluster`.
+        exit_timeout: as for `gossip.Cluster`.
     """
 
     def __init__(
@@ -147,6 +148,7 @@ class SyncCluster:
         keyring_file: Path | str | None = None,
         workers: Workers | None = None,
         handler_threads: int = HANDLER_THREADS,
+        exit_timeout: float = EXIT_TIMEOUT,
     ) -> None:
         self._cluster = Cluster(
             config,
@@ -156,7 +158,9 @@ class SyncCluster:
             keyring_file=keyring_file,
             workers=workers,
             handler_threads=handler_threads,
+            exit_timeout=exit_timeout,
         )
+        self._exit_wait = self._cluster._exit_wait  # noqa: SLF001 - the two classes are one member
         self._is_worker = workers is not None
         self._lock = threading.Lock()  # prevents submitting work after the stop request
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -214,6 +218,7 @@ class SyncCluster:
             raise
         atexit.register(self.close)
         if self._is_worker:
+            self._exit_wait.leaves_first = True
             at_child_exit(self.close)
 
     def _run(self, started: concurrent.futures.Future[None]) -> None:
@@ -221,7 +226,7 @@ class SyncCluster:
         runner = asyncio.Runner()
         try:
             loop = runner.get_loop()
-            loop.set_default_executor(DaemonThreads(LOOP_THREADS, "gossip-loop"))
+            loop.set_default_executor(HandlerThreads(LOOP_THREADS, "gossip-loop", self._exit_wait))
             serving = loop.create_task(self._serve(started))
             while not serving.done():
                 # From a task that a handler has started. The handler gets it too, and fails.
@@ -277,6 +282,7 @@ class SyncCluster:
         if self._thread is not None and self._thread is not threading.current_thread():
             self._thread.join()
         atexit.unregister(self.close)
+        self._exit_wait.leaves_first = False
 
     @property
     def closed(self) -> bool:

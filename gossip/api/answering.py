@@ -146,7 +146,7 @@ class Answering:
         # A running handler may need this member's other handlers in order to end.
         if refusal := self._refusal(request, while_draining=request.depth > 0):
             return refusal
-        run = Run(request.depth, self._clock() + request.timeout_ms / 1000)
+        run = _new_run(request, self._clock() + request.timeout_ms / 1000)
         task = self._tasks.spawn(self._run(request, run))
         self._track(task, _Accepted(request, run, None))
         await asyncio.wait([task])
@@ -201,7 +201,7 @@ class Answering:
                     channel.write(refusal)
             else:
                 self._channels[channel] = self._channels.pop(channel) + 1
-                run = Run(min(request.depth, MAX_DEPTH), deadline)
+                run = _new_run(request, deadline)
                 task = self._tasks.spawn(self._answer(channel, request, run))
                 self._track(task, _Accepted(request, run, channel))
 
@@ -306,6 +306,12 @@ class Answering:
         del self._channels[channel]
         channel.write(AskAnswer(channel.session, 0, AskState.CLOSING))
         channel.close()
+
+
+def _new_run(request: AskRequest, deadline: float) -> Run:
+    depth = min(request.depth, MAX_DEPTH)
+    thread_depth = depth if request.thread_depth is None else min(request.thread_depth, depth)
+    return Run("call", request.name, depth, thread_depth, deadline)
 
 
 def _busy(request: AskRequest, reason: bytes = b"") -> AskAnswer:

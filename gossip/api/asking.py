@@ -14,7 +14,7 @@ from copy import copy
 from math import ceil
 from typing import TYPE_CHECKING
 
-from gossip.api.running import MAX_DEPTH, call_depth
+from gossip.api.running import MAX_DEPTH, call_depths
 from gossip.arguments import checked_payload, checked_seconds, checked_text
 from gossip.driver.channel import IDLE_TIMEOUT, MAX_CHANNELS, Channel
 from gossip.errors import (
@@ -60,9 +60,9 @@ logger = logging.getLogger(__name__)
 MAX_ASKING = 1024
 """Open calls to all members. More are refused."""
 MAX_SENT = 64
-"""Calls of one depth to one member that have been sent. Others wait for their turn."""
-_INTERNAL = -1
-"""Stands for the depth of the library's own calls, which must not wait for slow handlers."""
+"""Calls of equal depths to one member that have been sent. Others wait for their turn."""
+_INTERNAL = (-1, -1)
+"""Stands for the depths of the library's own calls, which must not wait for slow handlers."""
 
 _ERRORS: dict[AskState, tuple[type[AskError], str]] = {
     AskState.NO_HANDLER: (NoHandlerError, "has no handler for {query!r}"),
@@ -79,7 +79,8 @@ class _Line:
     Attributes:
         error: why it could not be opened.
         pinged_at: when the ping that opens it was sent.
-        slots: limit the sent calls, by depth.
+        slots: limit the sent calls, by depth and thread depth. With the depth alone, calls that wait for
+            a thread could take all slots from the handlers that hold those threads.
         calls: how many calls use it or wait for it.
         sent: the calls that wait for an answer. None says that the request will not run.
     """
@@ -91,7 +92,9 @@ class _Line:
         self.error: GossipError | None = None
         self.settled = asyncio.Event()
         self.pinged_at = 0.0
-        self.slots = defaultdict[int, asyncio.Semaphore](lambda: asyncio.Semaphore(MAX_SENT))
+        self.slots = defaultdict[tuple[int, int | None], asyncio.Semaphore](
+            lambda: asyncio.Semaphore(MAX_SENT)
+        )
         self.calls = self.number = 0
         self.sent: dict[int, asyncio.Future[AskAnswer | GossipError | None]] = {}
 
@@ -194,7 +197,8 @@ class Asking:
         if len(query.encode("utf-8", "surrogateescape")) > NAME_MAX:
             raise TooLargeError(f"the query name exceeds the limit of {NAME_MAX} bytes")
         timeout_ms = ceil(timeout * 1000)
-        return AskRequest(b"", 0, self._config.name, query, timeout_ms, payload, None, call_depth())
+        depths = call_depths()
+        return AskRequest(b"", 0, self._config.name, query, timeout_ms, payload, None, *depths)
 
     def _line_to(self, name: str) -> _Line:
         member = self._member(name)
@@ -258,7 +262,7 @@ class Asking:
     def _slots_for(self, line: _Line, request: AskRequest) -> asyncio.Semaphore:
         if request.name in self._answering.internal:
             return line.slots[_INTERNAL]
-        slots = line.slots[request.depth]
+        slots = line.slots[request.depth, request.thread_depth]
         if request.depth == MAX_DEPTH and slots.locked():
             self._stats["asks_over_limit"] += 1
             raise BusyError(f"{MAX_SENT} deeply nested calls to member {line.name!r} are open")

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from types import TracebackType
 
     from gossip.serf.node import Node
+    from gossip.system.exits import ExitWait
 
 __all__ = ["HANDLER_THREADS", "QueryHandler", "QueryHandlers", "QueryReplies", "QueryRun", "unsent"]
 
@@ -151,9 +152,10 @@ class QueryHandlers:
         clock: Callable[[], float],
         stats: Counter[str],
         *,
+        exit_wait: ExitWait,
         threads: int = HANDLER_THREADS,
     ) -> None:
-        self.caller = Caller(threads, "gossip-query", clock)
+        self.caller = Caller(threads, "gossip-query", exit_wait, clock)
         self.internal: dict[str, QueryHandler] = {}
         self.others: list[Callable[[QueryReceived], QueryRun | None]] = []
         self.is_subscribed: Callable[[str], bool] = lambda _name: False
@@ -216,10 +218,11 @@ class QueryHandlers:
 
     async def _handle(self, handler: QueryHandler, query: QueryReceived) -> QueryOutcome:
         limit = asyncio.timeout(max(query.deadline - self._clock(), 0))
+        run = Run("query", query.name, deadline=query.deadline)
         answer = None
         try:
             async with limit:
-                answer = await self.caller.call(handler, query, Run(deadline=query.deadline))
+                answer = await self.caller.call(handler, query, run)
             if answer is None:
                 return QueryOutcome(QueryState.NO_ANSWER)
             await self._respond(query, answer)

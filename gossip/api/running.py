@@ -5,9 +5,10 @@ Two rules hold for every run:
 * Whatever the handler raises reaches the caller as an `Exception`. asyncio would stop its loop at a
   `SystemExit`, and a future that is given a `StopIteration` never ends.
 * A run never waits for something that its own callers hold. The application's calls have *depth* 0,
-  the calls that their handlers make have depth 1, and so on. Each depth has its own threads here and
-  its own slots in `gossip.api.asking`. With shared ones, `put` could take all threads of two members
-  while it waits for the other one's `copy`.
+  the calls that their handlers make have depth 1, and so on. The *thread depth* counts only the callers
+  that hold a thread. Each thread depth has its own threads here, and each pair of the two has its own
+  slots in `gossip.api.asking`. With shared ones, `put` could take all threads of two members while it
+  waits for the other one's `copy`.
 """
 
 from __future__ import annotations
@@ -19,25 +20,33 @@ import time
 from collections import defaultdict
 from collections.abc import Awaitable
 from contextvars import ContextVar
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from math import inf
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple, ParamSpec, TypeVar
 
+from gossip.system.exits import Hold, is_last_wait
 from gossip.system.threads import DaemonThreads
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+    from concurrent.futures import Future
+
+    from gossip.system.exits import ExitWait
 
 __all__ = [
     "CURRENT_RUN",
     "MAX_DEPTH",
     "Caller",
     "ExitError",
+    "HandlerThreads",
     "NoThreadError",
     "Run",
-    "call_depth",
+    "call_depths",
     "is_cancelled",
 ]
+
+_P = ParamSpec("_P")
+_T = TypeVar("_T")
 
 MAX_DEPTH = 3
 """Deeper calls count as this deep. They share their threads and slots, so they never wait for one."""
@@ -53,30 +62,71 @@ class NoThreadError(Exception):
 
 @dataclass(slots=True, eq=False)
 class Run:
-    """One run of a handler, which must not begin after `deadline`."""
+    """One run of a handler, which must not begin after `deadline`.
 
+    Attributes:
+        kind: "event", "query" or "call".
+        name: that of the event or query.
+        holds: its work in threads: the plain function, or a coroutine's `asyncio.to_thread` in a
+            `SyncCluster`. That can outlast the run's timeout.
+    """
+
+    kind: str
+    name: str
     depth: int = 0
+    thread_depth: int = 0
     deadline: float = inf
     has_begun: bool = False
     has_ended: bool = False
+    holds: set[Hold] = field(default_factory=set)
 
 
 CURRENT_RUN: ContextVar[Run | None] = ContextVar("gossip_run", default=None)
 """The run that the current task or thread works for. A `SyncCluster` passes it on to its loop."""
 
 
-def call_depth() -> int:
-    """Return the depth of a call that is made now."""
+def call_depths() -> tuple[int, int]:
+    """Return the depth and the thread depth of a call that is made now."""
     run = CURRENT_RUN.get()
-    if run is None or run.has_ended:  # a task that outlives its handler holds nothing
-        return 0
-    return min(run.depth + 1, MAX_DEPTH)
+    if run is None or (run.has_ended and not run.holds):
+        return 0, 0  # a task that outlives its handler holds nothing
+    thread_depth = run.thread_depth + 1 if run.holds else run.thread_depth
+    return min(run.depth + 1, MAX_DEPTH), min(thread_depth, MAX_DEPTH)
 
 
 def is_cancelled(error: BaseException) -> bool:
     """Whether the current task was cancelled. A handler may also raise that error by itself."""
     task = asyncio.current_task()
     return isinstance(error, asyncio.CancelledError) and task is not None and task.cancelling() > 0
+
+
+class HandlerThreads(DaemonThreads):
+    """Threads for which the exit of the process waits while they work for a handler."""
+
+    def __init__(self, limit: int, name: str, exit_wait: ExitWait) -> None:
+        super().__init__(limit, name)
+        self._exit_wait = exit_wait
+
+    def submit(self, fn: Callable[_P, _T], /, *args: _P.args, **kwargs: _P.kwargs) -> Future[_T]:
+        """Queue a call on behalf of `CURRENT_RUN`."""
+        run = CURRENT_RUN.get()
+        if run is None:
+            return super().submit(fn, *args, **kwargs)
+        hold = Hold(self._exit_wait, run.kind, run.name)
+
+        def release(_: object = None) -> None:
+            run.holds.discard(hold)
+            hold.release()
+
+        run.holds.add(hold)
+        hold.take()
+        try:
+            future = super().submit(fn, *args, **kwargs)
+        except BaseException:
+            release()
+            raise
+        future.add_done_callback(release)
+        return future
 
 
 class _Outcome(NamedTuple):
@@ -88,16 +138,21 @@ class Caller:
     """Calls handlers: a coroutine function on the loop, and a plain one in a thread.
 
     Args:
-        threads: how many plain handlers of one depth may run at a time.
+        threads: how many plain handlers of one thread depth may run at a time.
         name: names the threads.
+        exit_wait: how the exit of the process waits for them.
         clock: the time of the deadlines.
     """
 
     def __init__(
-        self, threads: int, name: str, clock: Callable[[], float] = time.monotonic
+        self,
+        threads: int,
+        name: str,
+        exit_wait: ExitWait,
+        clock: Callable[[], float] = time.monotonic,
     ) -> None:
         self._clock = clock
-        self._threads = DaemonThreads(threads * (MAX_DEPTH + 1), name)
+        self._threads = HandlerThreads(threads * (MAX_DEPTH + 1), name, exit_wait)
         self._free = defaultdict[int, asyncio.Semaphore](lambda: asyncio.Semaphore(threads))
         self._in_threads: dict[asyncio.Future[_Outcome], Run] = {}
 
@@ -125,12 +180,17 @@ class Caller:
             is_main = threading.current_thread() is threading.main_thread()
             if isinstance(error, KeyboardInterrupt) and is_main:
                 raise  # Ctrl-C is meant for the program, whatever runs at that moment
+            if isinstance(error, SystemExit) and is_main:
+                raise ExitError(
+                    "the handler raised SystemExit, which fails only this run; to end the program,"
+                    f" call asyncio.get_running_loop().call_soon(sys.exit, {error.code!r}) instead"
+                ) from error
             raise _as_exception(error) from error
         finally:
             run.has_ended = True
 
     def close(self) -> None:
-        """Leave the threads that still run to end by themselves."""
+        """Leave the threads that still run to end by themselves. The exit waits for them."""
         for job in self._in_threads:
             job.cancel()
         self._threads.shutdown()
@@ -138,8 +198,8 @@ class Caller:
     async def _call_plain(
         self, handler: Callable[[Any], object], argument: object, run: Run
     ) -> object:
-        free = self._free[run.depth]
-        if run.depth == MAX_DEPTH and free.locked():
+        free = self._free[run.thread_depth]
+        if run.thread_depth == MAX_DEPTH and free.locked():
             raise NoThreadError("all threads are busy")
         await free.acquire()  # the executor's queue would keep the payloads of cancelled runs
         try:
@@ -158,6 +218,8 @@ class Caller:
     ) -> asyncio.Future[_Outcome]:
         if self._clock() > run.deadline:  # after a stall, a free thread can overtake the timeout
             raise NoThreadError("no thread was free in time")
+        if is_last_wait() and not run.depth:  # a handler that the exit waits for may need others
+            raise NoThreadError("the process is exiting")
         loop = asyncio.get_running_loop()
         try:
             job = loop.run_in_executor(self._threads, _in_thread, handler, argument, run)
@@ -169,7 +231,7 @@ class Caller:
         return job
 
     def _thread_ended(self, job: asyncio.Future[_Outcome]) -> None:
-        self._free[self._in_threads.pop(job).depth].release()
+        self._free[self._in_threads.pop(job).thread_depth].release()
 
 
 def _in_thread(handler: Callable[[Any], object], argument: object, run: Run) -> _Outcome:
@@ -190,6 +252,12 @@ def _as_exception(error: BaseException) -> Exception:
     if isinstance(error, Exception) and not isinstance(error, StopIteration):
         return error
     kind = RuntimeError if isinstance(error, StopIteration) else ExitError  # as a coroutine does
-    wrapped = kind(f"the handler raised {type(error).__name__}")
+    text = f"the handler raised {type(error).__name__}"
+    if isinstance(error, SystemExit):
+        text += (
+            ", which fails only this run; to end the program, set an event"
+            " that the main thread waits for, and call sys.exit there"
+        )
+    wrapped = kind(text)
     wrapped.__cause__ = error
     return wrapped

@@ -1,40 +1,189 @@
-"""Runs a function at the normal exit of a child of `multiprocessing`, which skips `atexit`."""
+"""Makes the exit of the process wait for running handlers, and closes the workers of `multiprocessing`.
+
+Handlers run in daemon threads, which Python would kill. So an exit has these steps:
+
+1. The main thread returns, and the other threads that keep the process alive end.
+2. The *first wait*, for the handlers that run at that moment. Python's own executor waits here too.
+   They can still use an open cluster, start threads, and rely on what `atexit` functions clean up.
+3. The `atexit` functions run. One of them closes each `SyncCluster`.
+4. The *last wait*, for the handlers that began meanwhile. Those that outlast it are logged as errors.
+
+A child of `multiprocessing` may skip `atexit`. There, the thread of step 2 also takes steps 3 and 4.
+"""
 
 from __future__ import annotations
 
+import atexit
+import logging
+import os
 import sys
 import threading
+import time
 from contextlib import suppress
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
+
+from gossip.system.log_values import Value
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-__all__ = ["at_child_exit"]
+__all__ = ["EXIT_TIMEOUT", "ExitWait", "Hold", "at_child_exit", "is_last_wait"]
+
+logger = logging.getLogger(__name__)
+
+EXIT_TIMEOUT = 60.0
+"""The default limit of a wait, in seconds."""
+QUIET_TIME = 0.1
+"""Seconds of a wait before it is logged. A handler that is just returning is no news."""
+POLL_INTERVAL = 0.01
+"""A wait polls, because a lock would have to survive forks and gevent's patching."""
 
 
-class _LastThread(threading.Thread):
-    """Runs its target when all other threads that keep the process alive have ended."""
+@dataclass(slots=True)
+class ExitWait:
+    """How the exit waits for the handlers of one member.
 
-    def run(self) -> None:
-        while others := [
-            thread
-            for thread in threading.enumerate()
-            if not thread.daemon and not isinstance(thread, _LastThread) and thread.is_alive()
-        ]:
-            others[0].join()
-        super().run()
+    Attributes:
+        member: its name.
+        timeout: the limit of each wait, in seconds.
+        leaves_first: skip the first wait. A server kills a worker that is slow to exit, and by then
+            the worker should have left its pool.
+        has_expired: a wait has reached the limit, so there is no further one.
+    """
+
+    member: str
+    timeout: float = EXIT_TIMEOUT
+    leaves_first: bool = False
+    has_expired: bool = False
+
+
+@dataclass(slots=True, eq=False)
+class Hold:
+    """A handler's work in a thread. The exit waits for it from `take` until `release`."""
+
+    wait: ExitWait
+    kind: str
+    name: str
+    is_logged: bool = False
+
+    def __str__(self) -> str:
+        return f"{self.kind}={Value(self.name)} member={Value(self.wait.member)}"
+
+    def take(self) -> None:
+        """Call this before the work can begin."""
+        _exit.holds[self] = None
+
+    def release(self) -> None:
+        """Idempotent."""
+        _exit.holds.pop(self, None)
+
+
+@dataclass(slots=True)
+class _Exit:
+    """The state of this process. A forked child starts afresh, because it has none of the threads."""
+
+    holds: dict[Hold, None] = field(default_factory=dict)
+    child_functions: list[Callable[[], None]] = field(default_factory=list)
+    is_interrupted: bool = False
+    is_last_wait: bool = False
+
+
+_exit = _Exit()
 
 
 def at_child_exit(function: Callable[[], None]) -> None:
     """Call `function` when this child's target and its threads have ended. Elsewhere, do nothing."""
-    if "multiprocessing" not in sys.modules:
+    if _is_child():
+        _exit.child_functions.append(function)
+
+
+def is_last_wait() -> bool:
+    """Whether the exit would kill a handler that begins now."""
+    return _exit.is_last_wait
+
+
+def _is_child() -> bool:
+    multiprocessing = sys.modules.get("multiprocessing")
+    return multiprocessing is not None and multiprocessing.parent_process() is not None
+
+
+def _main_has_returned() -> None:
+    if not _exit.holds and not _is_child():
         return
-    from multiprocessing import parent_process, util  # noqa: PLC0415 - only if it is in use
+    # In a thread, because others may serve for days yet, or wait for the main thread's end.
+    try:
+        threading.Thread(target=_after_other_threads, name="gossip-exit", daemon=False).start()
+    except RuntimeError:  # Python 3.12.0 to 3.12.2 start no thread from here on
+        _first_wait()
 
-    def start() -> None:
-        with suppress(RuntimeError):  # a Python that is already exiting runs `atexit` by itself
-            _LastThread(target=function, name="gossip-exit", daemon=False).start()
 
-    if parent_process() is not None:
-        util.Finalize(None, start, exitpriority=0)
+def _after_other_threads() -> None:
+    while others := [
+        thread
+        for thread in threading.enumerate()
+        if not thread.daemon and thread is not threading.current_thread() and thread.is_alive()
+    ]:
+        others[0].join()
+    # Ctrl-C reaches only the main thread, which then stops waiting for this one and runs `atexit`.
+    atexit.register(_interrupt)
+    _first_wait()
+    atexit.unregister(_interrupt)
+    if _is_child():
+        while _exit.child_functions:
+            _exit.child_functions.pop()()
+        _last_wait()
+
+
+def _interrupt() -> None:
+    _exit.is_interrupted = True
+
+
+def _first_wait() -> None:
+    _wait_for([hold for hold in _exit.holds.copy() if not hold.wait.leaves_first])
+
+
+def _last_wait() -> None:
+    _exit.is_last_wait = True
+    _wait_for(list(_exit.holds.copy()))
+    for hold in _exit.holds.copy():
+        hold.release()
+        if _exit.is_interrupted:
+            cause = "the wait was interrupted"
+        elif hold.wait.has_expired:
+            cause = f"exit_timeout of {hold.wait.timeout:g} s has passed"
+        else:
+            cause = "it began after the wait"
+        logger.error("the exit kills a running handler, because %s: %s", cause, hold)
+    _exit.is_last_wait = False  # later `atexit` functions may still need handlers
+
+
+def _wait_for(holds: list[Hold]) -> None:
+    """Wait until each one is released or has reached its limit."""
+    began = time.monotonic()
+    try:
+        while holds and not _exit.is_interrupted:
+            time.sleep(POLL_INTERVAL)
+            waited = time.monotonic() - began
+            holds = [hold for hold in holds if hold in _exit.holds and not hold.wait.has_expired]
+            for hold in holds:
+                if waited >= hold.wait.timeout:
+                    hold.wait.has_expired = True
+                elif waited >= QUIET_TIME and not hold.is_logged:
+                    hold.is_logged = True
+                    text = "the exit waits up to %g s for a running handler: %s"
+                    logger.warning(text, hold.wait.timeout, hold)
+    except (KeyboardInterrupt, SystemExit):  # the latter from a signal handler, such as gunicorn's
+        _interrupt()
+
+
+def _forget_parent() -> None:
+    global _exit  # noqa: PLW0603 - there is one for each process
+    _exit = _Exit()
+
+
+os.register_at_fork(after_in_child=_forget_parent)
+# At the import, so that it runs after each `SyncCluster.close` and before `logging.shutdown`.
+atexit.register(_last_wait)
+with suppress(RuntimeError):  # imported after the main thread has returned
+    threading._register_atexit(_main_has_returned)  # type: ignore[attr-defined]  # noqa: SLF001 - as Python's executor does

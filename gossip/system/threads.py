@@ -2,7 +2,7 @@
 
 Python's own executor is tied to the main thread. Once that has returned, it refuses all work, although
 other threads may still serve and ``atexit`` functions are yet to run. It also keeps the process alive
-for as long as a job hangs.
+for as long as a job hangs. `gossip.system.exits` has the limited wait that handlers get instead.
 """
 
 from __future__ import annotations

@@ -64,6 +64,7 @@ class AskRequest:
     Attributes:
         sent_ms: when it was sent, counted from the caller's ping. It is None from 0.4.0.
         depth: how many handlers wait for it; see `gossip.api.running`. It is sent with `sent_ms`.
+        thread_depth: how many of them hold a thread. It is None from 0.5.0, where all count.
     """
 
     session: bytes
@@ -74,11 +75,14 @@ class AskRequest:
     payload: bytes
     sent_ms: int | None = None
     depth: int = 0
+    thread_depth: int | None = None
 
     def encode(self) -> bytes:
         """Write the message with its Serf type byte."""
         head = [_REQUEST, self.session, self.number, self.source, self.name]
-        tail = () if self.sent_ms is None else (self.sent_ms, self.depth)
+        tail = [] if self.sent_ms is None else [self.sent_ms, self.depth]
+        if tail and self.thread_depth is not None:
+            tail.append(self.thread_depth)
         return _TYPE + pack_large([*head, self.timeout_ms, self.payload, *tail])
 
 
@@ -116,10 +120,7 @@ def decode_ask(body: bytes) -> AskRequest | AskAnswer:
                 and 0 <= timeout <= U32_MAX
             ):  # fmt: skip
                 names = decode_text(source, b"Source"), decode_text(name, b"Name")
-                match tail:
-                    case [int(sent), int(depth), *_] if sent >= 0 and depth >= 0:
-                        return AskRequest(session, number, *names, timeout, payload, sent, depth)
-                return AskRequest(session, number, *names, timeout, payload)
+                return AskRequest(session, number, *names, timeout, payload, *_read_tail(tail))
             case [1, bytes(session), int(number), int(state), bytes(payload), *_]:
                 if _fits(session, number, payload):
                     known = AskState(state) if 0 <= state < len(AskState) else AskState.FAILED
@@ -127,6 +128,16 @@ def decode_ask(body: bytes) -> AskRequest | AskAnswer:
     except FieldError as error:
         raise field_error(error, _LAYER, 0) from None
     raise WireError("ask: it is neither a request nor an answer within the limits", layer=_LAYER)
+
+
+def _read_tail(tail: list[object]) -> tuple[int | None, int, int | None]:
+    """Return a request's `sent_ms`, `depth` and `thread_depth`, as far as it has valid ones."""
+    match tail:
+        case [int(sent), int(depth), int(threads), *_] if sent >= 0 and 0 <= threads <= depth:
+            return sent, depth, threads
+        case [int(sent), int(depth), *_] if sent >= 0 and depth >= 0:
+            return sent, depth, None
+    return None, 0, None
 
 
 def _fits(session: bytes, number: int, payload: bytes) -> bool:

@@ -47,6 +47,7 @@ if TYPE_CHECKING:
     from gossip.api.view import PoolView
     from gossip.consul_events import FiredEvent, Service
     from gossip.events import UserEvent
+    from gossip.system.exits import ExitWait
     from gossip.wire.report import Question, Report
 
 __all__ = ["EventHandlers", "Registration"]
@@ -82,8 +83,11 @@ class EventHandlers:
         folder: Path | None,
         is_leaving: Callable[[], bool],
         stats: Counter[str],
+        *,
+        exit_wait: ExitWait,
     ) -> None:
         self._stats = stats
+        self._exit_wait = exit_wait
         self._cluster = cluster
         self._keeper = keeper
         self._is_leaving = is_leaving
@@ -108,7 +112,9 @@ class EventHandlers:
             self._keeper.recheck()
         else:
             node = self._cluster.config.name
-            self._handlers[given.name] = _Handler(given, services, node, self._ids, self._stats)
+            self._handlers[given.name] = _Handler(
+                given, services, node, self._ids, self._stats, exit_wait=self._exit_wait
+            )
 
     async def open(self) -> None:
         """Load the progress files of the previous start."""
@@ -207,6 +213,8 @@ class _Handler:
         node: str,
         ids: KnownIds,
         stats: Counter[str],
+        *,
+        exit_wait: ExitWait,
     ) -> None:
         self.given, self.services = given, services
         self.runner: Runner | None = None
@@ -216,7 +224,7 @@ class _Handler:
         self._ids = ids
         self._stats = stats
         # A thread of its own: it holds up no other handler, and may keep an SQLite connection.
-        self._caller = Caller(1, "gossip-event")
+        self._caller = Caller(1, "gossip-event", exit_wait)
         self._damaged: UserEvent | None = None
 
     def replace(self, given: Registration, services: list[Service]) -> None:
@@ -273,8 +281,9 @@ class _Handler:
         return await self._call(on_missed, missed)
 
     async def _call(self, function: Callable[[Any], object], argument: object) -> Receipt:
+        run = Run("event", self.given.name)
         # In a task of its own, a function cannot change the reader's context or cancel the reader.
-        self.call = asyncio.create_task(self._caller.call(function, argument, Run()))
+        self.call = asyncio.create_task(self._caller.call(function, argument, run))
         try:
             await self.call
         except (Exception, asyncio.CancelledError) as error:

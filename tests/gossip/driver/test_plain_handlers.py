@@ -1,6 +1,7 @@
 """Plain handlers on real threads: whatever they do, the member goes on."""
 
 import asyncio
+import queue
 import subprocess
 import sys
 import threading
@@ -11,7 +12,8 @@ import pytest
 
 import gossip
 from gossip import Config, QueryReceived, QueryState, SyncCluster
-from gossip.api import answering
+from gossip.api import answering, asking
+from gossip.api.running import CURRENT_RUN
 from simulations.local.wait import eventually
 from tests.support.driver import address
 
@@ -99,6 +101,77 @@ def test_a_deeply_nested_call_never_waits_for_a_thread(pair):
     assert a.ask("a", "descend", timeout=60) == b"...busy"
 
 
+def test_coroutine_callers_do_not_count_towards_the_threads(pair):
+    a, b = pair
+    b.on_query("read", lambda _: b".")
+
+    async def hop(me, other, query):
+        if query.payload:
+            return await me.ask(other, "hop", query.payload[1:], timeout=60)
+        return b"".join(await asyncio.gather(*(me.ask("b", "read", timeout=60) for _ in range(10))))
+
+    a.call(lambda me: me.on_query("hop", partial(hop, me, "b")))
+    b.call(lambda me: me.on_query("hop", partial(hop, me, "a")))
+
+    assert a.ask("a", "hop", b"....", timeout=60) == b"." * 10
+
+
+def test_calls_that_wait_for_a_thread_leave_slots_for_its_holder(pair, monkeypatch):
+    monkeypatch.setattr(asking, "MAX_SENT", 1)
+    a, b = pair
+    holds, is_queued = threading.Event(), threading.Event()
+
+    def put(_query):
+        holds.set()
+        is_queued.wait(60)
+        return a.ask("b", "copy", timeout=20)
+
+    async def relay(me, _query):
+        return await me.ask("b", "copy", timeout=60)
+
+    b.on_query("put", put)
+    b.on_query("copy", lambda _: b"ok")
+    a.call(lambda me: me.on_query("relay", partial(relay, me)))
+    with ThreadPoolExecutor(2) as callers:
+        first = callers.submit(b.ask, "b", "put", timeout=60)
+        holds.wait(60)
+        second = callers.submit(a.ask, "a", "relay", timeout=60)
+        asyncio.run(eventually(lambda: b.stats().get("asks_received") == "2", within=30))
+        is_queued.set()
+
+    assert first.result() == second.result() == b"ok"
+
+
+def test_a_handler_that_outlasts_its_call_does_not_wait_for_its_own_thread(pair):
+    a, _ = pair
+    is_late, answers = threading.Event(), queue.Queue()
+
+    def slow(_query):
+        is_late.wait(60)
+        answers.put(a.ask("a", "copy", timeout=10))
+
+    a.on_query("slow", slow)
+    a.on_query("copy", lambda _: b"ok")
+    with pytest.raises(TimeoutError):
+        a.ask("a", "slow", timeout=0.3)
+    asyncio.run(eventually(lambda: a.stats().get("handlers_timed_out") == "1", within=30))
+    is_late.set()
+
+    assert answers.get(timeout=15) == b"ok"
+
+
+def test_a_coroutine_that_calls_from_a_thread_counts_towards_the_threads(pair):
+    a, _ = pair
+
+    async def relay(_query):
+        return await asyncio.to_thread(a.ask, "a", "level", timeout=60)
+
+    a.on_query("relay", relay)
+    a.on_query("level", lambda _: b"%d" % CURRENT_RUN.get().thread_depth)
+
+    assert a.ask("a", "relay", timeout=60) == b"1"
+
+
 def test_the_number_of_threads_is_a_setting():
     together = threading.Barrier(12, timeout=60)
     with member("a", handler_threads=12) as a, ThreadPoolExecutor(12) as callers:
@@ -127,11 +200,11 @@ def test_a_sync_cluster_responds_and_gives_outcomes(pair):
     b.on_query("load", lambda _: 1 / 0)
     queries = a.subscribe(kinds=(QueryReceived,))
     with ThreadPoolExecutor(1) as thread:
-        asking = thread.submit(a.query, "load", outcomes=True, timeout=5)
+        asked = thread.submit(a.query, "load", outcomes=True, timeout=5)
         a.respond(queries.get(60), b"low")
 
-    assert asking.result() == [gossip.QueryAnswer("a", b"low")]
-    assert asking.result().outcomes["b"].state is QueryState.FAILED
+    assert asked.result() == [gossip.QueryAnswer("a", b"low")]
+    assert asked.result().outcomes["b"].state is QueryState.FAILED
     assert a.call(lambda c: c.state_of("b")) is a.state_of("b")
 
 
@@ -139,7 +212,7 @@ AFTER_MAIN = """
 import atexit, threading
 from gossip import Config, SyncCluster
 
-a = SyncCluster(Config.lan("a", bind="127.0.0.1", port=0))
+a = SyncCluster(Config.lan("a", bind="127.0.0.1", port=0), exit_timeout=0.2)
 a.on_query("ping", lambda _: b"pong")
 a.on_query("hang", lambda _: threading.Event().wait())
 a.on_event("flush", lambda _: None)
@@ -161,7 +234,7 @@ threading.Thread(target=serve).start()
 """
 
 
-def test_handlers_outlive_the_main_thread_and_do_not_hold_up_the_exit():
+def test_handlers_outlive_the_main_thread_and_hold_up_the_exit_only_to_its_limit():
     done = subprocess.run(
         [sys.executable, "-c", AFTER_MAIN], capture_output=True, text=True, timeout=100, check=True
     )

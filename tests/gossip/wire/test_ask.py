@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from gossip.errors import WireError
-from gossip.wire.ask import AskAnswer, AskRequest, AskState
+from gossip.wire.ask import AskAnswer, AskRequest, AskState, decode_ask
 from gossip.wire.codec import pack
 from gossip.wire.describe import describe_stream
 from gossip.wire.frames import HEAD_SIZE, decode_frame, encode_frame, frame_size
@@ -59,6 +59,23 @@ def test_a_later_release_may_add_fields_and_states():
     answer = decode_serf(b"\x42" + pack([1, b"s", 3, 99, b"", "more"]))
 
     assert answer == AskAnswer(b"s", 3, AskState.FAILED)
+
+
+@pytest.mark.parametrize(
+    ("tail", "depths"),
+    [
+        ([], (0, None)),  # 0.4.0
+        ([20, 2], (2, None)),  # 0.5.0
+        ([20, 2, 1, "later"], (2, 1)),
+        ([20, 2, 3], (2, None)),
+        ([20, 2, -1], (2, None)),
+    ],
+)
+def test_the_thread_depth_follows_the_fields_of_earlier_releases(tail, depths):
+    request = decode_ask(pack([0, b"s", 1, "ann", "resize", 5000, b"", *tail]))
+
+    assert (request.depth, request.thread_depth) == depths
+    assert decode_ask(request.encode()[1:]) == request
 
 
 def test_the_messages_are_described():

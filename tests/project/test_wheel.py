@@ -19,6 +19,11 @@ OWN_MODULES = {
 }
 OWN_PACKAGES = OWN_MODULES | {"agent/__init__.py": "", "simulations/__init__.py": ""}
 USE_OWN = "import agent.cli as a, simulations.local as s; assert a.NAME == s.NAME == 'mine'"
+READ_OWN = """
+import importlib.resources, pkgutil, {name}
+prompt = importlib.resources.files("{name}").joinpath("prompt.txt").read_text()
+print(prompt, [module.name for module in pkgutil.iter_modules({name}.__path__)])
+"""
 USE_FIXTURE = """
 import pytest
 
@@ -86,9 +91,9 @@ def assert_commands_work(env):
     assert "usage: gossip simulate" in env.run("gossip", "simulate", "agents", "--help")
 
 
-def assert_modules_run(env):
-    assert VERSION in env.run("python", "-m", "agent", "version")
-    assert "usage:" in env.run("python", "-m", "simulations", "agents", "--help")
+def assert_modules_run(env, **variables):
+    assert VERSION in env.run("python", "-m", "agent", "version", **variables)
+    assert "usage:" in env.run("python", "-m", "simulations", "agents", "--help", **variables)
 
 
 def assert_fixture_works(env, first="", **variables):
@@ -139,15 +144,39 @@ def test_an_editable_project_keeps_its_packages(env, wheel, tmp_path, where, fil
     assert VERSION in env.run("python", "-c", "import gossip_agent_main as m; m.main()", "version")
 
 
-def test_we_give_way_only_to_code_that_we_would_hide(env, wheel):
+def test_a_later_entry_of_the_path_comes_before_us(env, wheel):
     env.unpack(wheel)
-    write(env.cwd, {"agent/config/a.json": "", "agent/mine.py": "", "simulations/plans/a.toml": ""})
     write(env.cwd / "later", OWN_PACKAGES)
     searches_again = "sys.meta_path.append(sys.meta_path[-1])"
 
-    assert_modules_run(env)
-    env.run("python", "-c", f"import sys; {searches_again}; import agent.mine, agent.version")
+    env.run("python", "-c", f"import sys; {searches_again}; import agent.version")
     env.run("python", "-c", f"import sys; sys.path.append('later'); {USE_OWN}")
+
+
+@pytest.mark.parametrize("name", ["agent", "simulations"])
+def test_a_folder_without_init_is_the_projects(env, wheel, name):
+    env.unpack(wheel)
+    program = READ_OWN.format(name=name)
+    write(env.cwd / name, {"tools.py": program, "prompt.txt": "mine"})
+
+    assert env.run("python", "-c", program) == "mine ['tools']\n"
+    assert env.run("python", "-m", f"{name}.tools") == "mine ['tools']\n"
+
+    write(env.cwd / name, {"__main__.py": program})
+
+    assert env.run("python", "-m", name) == "mine ['__main__', 'tools']\n"
+
+
+def test_our_programs_run_beside_folders_without_init(env, wheel):
+    env.unpack(wheel)
+    write(env.cwd, OWN_MODULES | {"agent/config/a.json": "", "simulations/plans/a.toml": ""})
+
+    assert_modules_run(env)
+    assert VERSION in env.run("python", "-Bmagent", "version")
+    assert "usage:" in env.run("python", "-m", "simulations.restarts", "--help")
+    # Its workers import our package again, and Python does not start them with -m.
+    env.run("python", "-m", "simulations", "campaign", "--seeds=2", "--minutes=0.2", "--jobs=2")
+    assert_fixture_works(env, first=USE_OWN)
 
 
 def test_an_upgrade_leaves_only_names_of_our_own(env, wheel, tmp_path):
@@ -197,6 +226,7 @@ def test_the_command_and_the_fixture_need_no_pth_file(env, wheel, tmp_path):
 
     assert VERSION in env.run(target / "bin" / "gossip", "version", PYTHONPATH=str(target))
     assert_fixture_works(env, PYTHONPATH=str(target))
+    assert_modules_run(env, PYTHONPATH=f"{target}:{target}/gossip-agent-packages")
 
 
 def test_a_project_with_another_gossip_can_still_run_its_tests(env, wheel):

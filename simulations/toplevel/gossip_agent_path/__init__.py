@@ -2,7 +2,8 @@
 
 A wheel keeps ours in a private folder near the end of `sys.path`; see setup.py. That position is not
 enough. Python would still prefer ours to an editable project that is found by an import hook, to
-a later entry of the path, and to a package without an ``__init__.py``.
+a later entry of the path, and to a package without an ``__init__.py``. Such a folder is the project's
+too, except when ``python -m`` runs a module that it lacks.
 
 Our ``.pth`` file imports this module at every start of Python. So at its top it imports only what is
 already loaded, which excludes `typing` and `__future__`.
@@ -31,7 +32,7 @@ class _PrivateFolder:
         self._asking: set[str] = set()
 
     def find_spec(self, name: str, _target: object = None) -> "ModuleSpec | None":
-        """Return our package of this name, unless it would hide another project's code."""
+        """Return our package of this name, unless another project uses the name."""
         if name not in {"agent", "simulations"} or name in self._asking:
             return None
         from importlib.machinery import FileFinder, SourceFileLoader  # noqa: PLC0415 - see above
@@ -41,8 +42,10 @@ class _PrivateFolder:
             others = _others(name)
         finally:
             self._asking.discard(name)
-        if any(_would_hide(f"{self._folder}/{name}", other) for other in others):
-            return None
+        for other in others:
+            # A folder without an __init__.py has no loader. It may hold only plans or data.
+            if other.loader or not _runs_ours(name, other.submodule_search_locations or []):
+                return None
         return FileFinder(self._folder, (SourceFileLoader, [".py"])).find_spec(name)
 
 
@@ -62,22 +65,17 @@ def _others(name: str) -> "list[ModuleSpec]":
     return [spec for spec in found if spec is not None]
 
 
-def _would_hide(ours: str, other: "ModuleSpec") -> bool:
-    """Return whether the package in the folder `ours` would hide code of `other`.
-
-    A folder without an ``__init__.py`` may hold only plans or an agent's data, and must not disable
-    ``python -m``. Our packages search such folders too, so only modules of the same name clash.
-    """
-    if other.loader is not None:
-        return True
+def _runs_ours(name: str, folders: "list[str]") -> bool:
+    """Return whether Python runs a program of ours, rather than one in the project's `folders`."""
+    if sys.argv[:1] != ["-m"]:  # it is "-m" only while Python looks for the module
+        return PRIVATE in "".join(sys.argv[:1])  # workers of multiprocessing inherit this path
     from pathlib import Path  # noqa: PLC0415 - see above
 
-    names = {path.stem for path in Path(ours).iterdir()}
-    return any(
-        any(Path(folder).glob(pattern))
-        for folder in other.submodule_search_locations or ()
-        for name in names
-        for pattern in (f"{name}.py", f"{name}/**/*.py")
+    word = sys.orig_argv[-len(sys.argv) :][0]  # "agent", or "-magent" with its flag
+    package, *inside = (word.partition("m")[2] if word.startswith("-") else word).split(".")
+    paths = [Path(folder, *inside) for folder in folders]
+    return package == name and not any(
+        path.with_suffix(".py").exists() or (path / "__main__.py").exists() for path in paths
     )
 
 

@@ -39,7 +39,7 @@ from gossip.api.queries import HANDLER_THREADS
 from gossip.api.running import HandlerThreads
 from gossip.errors import GossipError
 from gossip.events import QueryReply
-from gossip.system.exits import EXIT_TIMEOUT, at_child_exit
+from gossip.system.exits import EXIT_TIMEOUT, at_child_exit, wait_for
 
 if TYPE_CHECKING:
     from collections.abc import (
@@ -216,10 +216,10 @@ class SyncCluster:
         except BaseException:  # Ctrl-C too
             self.close()
             raise
-        atexit.register(self.close)
+        atexit.register(self._close_at_exit)
         if self._is_worker:
             self._exit_wait.leaves_first = True
-            at_child_exit(self.close)
+            at_child_exit(self._close_at_exit)
 
     def _run(self, started: concurrent.futures.Future[None]) -> None:
         """The cluster's thread."""
@@ -273,6 +273,16 @@ class SyncCluster:
         finally:
             self._end_thread()
 
+    def _close_at_exit(self) -> None:
+        """The exit waits for a worker's event handlers anyway, so stay to report how they end."""
+        try:
+            if self._is_worker and self._exit_wait.holds("event"):
+                with contextlib.suppress(GossipError):  # it is closed, or this is a forked child
+                    self.leave()
+                    wait_for(self._exit_wait.holds("event"))
+        finally:
+            self.close()
+
     def _end_thread(self) -> None:
         with self._lock:
             self._closed = True
@@ -281,7 +291,7 @@ class SyncCluster:
                 loop.call_soon_threadsafe(self._stop.set)
         if self._thread is not None and self._thread is not threading.current_thread():
             self._thread.join()
-        atexit.unregister(self.close)
+        atexit.unregister(self._close_at_exit)
         self._exit_wait.leaves_first = False
 
     @property

@@ -5,7 +5,8 @@ Handlers run in daemon threads, which Python would kill. So an exit has these st
 1. The main thread returns, and the other threads that keep the process alive end.
 2. The *first wait*, for the handlers that run at that moment. Python's own executor waits here too.
    They can still use an open cluster, start threads, and rely on what `atexit` functions clean up.
-3. The `atexit` functions run. One of them closes each `SyncCluster`.
+3. The `atexit` functions run. One of them closes each `SyncCluster`. A worker leaves first, and
+   closes only after its event handlers, so that their receipts can still be asked for.
 4. The *last wait*, for the handlers that began meanwhile. Those that outlast it are logged as errors.
 
 A child of `multiprocessing` may skip `atexit`. There, the thread of step 2 also takes steps 3 and 4.
@@ -28,7 +29,7 @@ from gossip.system.log_values import Value
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-__all__ = ["EXIT_TIMEOUT", "ExitWait", "Hold", "at_child_exit", "is_last_wait"]
+__all__ = ["EXIT_TIMEOUT", "ExitWait", "Hold", "at_child_exit", "is_last_wait", "wait_for"]
 
 logger = logging.getLogger(__name__)
 
@@ -56,6 +57,10 @@ class ExitWait:
     timeout: float = EXIT_TIMEOUT
     leaves_first: bool = False
     has_expired: bool = False
+
+    def holds(self, kind: str) -> list[Hold]:
+        """Return the member's running handlers of one `Hold.kind`."""
+        return [hold for hold in _exit.holds.copy() if hold.wait is self and hold.kind == kind]
 
 
 @dataclass(slots=True, eq=False)
@@ -140,12 +145,12 @@ def _interrupt() -> None:
 
 
 def _first_wait() -> None:
-    _wait_for([hold for hold in _exit.holds.copy() if not hold.wait.leaves_first])
+    wait_for([hold for hold in _exit.holds.copy() if not hold.wait.leaves_first])
 
 
 def _last_wait() -> None:
     _exit.is_last_wait = True
-    _wait_for(list(_exit.holds.copy()))
+    wait_for(list(_exit.holds.copy()))
     for hold in _exit.holds.copy():
         hold.release()
         if _exit.is_interrupted:
@@ -158,7 +163,7 @@ def _last_wait() -> None:
     _exit.is_last_wait = False  # later `atexit` functions may still need handlers
 
 
-def _wait_for(holds: list[Hold]) -> None:
+def wait_for(holds: list[Hold]) -> None:
     """Wait until each one is released or has reached its limit."""
     began = time.monotonic()
     try:

@@ -40,6 +40,8 @@ logger = logging.getLogger(__name__)
 MAX_PORTS = 256
 PATIENCE = 1.0
 """Seconds that a start waits for further answers once it has company, and retries a refusal."""
+SLOW_START = 2.0
+"""Seconds after which a start says what it waits for. Celery kills a new worker after 4 s."""
 RETRY_PAUSE = 0.1
 """Seconds between the attempts to join a sibling. One that is starting or closing hangs up."""
 CHECK_INTERVAL = 2.0
@@ -62,6 +64,7 @@ class Workers:
         seeds: other hosts, as for `gossip.Cluster.retry_join`. One without a port stands for all
             of `ports`.
         timeout: seconds that `start` waits for silent workers and seeds, while it has found nobody.
+            Keep it below the time that the server allows a new worker, which is 4 s in Celery.
     """
 
     ports: range
@@ -140,12 +143,7 @@ class WorkerLife:
             self._joiner.keep(seeds)
             for seed in seeds:
                 joins[self._tasks.spawn(self._try_join(seed, at_start=True))] = shown_seed(seed)
-        deadline = self._machine.clock() + self._workers.timeout
-        waiting = set(joins)
-        while waiting and (left := deadline - self._machine.clock()) > 0:
-            _, waiting = await asyncio.wait(waiting, timeout=min(left, PATIENCE))
-            if not self._is_alone:
-                break
+        await self._wait_for_company(joins)
         if any(task.cancelled() for task in joins):
             raise GossipError("the cluster was closed while it started")
         level = logging.WARNING if self._is_alone else logging.INFO
@@ -154,6 +152,27 @@ class WorkerLife:
                 text = "worker starts without this address, and keeps trying address=%s error=%s"
                 logger.log(level, text, Value(address), Value(problem))
         self._tasks.spawn(self._watch_ports())
+
+    async def _wait_for_company(self, joins: dict[asyncio.Task[str], str]) -> None:
+        """Wait until all joins have ended, another member is known, or the timeout expires."""
+        timeout = self._workers.timeout
+        deadline = self._machine.clock() + timeout
+        waiting = set(joins)
+        warned = False
+        while waiting and (left := deadline - self._machine.clock()) > 0:
+            # A server may kill this worker before the timeout, and its log must show the reason.
+            if timeout - left >= SLOW_START and not warned:
+                warned = True
+                silent = ",".join(address for task, address in joins.items() if task in waiting)
+                logger.warning(
+                    "worker has found nobody yet and still waits; if the server kills workers that"
+                    " start slowly, lower Workers.timeout timeout=%gs address=%s",
+                    timeout,
+                    Value(silent),
+                )
+            _, waiting = await asyncio.wait(waiting, timeout=min(left, PATIENCE))
+            if not self._is_alone:
+                break
 
     async def leave(self, leave: Callable[[], Awaitable[None]]) -> None:
         """Leave, and make sure that the workers which start meanwhile hear of it.

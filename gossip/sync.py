@@ -40,6 +40,7 @@ from gossip.errors import GossipError
 from gossip.events import QueryReply
 from gossip.system.exits import at_child_exit
 from gossip.system.threads import DaemonThreads
+from gossip.system.uwsgi import warn_if_threads_cannot_run
 
 if TYPE_CHECKING:
     from collections.abc import (
@@ -193,6 +194,7 @@ class SyncCluster:
             GossipError: it was started before.
         """
         self._check_process()
+        warn_if_threads_cannot_run()
         with self._lock:
             if self._closed:
                 raise GossipError("the cluster is closed; make another one to start again")

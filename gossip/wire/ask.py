@@ -120,7 +120,8 @@ def decode_ask(body: bytes) -> AskRequest | AskAnswer:
                 and 0 <= timeout <= U32_MAX
             ):  # fmt: skip
                 names = decode_text(source, b"Source"), decode_text(name, b"Name")
-                return AskRequest(session, number, *names, timeout, payload, *_read_tail(tail))
+                sent, depth, threads = _read_tail(tail)
+                return AskRequest(session, number, *names, timeout, payload, sent, depth, threads)
             case [1, bytes(session), int(number), int(state), bytes(payload), *_]:
                 if _fits(session, number, payload):
                     known = AskState(state) if 0 <= state < len(AskState) else AskState.FAILED

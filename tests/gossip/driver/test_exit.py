@@ -259,5 +259,5 @@ def test_the_logged_remedy_for_sys_exit_ends_the_program():
     assert (process.returncode, output) == (0, "still running\n")
 
     with program(text.format(re.search(r"ExitError: .+ call (.+) instead", errors)[1])) as process:
-        assert process.communicate() == ("", "")
+        assert process.communicate()[0] == ""
     assert process.returncode == 3

@@ -119,10 +119,12 @@ def _main_has_returned() -> None:
 
 
 def _after_other_threads() -> None:
+    # The main thread has returned, but under gevent it stays alive for as long as it waits for us.
+    ended = {threading.current_thread(), threading.main_thread()}
     while others := [
         thread
         for thread in threading.enumerate()
-        if not thread.daemon and thread is not threading.current_thread() and thread.is_alive()
+        if not thread.daemon and thread not in ended and thread.is_alive()
     ]:
         others[0].join()
     # Ctrl-C reaches only the main thread, which then stops waiting for this one and runs `atexit`.

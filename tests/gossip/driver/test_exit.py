@@ -144,7 +144,7 @@ def test_the_exit_waits_for_a_handler_that_began_after_the_main_thread():
     assert finish(text, "query") == ["finished"]
 
 
-def test_a_worker_leaves_before_it_waits(ports):
+def test_a_worker_leaves_before_it_waits_and_closes_only_then(ports):
     port = ports.take_range(1)[0]
     text = f"""
         from gossip.api.handlers import runner
@@ -156,7 +156,7 @@ def test_a_worker_leaves_before_it_waits(ports):
 
         cluster = busy(job, workers=Workers(range({port}, {port + 1})))
     """
-    assert finish(text) == ["finished", "True LEFT"]
+    assert finish(text) == ["finished", "False LEFT"]
 
 
 def test_a_child_of_multiprocessing_waits_for_its_handler():

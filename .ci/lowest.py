@@ -19,7 +19,6 @@ ROOT = Path(__file__).parents[1]
 ENVIRONMENT = ROOT / ".venv-lowest"
 LEFT_OUT = {
     "aiosmtpd",
-    "anyio",
     "gunicorn",
     "matplotlib",
     "mypy",
@@ -38,6 +37,7 @@ TESTS = (
     "tests/agent/dns/test_listener.py",
     "tests/agent/http/test_app.py",
     "tests/agent/http/test_guard.py",
+    "tests/simulations/fixture/test_clocks.py",
     "tests/simulations/fixture/test_virtual.py",
     "tests/gossip/wire/test_codec.py",
 )

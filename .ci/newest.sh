@@ -21,6 +21,8 @@ sample=(
   tests/simulations/fixture/test_virtual.py::test_real_sockets_never_reach_simulated_addresses
   tests/simulations/fixture/test_seeds.py::test_each_test_is_one_item_whose_result_says_what_was_tested
   tests/simulations/fixture/test_clocks.py::test_clocks_follow_virtual_time_however_they_were_imported
+  tests/simulations/fixture/test_clocks.py::test_a_clock_that_was_stored_before_the_first_machine_follows
+  tests/simulations/fixture/test_clocks.py::test_each_test_draws_its_own_numbers_and_a_failure_names_the_setting
   tests/simulations/test_command_line.py::test_a_flag_takes_one_dash_too
   tests/simulations/test_replay_releases.py
   tests/project/test_installed.py

@@ -14,7 +14,6 @@ from __future__ import annotations
 
 import contextlib
 import inspect
-import random
 import textwrap
 import traceback
 import warnings
@@ -30,13 +29,20 @@ if TYPE_CHECKING:
 __all__ = ["gossip_cluster", "options_of"]
 
 MARKER = "gossip_cluster"
+PATCH_SETTING = "gossip_patch_stdlib"
 _running: dict[pytest.Item, tuple[GossipCluster, Callable[..., Any]]] = {}
 _warnings: dict[str, dict[str, str]] = {}
 """The clusters' warnings from all runs of a test, by its ID, until its teardown is reported."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """Add the options for seeds and plans."""
+    """Add the options for seeds and plans, and the setting for clocks and `random`."""
+    parser.addini(
+        PATCH_SETTING,
+        "whether gossip_cluster makes the clocks virtual and seeds random, unless a marker says",
+        type="bool",
+        default=True,
+    )
     # A conftest.py may name this module although the installed plugin has been loaded.
     with contextlib.suppress(ValueError):
         add = parser.getgroup("gossip").addoption
@@ -60,15 +66,22 @@ def gossip_cluster(request: pytest.FixtureRequest) -> Iterator[GossipCluster]:
     # Imported lazily, because most pytest runs do not use the fixture.
     import asyncio  # noqa: PLC0415
 
+    from simulations.fixture.seeding import seeded_random  # noqa: PLC0415
+
     run, option = vars(request.node).get("gossip_run"), request.config.getoption
     seed = run.seed if run else option("--gossip-seed")
     options = options_of(request.node, seed, option("--gossip-seeds"))
     if options.seeds and not run and not option("setuponly", default=False):
         warnings.warn("only one seed runs: another plugin runs this test", stacklevel=1)
-    with _seeded_random(options), asyncio.Runner(loop_factory=_loop_factory(options)) as runner:
+    markers = request.node.iter_markers(MARKER)
+    names_seed = seed is not None or bool(options.seeds) or any("seed" in m.kwargs for m in markers)
+    with (
+        seeded_random(request, options, names_seed=names_seed) as seeding,
+        asyncio.Runner(loop_factory=_loop_factory(options)) as runner,
+    ):
         loop = runner.get_loop()
         cluster = _make(options, loop)
-        cluster.test_code = getattr(inspect.unwrap(request.node.obj), "__code__", None)
+        cluster.patches += seeding
         if run:
             run.cluster, cluster.drawn.only, cluster.drawn.may_be_empty = cluster, run.only, True
         # Another plugin may replace the function by one that runs it on a loop of its own.
@@ -85,16 +98,6 @@ def gossip_cluster(request: pytest.FixtureRequest) -> Iterator[GossipCluster]:
             loop.run_until_complete(cluster.close())
 
 
-@contextlib.contextmanager
-def _seeded_random(options: Options) -> Iterator[None]:
-    """Seed the module `random` for one run in virtual time, without affecting later tests."""
-    with contextlib.ExitStack() as undo:
-        if options.kind == "virtual" and options.seed_random:
-            undo.callback(random.setstate, random.getstate())
-            random.seed(options.seed)
-        yield
-
-
 def options_of(item: pytest.Item, seed: int | None, seeds: int | None = None) -> Options:
     """Merge a test's markers with the command line's seeds. Raise UsageError if invalid."""
     from simulations.fixture.base import Options  # noqa: PLC0415
@@ -104,6 +107,11 @@ def options_of(item: pytest.Item, seed: int | None, seeds: int | None = None) ->
         if marker.args:
             raise pytest.UsageError(f"{item.nodeid}: gossip_cluster takes keyword arguments only")
         settings = {**marker.kwargs, **settings}
+    try:
+        patches = item.config.getini(PATCH_SETTING)
+    except (TypeError, ValueError) as error:
+        raise pytest.UsageError(f"{PATCH_SETTING} is neither true nor false: {error}") from error
+    settings = {"real_clocks": not patches, "seed_random": patches, **settings}
     if seed is not None:
         settings["seed"] = seed
     if settings.get("seeds") is not None and (seed, seeds) != (None, None):
@@ -203,9 +211,17 @@ def pytest_terminal_summary(terminalreporter: Any) -> None:
 def pytest_collection_finish(session: pytest.Session) -> None:
     """Get ahead of plugins such as anyio, which would run the test on a loop of their own.
 
-    Among hooks with ``tryfirst``, the one that is registered last is called first.
+    Among hooks with ``tryfirst``, the one that is registered last is called first. If a test uses
+    the fixture, also begin to watch for fixtures that seed `random`.
     """
     session.config.pluginmanager.register(_CoroutineRunner())
+    if any(MARKER in getattr(item, "fixturenames", ()) for item in session.items):
+        with contextlib.suppress(
+            ImportError
+        ):  # here it would end the session; the fixture reports it
+            from simulations.fixture.seeding import SeedWatcher  # noqa: PLC0415
+
+            session.config.pluginmanager.register(SeedWatcher())
 
 
 class _CoroutineRunner:
@@ -247,7 +263,10 @@ def _raise_crashes(cluster: GossipCluster) -> None:
 def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) -> None:
     """Show what happened in the cluster of a test that failed."""
     if call.when == "teardown":
-        _running.pop(item, None)
+        held = _running.pop(item, None)
+        if call.excinfo is not None and held and held[0].patches:
+            text = "\n".join([f"seed {held[0].seed}", *held[0].patches])
+            item.add_report_section(call.when, "gossip cluster", text)
     elif call.excinfo is not None and (held := _running.get(item)):
         if (crash := held[0].services.take_crashes()) is not None:
             if run := vars(item).get("gossip_run"):

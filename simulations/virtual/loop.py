@@ -24,6 +24,7 @@ from simulations.virtual.fence import lower_fence, raise_fence
 from simulations.virtual.machine import VirtualMachine
 from simulations.virtual.sockets import SocketMethods
 from simulations.virtual.wires import Wires
+from simulations.world.disk import EPOCH
 from simulations.world.network import Network, Weather
 from simulations.world.trace import Trace
 
@@ -121,6 +122,8 @@ class VirtualLoop(SocketMethods):
         self.wires = Wires(self)
         self.machines: dict[str, VirtualMachine] = {}
         self._now = START
+        self.wall: Callable[[], float] = lambda: EPOCH + self.time()
+        """Returns the machines' Unix time. The fixture puts the test's clock here."""
         raise_fence(self)
 
     def close(self) -> None:

@@ -14,7 +14,6 @@ from weakref import WeakMethod, WeakSet
 from gossip.system.machine import Machine
 from gossip.system.worker import Worker
 from gossip.wire.address import normal_ip
-from simulations.world.disk import EPOCH
 
 if TYPE_CHECKING:
     import random
@@ -158,8 +157,8 @@ class VirtualMachine(Machine):
         return self._loop.time()
 
     def wall(self) -> float:
-        """The Unix time in a world that began at `EPOCH`."""
-        return EPOCH + self._loop.time()
+        """The loop's Unix time."""
+        return self._loop.wall()
 
     def dice(self) -> random.Random:
         """Return the machine's seeded random generator."""

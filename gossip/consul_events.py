@@ -138,6 +138,10 @@ class TagSelector(NamedTuple):
         except PatternError:
             return False
 
+    def lacks_key(self, tags: Mapping[str, str]) -> bool:
+        """Whether a condition is about a tag that is not among these."""
+        return any(key not in tags for key, _ in _pairs((*self.where, *self.patterns)))
+
 
 def _pairs(texts: Iterable[str]) -> Iterable[tuple[str, str]]:
     for text in texts:

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 from agent.logs.lines import Value
 from gossip.api.event_feed import EventFeed
 from gossip.api.handlers.ids import KnownIds
+from gossip.api.handlers.outcomes import skipped_for_tags
 from gossip.consul_events import (
     EVENT_PREFIX,
     INTERNAL_PREFIX,
@@ -118,8 +119,8 @@ class Screening:
             if not is_for_us:
                 return Receipt(ReceiptState.FILTERED)
             visible = self.ids.visible_copy(logged)
-            if visible is None and fired_event(logged).tag_selector:
-                return Receipt(ReceiptState.FILTERED)
+            if visible is None and (fired := fired_event(logged)).tag_selector:
+                return skipped_for_tags(has_them_now=self.feed.has_tags_for(fired))
             if visible and self.feed.withholds(visible):
                 return Receipt(ReceiptState.PENDING)
         if not handled:

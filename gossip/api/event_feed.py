@@ -36,6 +36,8 @@ PAGE = 256
 """Entries that a subscription reads before it lets other tasks run."""
 MAX_FORMER_TAGS = 64
 """Earlier tags of this member that are kept, for the events that arrived under them."""
+TAG_WAIT = 30.0
+"""Seconds from its start in which an application may still be about to set a tag that it lacks."""
 
 
 class EventFeed:
@@ -79,6 +81,8 @@ class EventFeed:
         self._awaiting = 0  # open `awaited` blocks
         self._closed = False
         self._tags: Mapping[str, str] = {}
+        self._tags_due_at = 0.0
+        self._tag_waiters: Waiters[None] = Waiters()
         self._former_tags: deque[tuple[int, Mapping[str, str]]] = deque(maxlen=MAX_FORMER_TAGS)
 
     @property
@@ -159,6 +163,16 @@ class EventFeed:
             return False
         former = next((tags for until, tags in self._former_tags if until >= position), None)
         return former is not None and selector.selects(former)
+
+    async def wait_for_tags(self, event: FiredEvent) -> None:
+        """Give an application time to set the tags that an event asks for, if it has just started.
+
+        It may call `set_tags` only after its join, which has already fetched the events.
+        """
+        selector = event.tag_selector
+        left = self._tags_due_at - asyncio.get_running_loop().time()
+        if selector is not None and left > 0:
+            await self._tag_waiters.until(None, lambda: not selector.lacks_key(self._tags), left)
 
     def listen(self, listener: asyncio.Event) -> None:
         """Set an event whenever entries are released, until `unlisten`."""
@@ -241,6 +255,8 @@ class EventFeed:
         self._entries = log.entries
         self._start = log.entries.end
         self._released = log.entries.extent
+        if self.hides is None:  # an agent starts with all of its tags
+            self._tags_due_at = asyncio.get_running_loop().time() + TAG_WAIT
         self._wake()
 
     def note_tags(self, tags: Mapping[str, str]) -> None:
@@ -249,6 +265,7 @@ class EventFeed:
         if not former or former[-1][0] < self.logged:  # or no event arrived under the old ones
             former.append((self.logged, self._tags))
         self._tags = tags
+        self._tag_waiters.wake(None)
 
     def is_awaited(self) -> bool:
         """Whether somebody waits, or may wait, for the withheld entries."""

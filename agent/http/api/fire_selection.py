@@ -21,7 +21,6 @@ from agent.http.api.fire_options import selector_of, tag_selector_of
 from agent.http.error_responses import HttpError
 from gossip.api.handlers.ids import MAX_PARTS
 from gossip.errors import LimitError
-from gossip.events import MemberStatus
 from gossip.patterns import compile_pattern, searches
 
 if TYPE_CHECKING:
@@ -42,7 +41,7 @@ IS_SERF = "it is a Serf agent, which knows no filters"
 NOT_IN_FIRST = "it was not selected when this ID was first fired"
 NO_ROOM_FOR_TAGS = (
     "The event has no room for the selected tags, so a machine that returns with other tags "
-    "will run it too. Shorten the payload, or use -large."
+    "will run it too. Shorten the payload."
 )
 
 
@@ -121,9 +120,7 @@ async def select(call: Call, payload: bytes, *, large: bool) -> Selection | None
     members = await matching(call, selector)
     warnings = selector.warnings_about([(one.name, one.tags) for one in members])
     room, tag_selector = await _room(call, b"" if large else payload, members)
-    if tag_selector != tag_selector_of(call) and any(
-        one.status is not MemberStatus.ALIVE for one in members
-    ):
+    if tag_selector != tag_selector_of(call):
         warnings.append(NO_ROOM_FOR_TAGS)
     present = _obstacles(call, (one for one in members if one.status not in AWAY), room)
     away = _obstacles(call, (one for one in members if one.status in AWAY), room)

@@ -43,6 +43,8 @@ class Skip(Enum):
     """The same for a delayed event, which also stands for those that were coalesced into it."""
     EXCLUDED = auto()
     """It was waiting when an edit narrowed the filter. It counts as missed."""
+    OTHER_TAGS = auto()
+    """It selected this member by tags that the member no longer has."""
 
 
 class Found(NamedTuple):
@@ -108,9 +110,9 @@ class Backlog:
             return False
         return self._selection.was_wanted(position, name)
 
-    def has_tags_for(self, position: int, event: FiredEvent) -> bool:
-        """See `EventFeed.has_tags_for`."""
-        return self._feed.has_tags_for(event, position)
+    def has_tags_for(self, event: FiredEvent) -> bool:
+        """Whether this member now has the tags that an event asks for."""
+        return self._feed.has_tags_for(event)
 
     def newer_than(self, event: FiredEvent) -> str:
         """Return the ID that supersedes an event, if the handler wants only the latest of its name."""
@@ -142,17 +144,24 @@ class Backlog:
                     break
                 self._pass_loss(entry)
                 continue
-            taken = self._selection.wanted(self.position + 1, entry)
+            taken = self._selection.named(self.position + 1, entry)
+            if taken and not feed.has_tags_for(taken.event, taken.position):
+                if await self._gets_tags_for(taken):
+                    continue
+                self.position += 1
+                return Found(taken, Skip.OTHER_TAGS)
             if taken and may_skip and not await self._prepare(taken):
                 continue
             self.position += 1
-            if not taken:
-                continue
-            if self._had_before_start and is_covered(self._had_before_start, entry):
-                return Found(taken, Skip.DUPLICATE)
-            if may_skip and self._ahead.skips(taken):
-                return Found(taken, Skip.SUPERSEDED)
-            return Found(taken)
+            if taken:
+                return Found(taken, self._reason_to_skip(taken, may_skip=may_skip))
+        return None
+
+    def _reason_to_skip(self, taken: Taken, *, may_skip: bool) -> Skip | None:
+        if self._had_before_start and is_covered(self._had_before_start, taken.logged):
+            return Skip.DUPLICATE
+        if may_skip and self._ahead.skips(taken):
+            return Skip.SUPERSEDED
         return None
 
     async def take_delayed(self) -> Found | None:
@@ -164,6 +173,11 @@ class Backlog:
                     return Found(taken, Skip.SUPERSEDED_WHILE_DELAYED)
                 return Found(taken)
         return None
+
+    async def _gets_tags_for(self, taken: Taken) -> bool:
+        """Wait for tags that this member may be about to set. Return whether they select it."""
+        await self._feed.wait_for_tags(taken.event)
+        return self._feed.has_tags_for(taken.event)
 
     async def _prepare(self, taken: Taken) -> bool:
         """Return whether an event can be judged. If not, look again: an edit may have come."""

@@ -62,6 +62,8 @@ class Lookahead:
         if not self._read_page(selection):
             await asyncio.sleep(0)
             return False
+        if taken.event.tag_selector:  # the page may have been read before the tags were set
+            self.latest.note(taken.event)
         if self.latest.supersedes(taken.event):
             return not self._check_clock()
         now, fired_at = asyncio.get_running_loop().time(), taken.logged.fired_at

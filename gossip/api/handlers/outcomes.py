@@ -21,6 +21,7 @@ __all__ = [
     "SUPERSEDED",
     "Outcomes",
     "failure",
+    "skipped_for_tags",
     "worst",
 ]
 
@@ -37,6 +38,14 @@ _WORSE = [one.state for one in (RECEIVED, FILTERED, HANDLED, SUPERSEDED, RUNNING
 def failure(reason: str) -> Receipt:
     """Return the receipt for a run that failed without an exit status."""
     return Receipt(ReceiptState.FAILED, stderr=reason)
+
+
+def skipped_for_tags(*, has_them_now: bool) -> Receipt:
+    """Return the receipt for an event that asked for other tags than this member had.
+
+    If it has them now, a sender that asks again selects it, and must not take the skip for a success.
+    """
+    return failure("it skipped the event while it had other tags") if has_them_now else FILTERED
 
 
 def worst(receipts: Iterable[Receipt]) -> Receipt:

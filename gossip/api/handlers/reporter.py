@@ -2,20 +2,24 @@
 
 from __future__ import annotations
 
+import logging
+from collections import deque
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from gossip.api.handlers.backlog import Skip
 from gossip.api.handlers.outcomes import (
     FAILED,
-    FILTERED,
     FORGOTTEN,
+    MAX_RUNS,
     RECEIVED,
     RUNNING,
     Outcomes,
     failure,
+    skipped_for_tags,
 )
 from gossip.consul_events import fired_event
+from gossip.system.log_values import Value
 from gossip.wire.receipt import Receipt, ReceiptState
 
 if TYPE_CHECKING:
@@ -29,6 +33,8 @@ if TYPE_CHECKING:
     from gossip.events import UserEvent
 
 __all__ = ["Reporter"]
+
+log = logging.getLogger(__name__)
 
 
 class Reporter:
@@ -44,6 +50,7 @@ class Reporter:
         self._obstacle = ""  # why the handler did not start at its last attempt
         self._backlog = backlog
         self._outcomes = Outcomes(backlog.position)
+        self._for_other_tags: deque[int] = deque(maxlen=MAX_RUNS)  # the positions of such events
         self._is_closed = False
 
     def outcome_of(self, position: int, logged: UserEvent) -> Receipt:
@@ -55,8 +62,8 @@ class Reporter:
         found = self._outcomes.of(position, event.name, is_coalescable=backlog.coalesces(logged))
         if found is FORGOTTEN:
             return self._journal.outcome_of(event, self.key) or FORGOTTEN
-        if found == RECEIVED and not backlog.has_tags_for(position, event):
-            return FILTERED
+        if found == RECEIVED and position in self._for_other_tags:
+            return skipped_for_tags(has_them_now=backlog.has_tags_for(event))
         if found == RECEIVED and backlog.newer_than(event):
             return self._superseded(event)
         if found == RUNNING:
@@ -93,6 +100,10 @@ class Reporter:
         """Note that an event gets no run."""
         if reason is Skip.DUPLICATE:
             self._outcomes.forget(taken.position)
+        elif reason is Skip.OTHER_TAGS:
+            self._for_other_tags.append(taken.position)
+            text = "event skipped, because it is for this member's former tags name=%s"
+            log.warning(text, Value(taken.event.name))
         elif reason is Skip.EXCLUDED:
             self._outcomes.forget(taken.position, taken.event.name)
             self._store([taken], failure("the handler's edited filter excludes it"))

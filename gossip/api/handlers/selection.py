@@ -57,14 +57,17 @@ class Selection:
         self.names = names
 
     def wanted(self, position: int, logged: UserEvent) -> Taken | None:
-        """Return an event if it is for the handler."""
+        """Return an event if it is for the handler, and for this member's tags."""
+        taken = self.named(position, logged)
+        return taken if taken and self._feed.has_tags_for(taken.event, position) else None
+
+    def named(self, position: int, logged: UserEvent) -> Taken | None:
+        """Return an event if it is for the handler, whatever this member's tags are."""
         if self.accepts and not self.accepts(logged):
             return None
         event = fired_event(logged)
         is_wanted = all("" in names or event.name in names for names in self._since(position))
-        if is_wanted and self._feed.has_tags_for(event, position):
-            return Taken(position, event, logged)
-        return None
+        return Taken(position, event, logged) if is_wanted else None
 
     def was_wanted(self, position: int, name: str) -> bool:
         """Whether an event was for the handler when it was logged."""

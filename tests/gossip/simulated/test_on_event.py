@@ -6,6 +6,7 @@ from uuid import uuid4
 import pytest
 
 from gossip import Cluster, Config, FiredEvent, GossipError, UserEvent
+from gossip.api.event_feed import TAG_WAIT
 from gossip.api.handlers.runner import GRACE
 from gossip.consul_events import EVENT_PREFIX, TagSelector, encode_event
 
@@ -231,6 +232,24 @@ async def test_an_event_for_a_tag_runs_after_a_return_only_if_the_tag_is_the_sam
 
     assert web.seen == ([b"4", b"v5"] if state == "handled" else [b"4"])
     assert await web.over_http(b"v6", tag_selector=TagSelector((), ("app=^w",))) == state
+
+
+@pytest.mark.parametrize(
+    ("app", "after", "state"),
+    [("web", 5, "handled"), ("db", 5, "filtered"), ("web", TAG_WAIT + 1, "failed")],
+)
+async def test_an_event_waits_for_a_tag_that_is_set_after_the_start(web, app, after, state, caplog):
+    await web.run(latest=True)
+    ident, selector = str(uuid4()), TagSelector(("app=web",))
+    first = asyncio.create_task(web.over_http(b"v5", ident, tag_selector=selector))
+    await asyncio.sleep(after)
+
+    await web.cluster.set_tags({"app": app})
+    await first
+
+    assert await web.over_http(b"v5", ident, tag_selector=selector) == state
+    assert web.seen == ([b"v5"] if state == "handled" else [])
+    assert ("former tags name=deploy" in caplog.text) == (state != "handled")
 
 
 async def test_a_changed_tag_does_not_cancel_the_events_that_wait(web):

@@ -12,7 +12,7 @@ from agent.events.parts import node_filters, part_id
 from agent.http.api.fire_options import prepare_fire
 from agent.http.endpoint import Call
 from agent.http.query import parse_parameters
-from gossip.consul_events import fired_event
+from gossip.consul_events import EVENT_PREFIX, FiredEvent, TagSelector, encode_event, fired_event
 from gossip.events import MemberStatus
 from gossip.patterns import PatternError, compile_pattern, searches
 from tests.agent.http.api.test_fire import ID, fire, logged, states
@@ -103,6 +103,18 @@ async def test_a_payload_that_leaves_no_room_for_the_tags_is_still_fired():
 
     assert (bool(oldest.tag_selector), bool(newest.tag_selector)) == (True, False)
     assert [len(answer["Selection"]["Warnings"]) for answer in answers] == [0, 1]
+
+
+async def test_an_agent_that_skipped_an_event_for_its_tags_does_not_confirm_it_later():
+    async with running(tags={"app": "db"}) as one, handling(one, "user=true"):
+        cluster, target = one.agent.cluster, f"x?where=app=web&receipts=handled&id={ID}"
+        event = FiredEvent(ID, "x", node_filter="^one$", tag_selector=TagSelector(("app=web",)))
+        await cluster.fire(EVENT_PREFIX + "x", encode_event(event))
+        assert await logged(one) == []
+
+        await cluster.set_tags({**cluster.local_member().tags, "app": "web"})
+
+        assert states(await fire(one, target)) == {"one": ("failed", None)}
 
 
 async def test_members_that_no_filter_reaches_are_named():

@@ -14,7 +14,8 @@ sample=(
   tests/simulations/world/test_determinism.py::test_g05_a_seed_has_one_history_on_every_version_of_python
   tests/simulations/world/test_shared.py::test_referenced_row_survives_compaction
   tests/gossip/driver/test_sync.py::test_use_after_fork_raises_with_advice
-  tests/gossip/driver/test_plain_handlers.py::test_handlers_outlive_the_main_thread_and_do_not_hold_up_the_exit
+  tests/gossip/driver/test_plain_handlers.py::test_handlers_outlive_the_main_thread_and_hold_up_the_exit_only_to_its_limit
+  tests/gossip/driver/test_exit.py::test_an_open_cluster_serves_its_handler_before_the_atexit_functions
   tests/simulations/fixture/test_both_kinds.py::test_a_kill_ends_eager_tasks_and_spares_visitors
   'tests/simulations/fixture/test_both_kinds.py::test_each_pause_lasts_for_its_own_time[processes]'
   'tests/simulations/fixture/test_plugin.py::test_a_crash_of_a_spawned_service_fails_the_test[virtual]'

@@ -9,7 +9,7 @@ is a msgpack map (current specification) with keys in this order and empty field
     p   payload
 
 The events of a rollout add ``ro``: its ID in 16 bytes, its age and the `Step`. Events whose members
-were selected by tag add the lists ``mw`` and ``mt`` of a `TagSelector`. Consul ignores these keys.
+were selected by tag add ``mw``, ``mt`` and ``mn`` for a `TagSelector`. Consul ignores these keys.
 
 Every member receives the event and applies the filters itself.
 
@@ -33,6 +33,7 @@ from gossip.errors import GossipError, WireError
 from gossip.events import UserEvent
 from gossip.patterns import Budget, PatternError, compile_pattern, searches
 from gossip.wire import codec
+from gossip.wire.retained import EventSelector
 from gossip.wire.user_event import CONSUL_PREFIX
 
 if TYPE_CHECKING:
@@ -58,6 +59,7 @@ __all__ = [
     "has_service",
     "id_of",
     "is_for_us",
+    "meant_for",
     "read_event",
     "select_event",
     "serf_event",
@@ -120,10 +122,12 @@ class TagSelector(NamedTuple):
     Attributes:
         where: each ``KEY=VALUE``.
         patterns: each ``KEY=PATTERN``. A missing tag counts as empty.
+        is_narrowed: the sender had conditions on names too, so others with these tags are not meant.
     """
 
     where: tuple[str, ...] = ()
     patterns: tuple[str, ...] = ()
+    is_narrowed: bool = False
 
     def selects(self, tags: Mapping[str, str]) -> bool:
         """Whether these tags meet all conditions. An invalid pattern selects nobody."""
@@ -299,7 +303,8 @@ def encode_event(event: FiredEvent) -> bytes:
     if rollout := event.rollout:
         kept["ro"] = [bytes.fromhex(rollout.id.replace("-", "")), rollout.age, int(rollout.step)]
     if selector := event.tag_selector:
-        kept |= {key: texts for key, texts in zip(("mw", "mt"), selector, strict=True) if texts}
+        pairs = zip(("mw", "mt", "mn"), selector, strict=True)
+        kept |= {key: value for key, value in pairs if value}
     return codec.pack_current(kept | {"v": event.version})
 
 
@@ -334,7 +339,9 @@ def decode_event(payload: bytes, ltime: int) -> FiredEvent:
 def _tag_selector_from(fields: codec.Fields) -> TagSelector | None:
     if b"mw" not in fields and b"mt" not in fields:
         return None
-    return TagSelector(tuple(codec.texts(fields, b"mw")), tuple(codec.texts(fields, b"mt")))
+    where = tuple(codec.texts(fields, b"mw"))
+    patterns = tuple(codec.texts(fields, b"mt"))
+    return TagSelector(where, patterns, is_narrowed=b"mn" in fields)
 
 
 def _rollout_from(value: object, ltime: int) -> InRollout | None:
@@ -378,6 +385,18 @@ def is_for_us(event: FiredEvent, node: str, services: Iterable[Service] = ()) ->
         (searches(by_service, service.id) or searches(by_service, service.service))
         and (by_tag is None or any(searches(by_tag, tag) for tag in service.tags))
         for service in services
+    )
+
+
+def meant_for(event: FiredEvent) -> EventSelector:
+    """Return the conditions by which the sender chose an event's members, as far as the event tells."""
+    tags = event.tag_selector or TagSelector(is_narrowed=True)
+    return EventSelector(
+        where=tags.where,
+        member_tag=tags.patterns,
+        node=event.node_filter if tags.is_narrowed or event.rollout else "",
+        service=event.service_filter,
+        tag=event.tag_filter,
     )
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from gossip.wire.receipt import Receipt, ReceiptState
+from gossip.wire.retained import EventSelector  # noqa: TC001 - `from_data` reads the annotations
 
 __all__ = ["CriticalCheck", "Question", "Report", "Rollout", "Run", "Turn"]
 
@@ -40,6 +41,10 @@ class Run(NamedTuple):
         handler: tells the member's handlers apart.
         is_named: the handler's filter has this name, and does not just take all.
         cursor: the cursor before the event in the member's log. A retained event has none.
+        selector: whom the event was meant for, if that is known. `node_filter` only has the names
+            that the sender made of it.
+        is_unknown: the handler has had the event, but how that ended was not stored. The `state` is
+            then `failed`, and `id` may be that of a rollout.
     """
 
     name: str
@@ -57,6 +62,8 @@ class Run(NamedTuple):
     handler: str = ""
     is_named: bool = False
     cursor: str = ""
+    selector: EventSelector | None = None
+    is_unknown: bool = False
 
     @property
     def receipt(self) -> Receipt:
@@ -134,6 +141,8 @@ class Report(NamedTuple):
         rollouts: the one that the question names, or else the newest ones without their turns.
         is_behind: a `latest` handler has not finished the retained event, or a newer one.
         uptime: the seconds since it started.
+        idle_for: the seconds since a handler last ended a run of this name, but at most `uptime`.
+            It is 0 during a run. Release 0.5.0 does not report it.
     """
 
     now: float
@@ -150,6 +159,7 @@ class Report(NamedTuple):
     rollouts: tuple[Rollout, ...] = ()
     is_behind: bool = False
     uptime: float = 0.0
+    idle_for: float | None = None
 
     def without_stderr(self) -> Report:
         """Return the report without what its handlers printed."""

@@ -118,7 +118,8 @@ def tag_selector_of(call: Call) -> TagSelector | None:
     selector = event_selector(call)
     if not (selector.where or selector.member_tag):
         return None
-    return TagSelector(selector.where, selector.member_tag)
+    is_narrowed = bool(selector.member or selector.node)
+    return TagSelector(selector.where, selector.member_tag, is_narrowed)
 
 
 def read_selection(call: Call) -> tuple[Selector, Question]:

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from agent.commands.support.base import Context
     from agent.flags import ParsedFlags
 
-__all__ = ["COMMAND"]
+__all__ = ["COMMAND", "query_of"]
 
 WAIT = "10s"
 INCOMPLETE = 2
@@ -58,7 +58,7 @@ def run(context: Context) -> int:
         refuse_empty(flags)  # or it would forget another event
     else:
         warn_of_empty(context)
-    query = _delivery(flags) | _query(flags)
+    query = query_of(flags)
     if flags.on("forget"):
         from agent.commands.support.retained import forget  # noqa: PLC0415 - rarely needed
 
@@ -169,6 +169,11 @@ def _fire(context: Context, name: str, query: dict[str, object], payload: bytes)
     if not isinstance(event, dict) or not isinstance(event.get("ID"), str):
         raise ApiError(f"the answer of {response.address} is not an event")
     return event
+
+
+def query_of(flags: ParsedFlags) -> dict[str, object]:
+    """Return the query parameters for a command line, without a guard."""
+    return _delivery(flags) | _query(flags)
 
 
 def _delivery(flags: ParsedFlags) -> dict[str, object]:

@@ -8,9 +8,9 @@ than ``-max-failures``. So at most one batch and the allowed failures are at wor
 
 from __future__ import annotations
 
-import time
 from typing import TYPE_CHECKING
 
+from agent.commands.rollout.effects import Pause
 from agent.commands.rollout.plan import in_groups
 from agent.commands.rollout.remote import SHORT_WAIT, AgentLostError
 from agent.commands.rollout.turn import AWAY, BAD, NOT_STARTED, Turn
@@ -18,6 +18,7 @@ from gossip.events import MemberStatus
 from gossip.wire.receipt import ReceiptState
 
 if TYPE_CHECKING:
+    from agent.commands.rollout.effects import Waiting
     from agent.commands.rollout.options import Options
     from agent.commands.rollout.plan import Plan
     from agent.commands.rollout.remote import Remote, Sighting
@@ -42,6 +43,7 @@ class Batches:
 
     def __init__(self, remote: Remote, plan: Plan, options: Options, report: Report) -> None:
         self._remote = remote
+        self._clock = remote.clock
         self._plan = plan
         self._options = options
         self._report = report
@@ -51,18 +53,18 @@ class Batches:
         self._failures: set[str] = set()
         self._known_failures = plan.known_failures  # those that have not been met again yet
 
-    def run(self) -> None:
+    def run(self) -> Waiting[None]:
         """Go as far as the rollout may. Raise `ApiError` if the agent refuses a step."""
         if not self._plan.members:
             return
         try:
-            self._remote.start()
-            self._await_earlier_turns()
+            yield from self._remote.start()
+            yield from self._await_earlier_turns()
             for number, batch in enumerate(self._plan.batches, 1):
-                self._run_batch(f"batch {number} of {len(self._plan.batches)}", batch)
-            self._address_away()
+                yield from self._run_batch(f"batch {number} of {len(self._plan.batches)}", batch)
+            yield from self._address_away()
             if not self._report.reason():
-                self._finish()
+                yield from self._finish()
         except _StopError:
             return
         except AgentLostError as error:
@@ -72,61 +74,64 @@ class Batches:
             self._report.receipts[self._plan.agent] = {"State": ReceiptState.SILENT}
             self._report.error = f"{self._plan.agent} has not come back after its event: {error}"
 
-    def _finish(self) -> None:
-        self._report.is_retained = self._remote.finish()
+    def _finish(self) -> Waiting[None]:
+        self._report.is_retained = yield from self._remote.finish()
         if self._options.retains and not self._report.is_retained:
             self._report.error = "A newer event is retained, or this rollout was forgotten."
             self._report.is_id_refused = True
 
-    def _await_earlier_turns(self) -> None:
+    def _await_earlier_turns(self) -> Waiting[None]:
         """Wait for what an earlier command began, since this one may cut its batches otherwise."""
         names = [name for name, member in self._plan.members.items() if member.is_unconfirmed]
         if not names:
             return
         self._begin_wait()
-        before = self._remote.look(names)
-        for name, sighting in self._look(names, SHORT_WAIT).items():
+        before = yield from self._remote.look(names)
+        sightings = yield from self._look(names, SHORT_WAIT)
+        for name, sighting in sightings.items():
             # A member that answers and knows nothing of its event gets it again, in its batch.
             if sighting.receipt or not _answers(sighting):
                 self._begin_turn(name, before[name], was_absent=False)
                 self._see(name, sighting)
         names = [name for name in names if name in self._turns]
         self._stop_if_overtaken()
-        self._await_again(names)
+        yield from self._await_again(names)
 
-    def _await_again(self, names: list[str]) -> None:
-        self._settle("earlier batches", names)
+    def _await_again(self, names: list[str]) -> Waiting[None]:
+        yield from self._settle("earlier batches", names)
         if failures := self._new_failures(names):
             self._report.print_states("earlier batches", failures)
-            self._stop_if_too_many()
+            yield from self._stop_if_too_many()
 
-    def _look_ahead(self, names: list[str]) -> dict[str, Sighting]:
+    def _look_ahead(self, names: list[str]) -> Waiting[dict[str, Sighting]]:
         """Look at the next members, after waiting for any that went down soon after their batch."""
         self._begin_wait()
-        sightings = self._look(names)
-        recent = time.monotonic() - AFTERMATH
+        sightings = yield from self._look(names)
+        recent = self._clock.now - AFTERMATH
         lost = [name for name in self._remote.gone if self._handled_at.pop(name, recent) > recent]
         if not lost:
             return sightings
-        for name, sighting in self._look(lost).items():
+        sightings = yield from self._look(lost)
+        for name, sighting in sightings.items():
             self._see(name, sighting)
-        self._await_again(lost)
-        return self._look_ahead(names)
+        yield from self._await_again(lost)
+        return (yield from self._look_ahead(names))
 
-    def _run_batch(self, title: str, batch: list[str]) -> None:
-        names = self._send([name for name in batch if name not in self._turns])
+    def _run_batch(self, title: str, batch: list[str]) -> Waiting[None]:
+        names = yield from self._send([name for name in batch if name not in self._turns])
         try:
-            self._settle(title, names)
+            yield from self._settle(title, names)
         finally:
             self._report.print_states(title, batch)
         if self._new_failures(names):
-            self._stop_if_too_many()
-        self._handled_at |= dict.fromkeys(set(names) - self._failures, time.monotonic())
+            yield from self._stop_if_too_many()
+        self._handled_at |= dict.fromkeys(set(names) - self._failures, self._clock.now)
 
-    def _send(self, batch: list[str]) -> list[str]:
+    def _send(self, batch: list[str]) -> Waiting[list[str]]:
         """Begin the turns of a batch, and return its members without those that are away now."""
         present, absent = [], []
-        for name, sighting in self._look_ahead(batch).items():
+        sightings = yield from self._look_ahead(batch)
+        for name, sighting in sightings.items():
             if self._plan.members[name].is_away(sighting.status):
                 self._away.append(name)
                 self._report.receipts[name] = {"State": AWAY}
@@ -136,7 +141,8 @@ class Batches:
                 absent.append(name)
             elif sighting.receipt is None:
                 present.append(name)
-        repeats = self._remote.send(present, absent=False) + self._remote.send(absent, absent=True)
+        repeats = yield from self._remote.send(present, absent=False)
+        repeats += yield from self._remote.send(absent, absent=True)
         for name in repeats:
             self._turns[name].is_earlier = True
         return [name for name in batch if name in self._turns]
@@ -148,61 +154,63 @@ class Batches:
         if sighting.receipt:
             self._see(name, sighting)
 
-    def _settle(self, title: str, names: list[str]) -> None:
+    def _settle(self, title: str, names: list[str]) -> Waiting[None]:
         """Wait until no turn is open, or until the batch's time is up."""
         waiting = [name for name in names if self._turns[name].is_open]
         # A short first look shows whether the handler of an earlier command still runs.
         longest = SHORT_WAIT if any(self._turns[name].is_earlier for name in waiting) else LONG_WAIT
         while waiting:
-            began = time.monotonic()
+            began = self._clock.now
             wait = min(max(self._remote.deadline - began, SHORT_WAIT), longest)
-            for name, sighting in self._look(waiting, wait).items():
+            sightings = yield from self._look(waiting, wait)
+            for name, sighting in sightings.items():
                 self._see(name, sighting)
             self._stop_if_overtaken()
             if len(waiting) < len(names) and not any(self._turns[one].is_open for one in waiting):
                 # The first to end may have gone down or turned critical while the others ran.
-                for name, sighting in self._look(names).items():
+                sightings = yield from self._look(names)
+                for name, sighting in sightings.items():
                     self._see(name, sighting)
             self._report.progress(title, names)
             waiting = [name for name in names if self._turns[name].is_open]
             longest = LONG_WAIT
-            if waiting and time.monotonic() >= self._remote.deadline:
+            if waiting and self._clock.now >= self._remote.deadline:
                 self._report.timed_out = self._options.wait
                 return
             if waiting:
-                time.sleep(max(began + LOOK_INTERVAL - time.monotonic(), 0))
+                yield Pause(began + LOOK_INTERVAL)
 
     def _see(self, name: str, sighting: Sighting) -> None:
         turn = self._turns[name]
-        turn.see(sighting, time.monotonic())
+        turn.see(sighting, self._clock.now)
         self._report.receipts[name] = turn.receipt
         if turn.receipt["State"] == ReceiptState.SUPERSEDED and not self._remote.newer:
             self._remote.newer = {"ID": turn.receipt.get("Newer", ""), "Payload": None}
 
-    def _address_away(self) -> None:
+    def _address_away(self) -> Waiting[None]:
         """Give the members that have returned their turns, and leave the event for the others."""
         while True:
-            sightings = self._look_ahead(self._away)
+            sightings = yield from self._look_ahead(self._away)
             back = [name for name in self._away if sightings[name].status == MemberStatus.ALIVE]
             if not back:
                 break
             self._away = [name for name in self._away if name not in back]
             self._report.receipts |= {name: {"State": NOT_STARTED} for name in back}
             for batch in in_groups(back, self._plan.size):
-                self._run_batch("returned", batch)
+                yield from self._run_batch("returned", batch)
         if not any(turn.receipt["State"] == ReceiptState.HANDLED for turn in self._turns.values()):
             return  # they would all run an event that has worked nowhere
         # A rollout that an older agent began has no record, so such a member may have had its turn.
-        for name in self._remote.send(self._away, absent=True):
+        for name in (yield from self._remote.send(self._away, absent=True)):
             self._report.receipts[name] = {"State": ReceiptState.LEFT}
         self._report.has_addressed_away = True
 
     def _begin_wait(self) -> None:
-        self._remote.deadline = time.monotonic() + self._options.wait
+        self._remote.deadline = self._clock.now + self._options.wait
 
-    def _look(self, names: list[str], wait: float = 0.0) -> dict[str, Sighting]:
+    def _look(self, names: list[str], wait: float = 0.0) -> Waiting[dict[str, Sighting]]:
         """Look at members. Without `wait`, this precedes a step, which a newer event forbids."""
-        sightings = self._remote.look(names, wait)
+        sightings = yield from self._remote.look(names, wait)
         if not wait:
             self._stop_if_overtaken()
         return sightings
@@ -218,10 +226,10 @@ class Batches:
         self._known_failures -= sum(self._plan.members[name].was_sent for name in earlier)
         return bad if self._known_failures < 0 else [name for name in bad if name not in earlier]
 
-    def _stop_if_too_many(self) -> None:
+    def _stop_if_too_many(self) -> Waiting[None]:
         if len(self._failures) > self._options.max_failures:
             if final := sum(not self._turns[name].is_open for name in self._failures):
-                self._remote.stop(final)
+                yield from self._remote.stop(final)
             raise _StopError
 
     def _stop_if_overtaken(self) -> None:

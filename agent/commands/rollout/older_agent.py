@@ -5,10 +5,9 @@ Such a rollout has no age and no record. Firing an ID again only asks for its re
 
 from __future__ import annotations
 
-from concurrent.futures import ThreadPoolExecutor
-from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from agent.commands.rollout.effects import Request
 from agent.commands.rollout.remote import MAX_MEMBERS, SHORT_WAIT, Remote, Sighting
 from agent.commands.support.client import ApiError, segment
 from agent.events.parts import filter_for, part_id
@@ -20,6 +19,8 @@ from gossip.wire.receipt import ReceiptState
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from agent.commands.rollout.effects import Waiting
+
 __all__ = ["OlderAgent"]
 
 _WITHOUT_RECEIPTS = {"0.1.0", "0.2.0"}
@@ -28,17 +29,17 @@ _WITHOUT_RECEIPTS = {"0.1.0", "0.2.0"}
 class OlderAgent(Remote):
     """Does what it can of each step with the routes of those releases."""
 
-    def plan(self) -> Any:
+    def plan(self) -> Waiting[Any]:
         """Select from the member list."""
-        selector = Selector.of_query(self._options.selectors)
-        members = self._members({})
+        selector = Selector.of_query(self.options.selectors)
+        members = yield from self._members({})
         # Only the agent can tell a library member from Serf. 0.3.0 lists all, so the tags decide.
-        doubtful = self._members({"without-receipts": "1"})
+        doubtful = yield from self._members({"without-receipts": "1"})
         selected = {
             name: {
                 "Status": status,
                 "Confirms": name not in doubtful or _confirms(tags),
-                "MayLackService": bool(self._filters),
+                "MayLackService": "service" in self.options.selectors,
                 "Sent": False,
                 "Unconfirmed": False,
             }
@@ -48,64 +49,73 @@ class OlderAgent(Remote):
         unknown = sorted(selector.members - members.keys())
         return {"Members": selected, "Unknown": unknown, "Agent": ""}
 
-    def start(self) -> None:
+    def start(self) -> Waiting[None]:
         """Do nothing."""
+        yield from ()
 
-    def stop(self, failures: int) -> None:
+    def stop(self, failures: int) -> Waiting[None]:  # noqa: ARG002 - it keeps no record
         """Do nothing."""
+        yield from ()
 
-    def finish(self) -> bool:
+    def finish(self) -> Waiting[bool]:
         """Do nothing."""
+        yield from ()
         return False
 
-    def look(self, names: list[str], wait: float = 0.0) -> dict[str, Sighting]:
+    def look(self, names: list[str], wait: float = 0.0) -> Waiting[dict[str, Sighting]]:
         """With `wait`, ask for receipts. That would fire the events of members before their turn."""
         receipts = {}
         if wait:
-            ask = partial(self._receipt, wait=wait if len(names) <= MAX_MEMBERS else SHORT_WAIT)
-            threads = ThreadPoolExecutor(MAX_MEMBERS)
-            try:
-                receipts = dict(zip(names, threads.map(ask, names), strict=True))
-            except KeyboardInterrupt:
-                self.deadline = 0.0  # or the threads would go on waiting for the agent
-                raise
-            finally:
-                threads.shutdown(wait=False, cancel_futures=True)
-        statuses = {name: status for name, (status, _) in self._members({}).items()}
+            seconds = wait if len(names) <= MAX_MEMBERS else SHORT_WAIT
+            answers = yield from self._fire(names, receipts="handled", wait=f"{seconds:.3f}s")
+            receipts = {name: _receipt(name, answer) for name, answer in answers.items()}
+        members = yield from self._members({})
+        statuses = {name: status for name, (status, _) in members.items()}
         return {
             name: Sighting(statuses.get(name, MemberStatus.NONE), receipts.get(name))
             for name in names
         }
 
-    def send(self, names: list[str], *, absent: bool) -> list[str]:  # noqa: ARG002 - it has no such events
+    def send(self, names: list[str], *, absent: bool) -> Waiting[list[str]]:  # noqa: ARG002 - it has no such events
         """Fire the members' events, unless the agent has them already."""
-        return [name for name in names if self._fire(name).get("AlreadyFired")]
+        repeats = []
+        for name in names:  # one by one, so that an agent that is too old fires only one
+            answers = yield from self._fire([name])
+            if answers[name].get("AlreadyFired"):
+                repeats.append(name)
+        return repeats
 
-    def _members(self, query: Mapping[str, str]) -> dict[str, tuple[int, dict[str, str]]]:
-        members = self._request("GET", "/v1/agent/members", query)
+    def _members(self, query: Mapping[str, str]) -> Waiting[dict[str, tuple[int, dict[str, str]]]]:
+        members = yield from self._request(Request("GET", "/v1/agent/members", query))
         try:
             return {one["Name"]: (one["Status"], dict(one["Tags"])) for one in members}
         except (KeyError, TypeError, ValueError):
             raise ApiError("the answer is not a list of members") from None
 
-    def _receipt(self, name: str, wait: float) -> dict[str, Any]:
-        answer = self._fire(name, receipts="handled", wait=f"{wait:.3f}s")
-        try:
-            found = answer["Receipts"]["Members"].get(name, {"State": ReceiptState.LEFT})
-            return {**found, "State": ReceiptState(found["State"])}
-        except (KeyError, TypeError, AttributeError, ValueError):
-            raise ApiError("the event was fired, but the agent gives no receipts") from None
+    def _fire(self, names: list[str], **more: str) -> Waiting[dict[str, Any]]:
+        path = f"/v1/event/fire/{segment(self._name)}"
+        common = self._only("service", "tag") | more
+        requests = []
+        for name in names:
+            query = {"node": filter_for([name]), "id": part_id(self.options.ident, name)}
+            requests.append(Request("PUT", path, query | common, self._payload))
+        answers = yield from self._request_all(requests)
+        return {name: self._checked(name, one) for name, one in zip(names, answers, strict=True)}
 
-    def _fire(self, name: str, **more: str) -> dict[str, Any]:
-        event = self._event
-        ident = part_id(event.id, name)
-        query = {"node": filter_for([name]), "id": ident} | self._filters | more
-        answer = self._request("PUT", f"/v1/event/fire/{segment(event.name)}", query, event.payload)
-        if not isinstance(answer, dict) or answer.get("ID") != ident:
+    def _checked(self, name: str, answer: object) -> dict[str, Any]:
+        if not isinstance(answer, dict) or answer.get("ID") != part_id(self.options.ident, name):
             raise ApiError(f"this agent is too old for -batch; it has fired the event for {name}")
         if (answer.get("Payload") or "") != self._state["Payload"]:
             raise ApiError(f"{name} got another payload under this ID. To fire yours, use a new ID")
         return answer
+
+
+def _receipt(name: str, answer: Mapping[str, Any]) -> dict[str, Any]:
+    try:
+        found = answer["Receipts"]["Members"].get(name, {"State": ReceiptState.LEFT})
+        return {**found, "State": ReceiptState(found["State"])}
+    except (KeyError, TypeError, AttributeError, ValueError):
+        raise ApiError("the event was fired, but the agent gives no receipts") from None
 
 
 def _confirms(tags: Mapping[str, str]) -> bool:

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import re
+import shlex
 from typing import TYPE_CHECKING, Any, NamedTuple
-from uuid import UUID, uuid4
+from uuid import UUID
 
 from agent.durations import parse_duration
 from agent.events.selectors import FILTERS, MEMBER_SELECTORS
@@ -15,7 +16,7 @@ if TYPE_CHECKING:
 
     from agent.flags import ParsedFlags
 
-__all__ = ["Options", "read_options"]
+__all__ = ["Options", "read_options", "resuming_command"]
 
 
 class Options(NamedTuple):
@@ -41,7 +42,7 @@ class Options(NamedTuple):
     retains: bool = False
 
 
-def read_options(flags: ParsedFlags, query: Mapping[str, Any]) -> Options:
+def read_options(flags: ParsedFlags, query: Mapping[str, Any], new_id: str) -> Options:
     """Return the options, given the query of a single event, or raise `UsageError`."""
     errors = [
         f"flag -batch cannot be combined with -{flag}"
@@ -55,7 +56,7 @@ def read_options(flags: ParsedFlags, query: Mapping[str, Any]) -> Options:
     if (max_failures := flags.values.get("max-failures", 0)) < 0:
         errors.append("flag -max-failures: it cannot be negative")
     try:
-        ident = str(UUID(query["id"]) if "id" in query else uuid4())
+        ident = str(UUID(query.get("id", new_id)))
     except ValueError:
         errors.append("flag -id: it has to be a UUID, as from uuidgen")
     healthy = _healthy(flags)
@@ -78,6 +79,20 @@ def read_options(flags: ParsedFlags, query: Mapping[str, Any]) -> Options:
         selectors,
         "retain" in query,
     )
+
+
+def resuming_command(flags: ParsedFlags, options: Options, failures: int) -> str:
+    """Return the command that resumes the rollout, without the token.
+
+    It allows for the known `failures`: an older agent that lacks the earlier events takes them for new.
+    """
+    replaced = {"token", "id", "max-failures"}
+    given = [pair for pair in flags.given if pair[0] not in replaced]
+    if allowed := max(options.max_failures, failures):
+        given.append(("max-failures", allowed))
+    words = [f"-{key}" if value is True else f"-{key}={value}" for key, value in given]
+    dashes = ["--"] if any(word.startswith("-") for word in flags.args) else []
+    return shlex.join(["gossip", "event", *words, f"-id={options.ident}", *dashes, *flags.args])
 
 
 def _healthy(flags: ParsedFlags) -> float:

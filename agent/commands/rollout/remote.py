@@ -3,19 +3,17 @@
 from __future__ import annotations
 
 import json
-import time
 from base64 import b64encode
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from agent.commands.rollout.effects import Pause, Request
 from agent.commands.rollout.plan import in_groups
 from agent.commands.support.client import ApiError, segment
+from gossip.consul_events import FiredEvent
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
-
+    from agent.commands.rollout.effects import Clock, Waiting
     from agent.commands.rollout.options import Options
-    from agent.commands.support.client import Client
-    from gossip.consul_events import FiredEvent
 
 __all__ = ["MAX_MEMBERS", "SHORT_WAIT", "AgentLostError", "Remote", "Sighting"]
 
@@ -55,41 +53,48 @@ class Remote:
     """One rollout at one agent.
 
     Attributes:
-        deadline: until this time of ``time.monotonic``, a step that gets no answer is repeated.
+        deadline: until this time, a step that gets no answer is repeated.
         newer: the ``ID`` and ``Payload`` of an event that has overtaken the rollout.
         gone: the members that have had their turns, and were not alive at the last look.
     """
 
-    def __init__(self, client: Client, event: FiredEvent, options: Options) -> None:
-        self.deadline = time.monotonic() + options.wait
+    def __init__(self, clock: Clock, name: str, payload: bytes, options: Options) -> None:
+        self.clock = clock
+        self.deadline = clock.now + options.wait
         self.newer: dict[str, Any] | None = None
         self.gone: list[str] = []
-        self._client = client
-        self._event = event
-        self._options = options
-        self._filters = {k: v for k, v in options.selectors.items() if k in {"service", "tag"}}
-        self._tags = {k: v for k, v in options.selectors.items() if k in {"where", "member-tag"}}
+        self.options = options
+        self._name = name
+        self._payload = payload
         self._has_answered = False  # before that, a missing agent is a wrong address
-        self._state: dict[str, Any] = {"ID": event.id, "Payload": b64encode(event.payload).decode()}
+        self._state: dict[str, Any] = {"ID": options.ident, "Payload": b64encode(payload).decode()}
 
-    def plan(self) -> Any:
+    @property
+    def event(self) -> FiredEvent:
+        """The event, as each member gets it but for its ID and node filter."""
+        service, tag = (self.options.selectors.get(key, "") for key in ("service", "tag"))
+        return FiredEvent(self.options.ident, self._name, self._payload, "", service, tag)
+
+    def plan(self) -> Waiting[Any]:
         """Return the agent's list of the rollout's members."""
         query = self._selectors()
-        if self._options.may_exist:
-            query["id"] = self._event.id
-        return self._request("GET", f"/v1/internal/rollout/plan/{segment(self._event.name)}", query)
+        if self.options.may_exist:
+            query["id"] = self.options.ident
+        path = f"/v1/internal/rollout/plan/{segment(self._name)}"
+        return (yield from self._request(Request("GET", path, query)))
 
-    def start(self) -> None:
+    def start(self) -> Waiting[None]:
         """Give the rollout its age, or find the one that it has."""
-        self._state["Age"] = self._step("start")["Age"]
+        answer = yield from self._step("start")
+        self._state["Age"] = answer["Age"]
 
-    def look(self, names: list[str], wait: float = 0.0) -> dict[str, Sighting]:
+    def look(self, names: list[str], wait: float = 0.0) -> Waiting[dict[str, Sighting]]:
         """Look at some members, and for a newer event. With `wait`, their handlers get time to end."""
         if len(names) > MAX_MEMBERS:  # the groups of a large batch take turns
             wait = min(wait, SHORT_WAIT)
         sightings = {}
         for group in in_groups(names, MAX_MEMBERS) or [[]]:
-            answer = self._step("look", Members=group, Wait=wait)
+            answer = yield from self._step("look", Members=group, Wait=wait)
             self._state |= answer["Place"]
             self.newer = self.newer or answer["Newer"]
             self.gone = answer["Gone"]
@@ -102,47 +107,52 @@ class Remote:
                 sightings[name] = Sighting(seen["Status"], seen["Receipt"], seen["Silent"], *health)
         return sightings
 
-    def send(self, names: list[str], *, absent: bool) -> list[str]:
+    def send(self, names: list[str], *, absent: bool) -> Waiting[list[str]]:
         """Fire the events of some members. Return those that had one, although the plan said no."""
-        return [
-            name
-            for group in in_groups(names, MAX_MEMBERS)
-            for name in self._step("send", Members=group, Absent=absent)["Repeats"]
-        ]
+        repeats = []
+        for group in in_groups(names, MAX_MEMBERS):
+            answer = yield from self._step("send", Members=group, Absent=absent)
+            repeats += answer["Repeats"]
+        return repeats
 
-    def stop(self, failures: int) -> None:
+    def stop(self, failures: int) -> Waiting[None]:
         """Tell the pool at how many final failures the rollout has stopped."""
-        self._step("stop", Failures=failures)
+        yield from self._step("stop", Failures=failures)
 
-    def finish(self) -> bool:
+    def finish(self) -> Waiting[bool]:
         """Tell the pool that the rollout has succeeded. Return whether it is the retained event now."""
-        return bool(self._step("finish").get("Retained"))
+        answer = yield from self._step("finish")
+        return bool(answer.get("Retained"))
 
     def _selectors(self) -> dict[str, Any]:
-        return self._options.selectors | ({"retain": "true"} if self._options.retains else {})
+        return self.options.selectors | ({"retain": "true"} if self.options.retains else {})
 
-    def _step(self, step: str, **fields: object) -> Any:
+    def _step(self, step: str, **fields: object) -> Waiting[Any]:
         body = json.dumps(self._state | fields | {"Step": step}).encode()
-        path = f"/v1/internal/rollout/step/{segment(self._event.name)}"
-        query = self._selectors() if step == "finish" else self._filters
+        path = f"/v1/internal/rollout/step/{segment(self._name)}"
+        query = self._selectors() if step == "finish" else self._only("service", "tag")
         if step == "send":
-            query = query | self._tags
-        return self._request("PUT", path, query, body)
+            query |= self._only("where", "member-tag")
+        return (yield from self._request(Request("PUT", path, query, body)))
 
-    def _request(
-        self, method: str, path: str, query: Mapping[str, object], body: bytes | None = None
-    ) -> Any:
-        """Return the JSON answer. The agent may be a member of the batch, and be restarting."""
+    def _only(self, *keys: str) -> dict[str, Any]:
+        return {key: value for key, value in self.options.selectors.items() if key in keys}
+
+    def _request(self, request: Request) -> Waiting[Any]:
+        (answer,) = yield from self._request_all([request])
+        return answer
+
+    def _request_all(self, requests: list[Request]) -> Waiting[list[Any]]:
+        """Return the JSON answers. The agent may be a member of the batch, and be restarting."""
         while True:
-            try:
-                response = self._client.request(method, path, query, body=body)
-            except ApiError as error:
-                is_gone = self._has_answered and error.status in _NOT_THERE
-                if not is_gone and error.status not in _TRY_LATER:
-                    raise
-                if time.monotonic() >= self.deadline:
-                    raise AgentLostError(str(error), status=error.status, sent=error.sent) from None
-                time.sleep(RETRY_PAUSE)
-            else:
+            answers = yield requests
+            error = next((answer for answer in answers if isinstance(answer, ApiError)), None)
+            if error is None:
                 self._has_answered = True
-                return response.json()
+                return list(answers)
+            is_gone = self._has_answered and error.status in _NOT_THERE
+            if not is_gone and error.status not in _TRY_LATER:
+                raise error
+            if self.clock.now >= self.deadline:
+                raise AgentLostError(str(error), status=error.status, sent=error.sent)
+            yield Pause(self.clock.now + RETRY_PAUSE)

@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-import sys
 from collections import Counter
 from itertools import groupby
 from typing import TYPE_CHECKING, Any
 
+from agent.commands.rollout.effects import Line, LineKind
 from agent.commands.rollout.turn import AWAY, BAD, LASTING, NO_HANDLER, NOT_STARTED, UNHEALTHY
-from agent.commands.support.base import printable, write_error
 from agent.commands.support.payloads import short_payload
-from agent.commands.support.receipts import ending_of, last_line, listed, show_progress
+from agent.commands.support.receipts import ending_of, last_line, listed
 from agent.durations import format_duration
 from agent.events.answers import UNKNOWN_MEMBER
 from gossip.events import MemberStatus
@@ -18,10 +17,10 @@ from gossip.serf.event_log.verdict import NO_EVIDENCE, reason_for
 from gossip.wire.receipt import ReceiptState
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
+    from collections.abc import Callable, Iterable, Iterator, Mapping
 
+    from agent.commands.rollout.options import Options
     from agent.commands.rollout.plan import Plan
-    from agent.commands.support.base import Context
 
 __all__ = ["Report"]
 
@@ -50,7 +49,7 @@ class Report:
         timed_out: the seconds of ``-wait``, if they ran out in a batch.
     """
 
-    def __init__(self, context: Context, plan: Plan) -> None:
+    def __init__(self, show: Callable[[Line], None], plan: Plan, options: Options) -> None:
         present = {name: plan.members[name] for batch in plan.batches for name in batch}
         self.receipts: dict[str, dict[str, Any]] = {
             name: {"State": NOT_STARTED if name in present else AWAY} for name in plan.members
@@ -61,7 +60,8 @@ class Report:
         self.is_id_refused = False
         self.is_retained = False
         self.has_addressed_away = False
-        self._context = context
+        self._show = show
+        self._options = options
         self._plan: dict[str, list[Any]] = {
             "Batches": plan.batches,
             "Down": [name for name, one in present.items() if one.status == MemberStatus.FAILED],
@@ -70,7 +70,6 @@ class Report:
             "Away": plan.away,
             "Unknown": plan.unknown,
         }
-        self._shows_progress = not context.json and sys.stderr.isatty()
 
     def reason(self) -> str:
         """Return why the rollout is not complete, or an empty string."""
@@ -89,25 +88,27 @@ class Report:
         """Count the failures that will still be there when the rollout is resumed."""
         return len(self._having(*LASTING))
 
-    def print_plan(self) -> None:
-        """Print the batches of a dry run."""
+    def print_plan(self) -> dict[str, Any]:
+        """Print the batches of a dry run, and return them as JSON data."""
         self._name_doubtful()
-        if self._context.json:
-            self._context.print_json(self._plan)
         batches = self._plan["Batches"]
         for number, batch in enumerate(batches, 1):
             self._print(f"batch {number} of {len(batches)}  {', '.join(batch)}")
         self._print("Nothing was fired." if self.receipts else _NOBODY)
+        return self._plan
 
-    def begin(self, ident: str) -> None:
+    def begin(self) -> None:
         """Print what is known before the first batch."""
-        self._context.note(f"Rollout ID: {ident}")
+        self.note(f"Rollout ID: {self._options.ident}")
         self._name_doubtful()
 
     def progress(self, title: str, names: list[str]) -> None:
         """Show the states of a batch on a terminal."""
-        if self._shows_progress:
-            show_progress(f"{title}  {self._counts(names)}")
+        self._show(Line(LineKind.PROGRESS, f"{title}  {self._counts(names)}"))
+
+    def note(self, text: str) -> None:
+        """Print a warning."""
+        self._show(Line(LineKind.NOTE, text))
 
     def print_states(self, title: str, names: list[str]) -> None:
         """Print the line of a batch."""
@@ -115,37 +116,35 @@ class Report:
         outcomes = "; ".join(f"{', '.join(group)} {outcome}" for outcome, group in groups)
         self._print(f"{title}  {outcomes}")
 
-    def end(self, ident: str, resuming: str) -> bool:
-        """Print the result, and the command that resumes. Return whether the rollout is complete."""
+    def end(self, resuming: str) -> dict[str, Any]:
+        """Print the result, and the command that resumes. Return the same as JSON data."""
         reason = self.reason()
         has_spared = self._having(AWAY) and not self.has_addressed_away
         is_stopped = bool(self.error or self.newer or has_spared or self._having(NOT_STARTED))
         is_final = self.newer or self.is_id_refused
         can_resume = not is_final and (is_stopped or bool(self._having(*BAD - LASTING)))
-        if self._context.json:
-            result = {
-                "ID": ident,
-                "Complete": not reason,
-                "Reason": reason,
-                "Members": self.receipts,
-            }
-            ending = {"Newer": self.newer, "Resume": resuming if can_resume else None}
-            if self._context.flags.on("retain"):
-                result["Retained"] = self.is_retained
-            self._context.print_json(result | self._plan | ending)
         for line in self._remarks(is_stopped=is_stopped):
             self._print(line)
         verb = "Stopped" if is_stopped else "Incomplete" if reason else "Done"
         self._print(f"{verb}: {self._counts(self.receipts)}." if self.receipts else _NOBODY)
         if self.error:
-            write_error(self.error, as_json=self._context.json)
+            self._show(Line(LineKind.ERROR, self.error))
         elif self.receipts and self._having(AWAY) == list(self.receipts):
             self._print("Every selected member is away.")
         elif self.newer or (self.receipts and reason in {*NO_EVIDENCE, UNKNOWN_MEMBER}):
             self._print(f"{reason[0].upper()}{reason[1:]}.")
         if can_resume:
             self._print(f"{'To resume' if is_stopped else 'To ask again'}: {resuming}")
-        return not reason
+        result = {
+            "ID": self._options.ident,
+            "Complete": not reason,
+            "Reason": reason,
+            "Members": self.receipts,
+        }
+        if self._options.retains:
+            result["Retained"] = self.is_retained
+        ending = {"Newer": self.newer, "Resume": resuming if can_resume else None}
+        return result | self._plan | ending
 
     def _remarks(self, *, is_stopped: bool) -> Iterator[str]:
         if names := self._having(ReceiptState.RECEIVED):
@@ -157,7 +156,7 @@ class Report:
             yield f"Away, and {fate}: {listed(names)}"
         if self.is_retained:
             yield "Retained: new machines will get this event."
-        elif self._context.flags.on("retain"):
+        elif self._options.retains:
             yield "Not retained, so nothing changes for new machines."
         if self.timed_out and not self.newer:
             advice = "Give a batch more time with a longer -wait"
@@ -171,18 +170,14 @@ class Report:
     def _name_doubtful(self) -> None:
         for key, text in _DOUBTS.items():
             if names := self._plan[key]:
-                self._context.note(printable(f"{text}: {listed(names)}"))
+                self.note(f"{text}: {listed(names)}")
 
     def _counts(self, names: Iterable[str]) -> str:
         counts = Counter(self.receipts[name]["State"] for name in names)
         return ", ".join(f"{counts[state]} {state}" for state in _ORDER if counts[state])
 
     def _print(self, line: str) -> None:
-        if self._shows_progress:
-            show_progress("")
-        if not self._context.json:
-            self._context.print(printable(line))
-            sys.stdout.flush()
+        self._show(Line(LineKind.RESULT, line))
 
 
 def _outcome(receipt: Mapping[str, Any]) -> str:

@@ -1,0 +1,53 @@
+"""What a rollout asks of its driver: requests to send, a time to wait, and lines to show."""
+
+from __future__ import annotations
+
+from collections.abc import Generator, Mapping, Sequence
+from enum import Enum, auto
+from typing import Any, NamedTuple, TypeAlias, TypeVar
+
+__all__ = ["Clock", "Line", "LineKind", "Pause", "Request", "Waiting"]
+
+T = TypeVar("T")
+
+
+class Request(NamedTuple):
+    """An HTTP request to the agent. A list in `query` repeats its parameter."""
+
+    method: str
+    path: str
+    query: Mapping[str, object]
+    body: bytes | None = None
+
+
+class Pause(NamedTuple):
+    """Nothing is to be done until this time."""
+
+    until: float
+
+
+Waiting: TypeAlias = Generator[list[Request] | Pause, Sequence[Any], T]
+"""A part of the rollout that has to wait. It yields requests, and resumes with their answers."""
+
+
+class Clock:
+    """The time of the last input, which the parts of one rollout share."""
+
+    def __init__(self, now: float) -> None:
+        self.now = now
+
+
+class LineKind(Enum):
+    """Where a line goes."""
+
+    RESULT = auto()
+    NOTE = auto()
+    ERROR = auto()
+    PROGRESS = auto()  # on a terminal, it replaces the previous one
+
+
+class Line(NamedTuple):
+    """A line of output. Its text is not yet escaped for a terminal."""
+
+    kind: LineKind
+    text: str

@@ -1,0 +1,179 @@
+"""One run of ``gossip event -batch``, as a state machine without I/O.
+
+    PLANNING --> ROLLING --> ENDED
+        `-- a dry run, an error --^
+
+Feed it, then drain it, as with `gossip.serf.node.Node`. The command drives it with blocking requests,
+and the fleet simulation in virtual time. Its place among the batches is kept by generators, so that
+`agent.commands.rollout.batches` reads in the order in which things happen.
+"""
+
+from __future__ import annotations
+
+from enum import Enum, auto
+from typing import TYPE_CHECKING, Any
+
+from agent.commands.rollout.batches import Batches
+from agent.commands.rollout.effects import Clock, Line, LineKind, Pause
+from agent.commands.rollout.older_agent import OlderAgent
+from agent.commands.rollout.options import read_options, resuming_command
+from agent.commands.rollout.plan import make_plan
+from agent.commands.rollout.remote import Remote
+from agent.commands.rollout.report import Report
+from agent.commands.support.base import CommandError
+from agent.commands.support.client import ApiError
+from agent.commands.support.requests import heading
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from agent.commands.rollout.effects import Request, Waiting
+    from agent.flags import ParsedFlags
+
+__all__ = ["Phase", "RolloutMachine"]
+
+ERROR, INCOMPLETE, INTERRUPTED = 1, 2, 130
+OLDER_AGENT = (
+    "This agent is older than 0.5.0, so the rollout cannot notice a rollback, and would undo it. "
+    "Name a newer agent with -http-addr."
+)
+
+
+class Phase(Enum):
+    """How far the command has come."""
+
+    PLANNING = auto()  # nothing was fired
+    ROLLING = auto()
+    ENDED = auto()
+
+
+class RolloutMachine:
+    """A rollout that waits either for the answers to its requests, or for its next timeout.
+
+    Args:
+        flags: the command line. A combination that cannot work raises `UsageError`.
+        query: what `agent.commands.event.query_of` makes of it.
+        name: of the event, like `payload`.
+        new_id: the rollout's ID, unless the flags have one.
+
+    Attributes:
+        status: the exit status, once it has ended.
+        document: the result for ``-format=json``, once it has ended with one.
+    """
+
+    def __init__(
+        self,
+        flags: ParsedFlags,
+        query: Mapping[str, Any],
+        name: str,
+        payload: bytes,
+        *,
+        new_id: str,
+        now: float,
+    ) -> None:
+        self.phase = Phase.PLANNING
+        self.status = ERROR
+        self.document: dict[str, Any] | None = None
+        self._flags = flags
+        self._options = read_options(flags, query, new_id)
+        self._clock = Clock(now)
+        self._lines: list[Line] = []
+        self._work = self._run(name, payload)
+        self._awaited = next(self._work)
+
+    # Inputs. While planning, they raise `CommandError` if the rollout cannot begin.
+
+    def receive_answers(self, answers: Sequence[Any], now: float) -> None:
+        """Take the JSON data or the `ApiError` for each of the last requests."""
+        self._clock.now = now
+        self._awaited = []
+        try:
+            self._awaited = self._work.send(answers)
+        except StopIteration:
+            self.phase = Phase.ENDED
+        except CommandError:
+            self.phase = Phase.ENDED
+            raise
+
+    def handle_timeout(self, now: float) -> None:
+        """Go on after `next_timeout`."""
+        if isinstance(self._awaited, Pause):
+            self.receive_answers((), now)
+
+    def interrupt(self) -> None:
+        """End at once, as after Ctrl-C."""
+        self._work.close()
+        if self.phase is Phase.ROLLING:
+            self._report.error = "Interrupted. Handlers that have started keep running."
+            self._conclude(INTERRUPTED)
+        elif self.phase is Phase.PLANNING:
+            self.status = INTERRUPTED
+        self.phase = Phase.ENDED
+
+    # Outputs
+
+    def take_requests(self) -> list[Request]:
+        """Return the requests to send side by side."""
+        if isinstance(self._awaited, Pause):
+            return []
+        requests = self._awaited
+        self._awaited = []
+        return requests
+
+    def next_timeout(self) -> float | None:
+        """Return when to call `handle_timeout`, if no answer is awaited."""
+        return self._awaited.until if isinstance(self._awaited, Pause) else None
+
+    def take_lines(self) -> list[Line]:
+        """Return the new output. Show it before the next request."""
+        lines = self._lines.copy()
+        self._lines.clear()
+        return lines
+
+    # The phases
+
+    def _run(self, name: str, payload: bytes) -> Waiting[None]:
+        with heading("Error planning the rollout"):
+            remote, answer = yield from self._ask_for_plan(name, payload)
+            plan = make_plan(answer, remote.event, self._options)
+        if "Warning" in answer:
+            self._note(answer["Warning"])
+        self._report = Report(self._lines.append, plan, self._options)
+        if self._flags.on("dry-run"):
+            self.document = self._report.print_plan()
+            self.status = 0 if plan.batches and not plan.unknown else INCOMPLETE
+            return
+        self.phase = Phase.ROLLING
+        self._report.begin()
+        try:
+            with heading("Error firing event"):
+                yield from Batches(remote, plan, self._options, self._report).run()
+        except CommandError as error:
+            self._report.error = str(error)
+            self._report.is_id_refused = error.details.get("Status") == 409
+            self._conclude(ERROR)
+        else:
+            self._conclude(INCOMPLETE)
+
+    def _ask_for_plan(self, name: str, payload: bytes) -> Waiting[tuple[Remote, Any]]:
+        options = self._options
+        remote = Remote(self._clock, name, payload, options)
+        try:
+            return remote, (yield from remote.plan())
+        except ApiError as error:
+            if error.status != 404:
+                raise
+        if options.healthy or options.retains:
+            flag = "-healthy" if options.healthy else "-retain"
+            raise CommandError(f"Nothing was fired: {flag} needs an agent of 0.5.0.")
+        self._note(OLDER_AGENT)
+        remote = OlderAgent(self._clock, name, payload, options)
+        return remote, (yield from remote.plan())
+
+    def _conclude(self, status_if_incomplete: int) -> None:
+        failures = self._report.lasting_failures()
+        self.document = self._report.end(resuming_command(self._flags, self._options, failures))
+        self.status = 0 if self.document["Complete"] else status_if_incomplete
+
+    def _note(self, text: str) -> None:
+        self._lines.append(Line(LineKind.NOTE, text))

@@ -381,8 +381,8 @@ class Agent:
     def _services(self) -> Iterator[ServiceEntry]:
         return (one.entry for one in self.local.services.values())
 
-    def _note_rollout(self, event: FiredEvent) -> None:
-        self.rollouts.note(event)
+    def _note_rollout(self, event: FiredEvent, fired_at: float | None) -> None:
+        self.rollouts.note(event, fired_at)
         if event.rollout and event.rollout.step is Step.START:
             self.events.on_event(event.name)  # the history counts it, whomever it selects
 

@@ -8,7 +8,7 @@ is a msgpack map (current specification) with keys in this order and empty field
     nf  node filter                                        v   version, 1
     p   payload
 
-The events of a rollout add ``ro``: its ID in 16 bytes, its age and the `Step`. Events whose members
+The events of a rollout add ``ro``: the fields of `InRollout`, with the ID in 16 bytes. Events whose members
 were selected by tag add ``mw``, ``mt`` and ``mn`` for a `TagSelector`. Consul ignores these keys.
 
 Every member receives the event and applies the filters itself.
@@ -101,16 +101,17 @@ class Step(IntEnum):
     """It selects one member that was away or down before it was sent."""
     FINISH = 3
     """It selects nobody, and says that every turn so far has gone well."""
-    STOP = 4
-    """It selects nobody. Its payload is the number of failures at which the rollout has stopped."""
+    NOTE = 4
+    """It selects nobody. Its payload is a note; see `agent.events.rollouts.records.Note`."""
 
 
 class InRollout(NamedTuple):
-    """The rollout to which an event belongs."""
+    """The rollout to which an event belongs, and whether its member was in maintenance before it."""
 
     id: str
     age: int
     step: Step
+    in_maintenance: bool = False
 
 
 class TagSelector(NamedTuple):
@@ -301,7 +302,8 @@ def encode_event(event: FiredEvent) -> bytes:
     }
     kept = {key: value for key, value in fields.items() if value or key in {"ID", "n"}}
     if rollout := event.rollout:
-        kept["ro"] = [bytes.fromhex(rollout.id.replace("-", "")), rollout.age, int(rollout.step)]
+        place = [bytes.fromhex(rollout.id.replace("-", "")), rollout.age, int(rollout.step)]
+        kept["ro"] = [*place, True] if rollout.in_maintenance else place
     if selector := event.tag_selector:
         pairs = zip(("mw", "mt", "mn"), selector, strict=True)
         kept |= {key: value for key, value in pairs if value}
@@ -347,11 +349,14 @@ def _tag_selector_from(fields: codec.Fields) -> TagSelector | None:
 def _rollout_from(value: object, ltime: int) -> InRollout | None:
     """Read the key ``ro``. A malformed one is ignored, as it is by Consul and earlier releases."""
     match value:
-        case [bytes(ident), int(age), int(step), *_] if len(ident) == 16 and 0 <= step < len(Step):
+        case [bytes(ident), int(age), int(step), *more] if len(ident) == 16 and 0 <= step < len(
+            Step
+        ):
             groups = (ident[:4], ident[4:6], ident[6:8], ident[8:10], ident[10:])
             # The start has no age yet. An age after the event would supersede all later events.
             age = int(age) if 0 < age <= ltime else ltime
-            return InRollout("-".join(group.hex() for group in groups), age, Step(step))
+            text = "-".join(group.hex() for group in groups)
+            return InRollout(text, age, Step(step), in_maintenance=more[:1] == [True])
     return None
 
 

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import random
+from contextlib import suppress
+from math import inf
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
 if TYPE_CHECKING:
@@ -17,6 +19,9 @@ if TYPE_CHECKING:
     from gossip.system.tasks import Tasks
 
 __all__ = ["Periodic", "Probe", "Result"]
+
+MIN_PAUSE = 1.0
+"""Seconds after a run in which no extra one begins."""
 
 
 class Result(NamedTuple):
@@ -34,6 +39,9 @@ class Periodic:
 
     The probe must enforce its own timeout and never raise. `chance` returns the fraction of the
     interval to wait before the first run.
+
+    Attributes:
+        began_at: the loop's time at which the last run began.
     """
 
     def __init__(
@@ -48,14 +56,29 @@ class Periodic:
         self._interval = interval
         self._report = report
         self._delay = interval * chance()
+        self._clock = asyncio.get_running_loop().time
+        self.began_at = -inf
+        self._ended_at = -inf
+        self._hurry = asyncio.Event()
         self._task = tasks.spawn(self._run())
 
     def stop(self) -> None:
         """Cancel the current run and report no further results."""
         self._task.cancel()
 
+    def run_now(self) -> None:
+        """Cut the interval short, unless a run is under way or has just ended."""
+        if self._clock() - self._ended_at >= MIN_PAUSE:
+            self._hurry.set()
+
     async def _run(self) -> None:
-        await asyncio.sleep(self._delay)
+        pause = self._delay
         while True:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(pause):
+                    await self._hurry.wait()
+            self.began_at = self._clock()
             self._report(await self._probe())
-            await asyncio.sleep(self._interval)
+            self._ended_at = self._clock()
+            self._hurry.clear()
+            pause = self._interval

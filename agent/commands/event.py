@@ -256,14 +256,15 @@ COMMAND = Command(
         Flag(
             "healthy",
             "With -batch, continue only when each member of the batch has been alive, without a "
-            "critical check, for this long. The default -wait is then 10s more than this.",
+            "critical check, for this long after its handler. The checks run at both ends of that "
+            "time. The default -wait is then 10s more than this. With `off`, a resume drops it.",
             value="duration",
         ),
         Flag("dry-run", "With -batch, print the batches and fire nothing."),
         Flag(
             "retain",
             "Keep the event for the `latest` handlers of members that come later. It replaces the "
-            "one of the same name and selectors. A rollout is retained once it has succeeded.",
+            "one of the same name and selectors. A rollout is retained at its end, unless a turn failed.",
         ),
         Flag("forget", "Fire nothing, and forget the retained event of this name and selectors."),
         Flag("serf", "Fire a plain Serf event; -serf=false fires a Consul event."),
@@ -286,7 +287,7 @@ COMMAND = Command(
         Flag(
             "id",
             "The event's ID. With it, a retry does not deliver the event again, and a rollout in "
-            "batches resumes where it stopped.",
+            "batches resumes where it stopped, with its stored options.",
             value="uuid",
         ),
         Flag("large", "Permit a payload of up to 1 MiB, which Serf and Consul agents do not get."),

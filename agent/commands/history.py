@@ -64,8 +64,12 @@ def run(context: Context) -> int:
 def _rollout_line(rollout: dict[str, Any]) -> tuple[str, str, str, str]:
     event = f"{rollout['Name']} {short_payload(rollout['Payload'])}".strip()
     state = "finished" if rollout["Finished"] else f"not finished, ID {rollout['ID']}"
+    if reason := rollout.get("Reason"):
+        state += f", ended with {reason}"
     if "Token" in rollout:
         state += f", started with the token {rollout['Token']}"
+    if flags := rollout.get("Flags"):
+        state += f" ({flags})"
     return rollout["Start"], "-", "rollout", f"{event}: {state}"
 
 

@@ -93,7 +93,8 @@ def _labels(members: Mapping[str, Any]) -> dict[str, str]:
 
 
 def _cause(last: Mapping[str, Any]) -> str:
-    parts = ending_of(last).removeprefix(", "), last_line(last), last.get("Remark")
+    ending = ending_of(last).removeprefix(", ") if last["State"] != "unhealthy" else ""
+    parts = ending, last_line(last), last.get("Remark"), last.get("Problem")
     return ": ".join(filter(None, parts))
 
 
@@ -111,12 +112,11 @@ def _wrapped(names: list[str]) -> list[str]:
 def _conclusion(answer: Mapping[str, Any]) -> Iterator[str]:
     yield from (f'There is no member "{name}".' for name in answer["Unknown"])
     if answer["Complete"] and not answer["Members"]:
-        yield "The members have handled the same event. The token needs node read to list them."
+        yield "The members have handled their events. The token needs node read to list them."
     for event in answer["Retained"]:
         payload = short_payload(event["Payload"]) or event["ID"]
         yield f"Retained for {event['Flags'] or 'all members'}: {payload}"
-    newest_run = max((last.get("LTime", 0) for last in answer["Members"].values()), default=0)
-    if answer["Retained"] and answer["Retained"][-1]["LTime"] < newest_run:
+    if _is_ahead(answer):
         yield "The newest event is not retained, so new machines will get an older one."
     yield from answer.get("Warnings", ())
     if answer["Behind"]:
@@ -125,8 +125,20 @@ def _conclusion(answer: Mapping[str, Any]) -> Iterator[str]:
         payload = short_payload(rollout["Payload"])
         subject = f"The rollout of {payload}" if payload else "The last rollout"
         yield f"{subject} did not finish. Its ID is {rollout['ID']}"
+        if reason := rollout.get("Reason"):
+            yield f"It ended with {reason}."
+        if flags := rollout.get("Flags"):
+            yield f"Its options: {flags}"
     elif not (answer["Complete"] or answer["Unknown"] or answer["Behind"]):
         yield f"{answer['Reason'].capitalize()}."
+
+
+def _is_ahead(answer: Mapping[str, Any]) -> bool:
+    if "Ahead" in answer:
+        return bool(answer["Ahead"])
+    # An agent of 0.5.0 does not say which retained event selects a member.
+    newest_run = max((last.get("LTime", 0) for last in answer["Members"].values()), default=0)
+    return bool(answer["Retained"] and answer["Retained"][-1]["LTime"] < newest_run)
 
 
 COMMAND = Command(
@@ -134,9 +146,9 @@ COMMAND = Command(
     "[options] name",
     "Asks each member which event of this name it ran last, and how that ended. Members keep this "
     "in their data directories, so it works at any agent, days later and after restarts.\n\n"
-    "Exits with 0 if at least one member has run such an event, all that have are `handled` on the "
-    "same event or rollout, and no member is down, silent or behind the retained event. Otherwise "
-    "it exits with 2, and with 1 on an error.",
+    "Exits with 0 if at least one member has run such an event, each has handled the newest one "
+    "that selects it, members under one selector have the same payload, and none is down, silent, "
+    "missing, or unhealthy in a rollout. Otherwise it exits with 2, and with 1 on an error.",
     flags=(
         *SELECTOR_FLAGS,
         Flag("datacenter", "Ask the members of this datacenter.", value="name", aliases=("dc",)),

@@ -1,217 +1,295 @@
-"""Asks the members which event of a name they ran last, and judges whether they agree.
+"""Asks the members which event of a name they ran last, and has each of them judged.
 
-A member that has left cannot answer. It counts against the result only if the newest event may have
-stopped it, because machines also leave for good, and stay in the member list for a day or more.
+A member that has left cannot answer. It counts against the result only if it is overdue, or if its
+newest event may have stopped it, because machines also leave for good, and stay listed for a day.
 """
 
 from __future__ import annotations
 
 import asyncio
+from base64 import b64decode
 from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
 from agent.events.absence import AWAY, known_members, left_within, status_of
-from agent.events.rollouts.records import MAX_REPORTED, merged
-from gossip.api.reports import NoReport
-from gossip.api.retained.table import selects
-from gossip.consul_events import EVENT_PREFIX, EventError, FiredEvent, fired_event, is_for_us
-from gossip.errors import WireError
+from agent.events.deployments import dissenters
+from agent.events.known_events import KnownEvents
+from agent.events.verdict import MISSING, NEVER_RAN, NO_HANDLER, Demand, Sighting, judge
+from gossip.api.reports import MAX_ASKED, NoReport
 from gossip.events import MemberStatus
 from gossip.wire.receipt import ReceiptState
 from gossip.wire.report import Question, Report
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Collection
 
+    from agent.events.deployments import Deployment, Standing
     from agent.events.rollouts.records import RolloutRecords
     from agent.events.selectors import Selector
+    from agent.events.sightings import Observer
+    from agent.events.verdict import Verdict
     from gossip.aio import Cluster
     from gossip.events import Member
     from gossip.wire.report import Rollout, Run
-    from gossip.wire.retained import RetainedEvent
 
-__all__ = ["LastRun", "LastRuns", "survey"]
+__all__ = ["LastRun", "LastRuns", "Survey"]
 
-NEVER_RAN, NO_HANDLER, IS_AWAY = "none", "no handler", "away"
-"""The states besides those of a receipt."""
-_HARMLESS = {ReceiptState.HANDLED, ReceiptState.UNSUPPORTED, NEVER_RAN, NO_HANDLER, IS_AWAY}
-MAX_FILTERS = 16
-"""Node filters of the newest logged events that are applied to the members that have left."""
 SPREAD = 1.0
 """Seconds by which a member may have begun an event before those that answer."""
+MAX_SHOWN = 48
+"""Bytes of a payload in the text of a problem."""
+LEFT_IN_ROLLOUT = "it left after its turn in the rollout"
+DISSENTS = "other members under the same selector have another payload"
+_WITHOUT_FAULT = {ReceiptState.HANDLED, NEVER_RAN, NO_HANDLER}
+"""In these states, a member is wrong only because of what it has not run."""
 
 
 class LastRun(NamedTuple):
-    """One member's state, with its run if it has had one, and otherwise perhaps a remark."""
+    """The verdict on one member, with its run if it has had one, and otherwise perhaps a remark.
 
-    state: str
+    Attributes:
+        is_behind: it has neither the retained event that selects it, nor a newer one that does.
+        is_ahead: it has a newer payload than a new machine like it would get.
+    """
+
+    verdict: Verdict
     run: Run | None = None
     remark: str = ""
+    is_behind: bool = False
+    is_ahead: bool = False
 
 
 class LastRuns(NamedTuple):
-    """The state of each member, and the rollout that stopped among them, if one did.
-
-    `behind` names the members that have run neither their retained event nor a newer one.
-    """
+    """The state of each member, and the rollout that stopped among them, if one did."""
 
     members: dict[str, LastRun]
     unfinished: Rollout | None
-    behind: frozenset[str] = frozenset()
 
     @property
     def reason(self) -> str:
-        """Why the members cannot be said to have handled one event, or an empty string."""
-        states = {last.state for last in self.members.values()}
+        """Why the members cannot be said to have what they should, or an empty string."""
+        wrong = [last for last in self.members.values() if not last.verdict.is_right]
         events = {last.run.rank[1] for last in self.members.values() if last.run}
-        if not states <= _HARMLESS:
+        if any(last.verdict.state not in _WITHOUT_FAULT for last in wrong):
             return "some members have failed, or cannot confirm what they ran"
-        if self.behind:
+        if any(last.is_behind for last in wrong):
             return "some members are behind the retained event"
         if not events:
-            return "no member has run this event" if states else "no member is selected"
-        if len(events) > 1:
+            return "no member has run this event" if self.members else "no member is selected"
+        if not wrong:
+            return ""
+        if len(events) > 1 and any(last.run for last in wrong):
             return "the members last ran different events"
-        if self.unfinished and (NEVER_RAN in states or self.unfinished.id not in events):
+        if self.unfinished:
             return "the last rollout has not reached every member"
+        return "some members have not run the newest event that selects them"
+
+
+class Survey:
+    """One round of questions about the events called `Question.name`."""
+
+    def __init__(
+        self, cluster: Cluster, records: RolloutRecords, observer: Observer, question: Question
+    ) -> None:
+        self._cluster = cluster
+        self._records = records
+        self._observer = observer
+        self._question = question
+        self._answers: dict[str, Report | NoReport] = {}
+        self._dissenters: set[str] = set()
+        self._targets: set[Deployment] = set()
+
+    async def run(self, selector: Selector) -> LastRuns:
+        """Ask the selected members, and judge them."""
+        selected, reports = await self._ask(selector)
+        known = KnownEvents(self._cluster, self._records, self._question.name, selected, reports)
+        standings = await known.standings()
+        await asyncio.gather(*map(self._allow_for_order, standings.values()))
+        self._dissenters = dissenters(standings.values())
+        for standing in standings.values():
+            if not standing.takes_no_part and self._has_handlers(standing.member):
+                self._targets.update(standing.targets)
+        judged = await asyncio.gather(*map(self._judge, standings.values()))
+        members = dict(zip(standings, judged, strict=True))
+        stopped = [one for one in known.deployments if one.is_unfinished and one in self._targets]
+        members |= self._unlisted(stopped, selector)
+        return LastRuns(members, stopped[0].rollout if stopped else None)
+
+    async def _ask(self, selector: Selector) -> tuple[list[Member], dict[str, Report]]:
+        """Return the selected members, and the reports of them and of some others.
+
+        Only those others may know of an event that all the selected members have missed.
+        """
+        cluster = self._cluster
+        selected = []
+        asked = [cluster.config.name]
+        others = []
+        for member in known_members(cluster):
+            gives_report = cluster.gives_receipts(member.name)
+            if selector.selects(member.name, member.tags):
+                selected.append(member)
+                if gives_report:
+                    asked.append(member.name)
+            elif gives_report and member.status is MemberStatus.ALIVE:
+                others.append(member.name)
+        self._answers = await cluster.reports.ask_all(asked + others[:MAX_ASKED], self._question)
+        reports = {name: one for name, one in self._answers.items() if isinstance(one, Report)}
+        if self._question.service:
+            lacking = {name for name, report in reports.items() if not report.has_service}
+            selected = [member for member in selected if member.name not in lacking]
+        return selected, reports
+
+    def _has_handlers(self, member: Member) -> bool:
+        """Whether a member may have handlers that report, unlike a running Serf or Consul."""
+        return member.name in self._answers or member.status is not MemberStatus.ALIVE
+
+    async def _allow_for_order(self, standing: Standing) -> None:
+        """Without `latest`, events run as they arrive, so the newest may have run before the last."""
+        if standing.report is None or standing.report.wants_latest or standing.last is None:
+            return
+        name = standing.member.name
+        while missed := standing.missed():
+            question = Question(self._question.name, missed.event_id(name))
+            report = await self._cluster.reports.ask(name, question)
+            run = report.asked if isinstance(report, Report) else None
+            if run is None or run.state is not ReceiptState.HANDLED:
+                return
+            standing.selecting.remove(missed)
+
+    async def _judge(self, standing: Standing) -> LastRun:
+        member = standing.member
+        report = standing.report
+        if report is None:
+            return self._judge_without_report(standing)
+        run = report.last and _confirmed(report.last, standing)
+        if run is None and not report.has_handler:
+            return self._judge_without_handler(standing)
+        wanted = standing.missed() or standing.lacked()
+        shortfall = ""
+        if wanted is not None:
+            shortfall = _shortfall(wanted, standing)
+        elif report.is_behind:  # it may know a retained event that this agent does not
+            shortfall = "a handler has yet to finish the retained event"
+        elif member.name in self._dissenters:
+            shortfall = DISSENTS
+        sighting, healthy = await self._sight(standing, run.state if run else NEVER_RAN)
+        verdict = judge(sighting, Demand(healthy=healthy, shortfall=shortfall))
+        is_behind = report.is_behind or _is_behind(standing)
+        return LastRun(verdict, run, is_behind=is_behind, is_ahead=_is_ahead(standing))
+
+    async def _sight(self, standing: Standing, state: str) -> tuple[Sighting, float]:
+        """Return the sighting of a member that has reported, and how long it must have been healthy.
+
+        Its health counts while it runs the payload of a rollout that has not confirmed its turn.
+        """
+        name = standing.member.name
+        receipt = {"State": state}
+        for rollout in standing.selecting:
+            if standing.last is None or not standing.last.has_payload_of(rollout.version):
+                break
+            options = rollout.rollout and rollout.rollout.options
+            if options and options.healthy and rollout.is_unconfirmed(name):
+                is_excused = rollout.turns[name].in_maintenance
+                question = self._question._replace(
+                    healthy=options.healthy,
+                    patience=options.patience,
+                    excuses_maintenance=is_excused,
+                )
+                report = await self._cluster.reports.ask(name, question)
+                sighting = self._observer.sighting(
+                    name, MemberStatus.ALIVE, receipt, report, excuses_maintenance=is_excused
+                )
+                return sighting, options.healthy
+            if options and options.healthy:
+                break  # a newer gate has passed
+        return Sighting(MemberStatus.ALIVE, receipt), 0.0
+
+    def _judge_without_handler(self, standing: Standing) -> LastRun:
+        """Servers often have no handler, so only a selector that is still in force demands one."""
+        demand = Demand()
+        for one in standing.selecting:
+            if one.has_selector and (one.is_retained or (one.rollout and one in self._targets)):
+                demand = Demand(needs_handler=True, shortfall=_shortfall(one, standing))
+                break
+        verdict = judge(Sighting(MemberStatus.ALIVE, {"State": ReceiptState.RECEIVED}), demand)
+        is_behind = demand.needs_handler and standing.retained is not None
+        return LastRun(verdict._replace(state=NO_HANDLER), is_behind=is_behind)
+
+    def _judge_without_report(self, standing: Standing) -> LastRun:
+        member = standing.member
+        receipt = None if self._has_handlers(member) else {"State": ReceiptState.UNSUPPORTED}
+        sighting = self._observer.sighting(
+            member.name, member.status, receipt, NoReport.SILENT, excuses_maintenance=False
+        )
+        remark = self._why_it_must_return(standing) if member.status in AWAY else ""
+        verdict = judge(sighting, Demand(must_return=bool(remark)))
+        is_old = self._answers.get(member.name) is NoReport.UNSUPPORTED
+        if verdict.state == MISSING:
+            remark = "it was shut down, and is overdue"
+        elif verdict.state == ReceiptState.SILENT and is_old:
+            remark = "a release before 0.5.0 keeps no outcomes"
+        return LastRun(verdict, remark=remark)
+
+    def _why_it_must_return(self, standing: Standing) -> str:
+        name = standing.member.name
+        for one in standing.selecting:
+            if name in one.turns:
+                return LEFT_IN_ROLLOUT if one.is_unconfirmed(name) else ""
+            if one.was_fired_at(name):
+                is_later = left_within(self._cluster, name, one.seconds_ago + SPREAD)
+                return "it left after the last event was fired" if is_later else ""
         return ""
 
-
-async def survey(
-    cluster: Cluster, records: RolloutRecords, selector: Selector, question: Question
-) -> LastRuns:
-    """Ask the selected members about the events called `Question.name`."""
-    selected = [one for one in known_members(cluster) if selector.selects(one.name, one.tags)]
-    asked = (member.name for member in selected if cluster.gives_receipts(member.name))
-    answers = await cluster.reports.ask_all([cluster.config.name, *asked], question)
-    reports = {name: answer for name, answer in answers.items() if isinstance(answer, Report)}
-    if question.service:
-        selected = [
-            one for one in selected if one.name not in reports or reports[one.name].has_service
-        ]
-    members = {member.name: _last_run(member, answers.get(member.name)) for member in selected}
-    newest = max((last.run.rank for last in members.values() if last.run), default=(0, ""))
-    witnesses = [
-        report for report in reports.values() if report.last and report.last.rank >= newest
-    ]
-    logged = _logged_ages(cluster, question.name, newest)
-    away = [name for name, last in members.items() if last.state == IS_AWAY]
-    for name in _left_after(cluster, away, _ages(witnesses) | logged):
-        members[name] = LastRun(ReceiptState.LEFT, remark="it left after the last event was fired")
-    behind = await _behind(cluster, question.name, selected, reports)
-    for rollout in await _unfinished(cluster, records, reports, newest):
-        if _add_turns(cluster, records, selector, rollout, members):
-            return LastRuns(members, rollout, behind)
-    return LastRuns(members, None, behind)
+    def _unlisted(self, rollouts: Collection[Deployment], selector: Selector) -> dict[str, LastRun]:
+        """Judge the members that these rollouts have lost, and this agent knows only by name."""
+        verdict = judge(Sighting(MemberStatus.LEFT, None), Demand(must_return=True))
+        return {
+            name: LastRun(verdict, remark=LEFT_IN_ROLLOUT)
+            for rollout in rollouts
+            for name in filter(rollout.is_unconfirmed, rollout.turns)
+            if not status_of(self._cluster, name) and selector.may_select(name)
+        }
 
 
-async def _behind(
-    cluster: Cluster, name: str, selected: list[Member], reports: Mapping[str, Report]
-) -> frozenset[str]:
-    """Ask both sides: only a member knows its services, but it may not know the event yet."""
-    behind = {one.name for one in selected if one.name in reports and reports[one.name].is_behind}
-    for event in cluster.keeper.table.events(name):
-        for member in selected:
-            report = reports.get(member.name)
-            if report and report.has_handler and not _has_run(report, event):
-                if selects(event, member, ()):
-                    behind.add(member.name)
-                await asyncio.sleep(0)
-    return frozenset(behind)
+def _confirmed(run: Run, standing: Standing) -> Run:
+    """Complete a run whose outcome the member has lost. A rollout finishes only after good turns."""
+    if not run.is_unknown:
+        return run
+    name = standing.member.name
+    for one in standing.selecting:
+        if run.rank[1] == one.version.id:
+            turn = one.turns.get(name)
+            run = run._replace(payload=one.version.payload, size=len(_decoded(one)))
+            if turn and turn.ltime and not one.is_unconfirmed(name):
+                return run._replace(state=ReceiptState.HANDLED, stderr="")
+    return run
 
 
-def _has_run(report: Report, event: RetainedEvent) -> bool:
-    last = report.last
-    return last is not None and (last.rank >= event.rank or last.rank[1] == event.id)
+def _is_behind(standing: Standing) -> bool:
+    retained = standing.retained
+    if retained is None:
+        return False
+    if standing.last is None or standing.last.is_before(retained.version):
+        return True
+    return retained in standing.targets and standing.lacked() is not None  # it was retagged
 
 
-def _last_run(member: Member, report: Report | NoReport | None) -> LastRun:
-    if isinstance(report, Report):
-        state = NEVER_RAN if report.has_handler else NO_HANDLER
-        return LastRun(report.last.state if report.last else state, report.last)
-    if member.status in AWAY:
-        return LastRun(IS_AWAY)
-    if member.status is MemberStatus.FAILED:
-        return LastRun(ReceiptState.DOWN)
-    if report is None:
-        return LastRun(ReceiptState.UNSUPPORTED)
-    if report is NoReport.UNSUPPORTED:
-        return LastRun(ReceiptState.SILENT, remark="a release before 0.5.0 keeps no outcomes")
-    return LastRun(ReceiptState.SILENT)
+def _is_ahead(standing: Standing) -> bool:
+    retained = standing.retained
+    last = standing.last
+    if retained is None or last is None or _is_behind(standing):
+        return False
+    return not last.has_payload_of(retained.version)
 
 
-def _ages(witnesses: Iterable[Report]) -> dict[str, float]:
-    """Return the age in seconds of the witnesses' last single events, by node filter."""
-    ages: dict[str, float] = {}
-    for report in witnesses:
-        if (run := report.last) and not run.rollout:
-            ages[run.node_filter] = max(ages.get(run.node_filter, 0.0), report.now - run.at)
-    return ages
+def _shortfall(wanted: Deployment, standing: Standing) -> str:
+    text = " ".join(_decoded(wanted)[:MAX_SHOWN].decode("utf-8", "replace").split())
+    if not text or (standing.last and standing.last.has_payload_of(wanted.version)):
+        return f"it has missed the event {wanted.version.id}"
+    return f"it should have {text}"
 
 
-def _logged_ages(cluster: Cluster, name: str, rank: tuple[int, str]) -> dict[str, float]:
-    """Return the same for the log's events above a rank. All that ran those may have stopped."""
-    ages: dict[str, float] = {}
-    for logged in cluster.feed.events():
-        if logged.name in {name, EVENT_PREFIX + name} and logged.ltime > rank[0] and logged.run:
-            with suppress(WireError):
-                event = fired_event(logged)
-                if not event.rollout and event.node_filter not in ages:
-                    ages[event.node_filter] = cluster.age_of(logged.run, logged.seq or 0)
-            if len(ages) == MAX_FILTERS:
-                break
-    return ages
-
-
-def _left_after(cluster: Cluster, away: list[str], ages: Mapping[str, float]) -> set[str]:
-    """Return the members that left after one of these events selected them."""
-    names = set()
-    for node_filter, age in ages.items():
-        event = FiredEvent("", "", node_filter=node_filter)
-        later = (name for name in away if left_within(cluster, name, age + SPREAD))
-        with suppress(EventError):
-            names |= {name for name in later if is_for_us(event, name)}
-    return names
-
-
-async def _unfinished(
-    cluster: Cluster, records: RolloutRecords, reports: Mapping[str, Report], rank: tuple[int, str]
-) -> list[Rollout]:
-    """Return the unfinished rollouts from a rank on, newest first, and complete their records."""
-    rollouts: dict[str, Rollout] = {}
-    best_informed: dict[str, str] = {}
-    for name, report in reports.items():
-        for news in report.rollouts:
-            rollouts[news.id] = merged(rollouts.get(news.id, news), news)
-            if news.last_turn == rollouts[news.id].last_turn:
-                best_informed[news.id] = name
-    if not rank[0]:  # no run is known, so only the last rollout says anything
-        rank = max((rollout.rank for rollout in rollouts.values()), default=rank)
-    found = [one for one in rollouts.values() if one.rank >= rank and not one.is_finished]
-    found = sorted(found, key=lambda rollout: rollout.rank, reverse=True)[:MAX_REPORTED]
-    for rollout in found:
-        question = Question(rollout.name, rollout=rollout.id)
-        whole = await cluster.reports.ask(best_informed[rollout.id], question)
-        if isinstance(whole, Report) and whole.rollouts:
-            records.merge(whole.rollouts[0])
-    return found
-
-
-def _add_turns(
-    cluster: Cluster,
-    records: RolloutRecords,
-    selector: Selector,
-    rollout: Rollout,
-    members: dict[str, LastRun],
-) -> bool:
-    """Mark the members that a rollout lost. Return whether it concerns any of the selected ones."""
-    turns = records.turns(rollout.name, rollout.id)
-    unconfirmed = [name for name in turns if records.is_unconfirmed(rollout.name, rollout.id, name)]
-    # This agent may never have listed such a member, and then knows only its name.
-    lost = [
-        name for name in unconfirmed if not status_of(cluster, name) and selector.may_select(name)
-    ]
-    lost += [name for name in unconfirmed if members.get(name) == LastRun(IS_AWAY)]
-    for name in lost:
-        members[name] = LastRun(ReceiptState.LEFT, remark="it left after its turn in the rollout")
-    return not members.keys().isdisjoint(turns)
+def _decoded(deployment: Deployment) -> bytes:
+    with suppress(ValueError):  # it comes from another member
+        return b64decode(deployment.version.payload or "")
+    return b""

@@ -50,7 +50,7 @@ class Screening:
         outcome_of: returns the outcome of the handlers for a logged event.
         sends_stderr: whether receipts may include a failed handler's standard error.
         on_new_leader: called when a server announces that it leads.
-        on_rollout: gets each event of a rollout, hidden or not, after the core's input.
+        on_rollout: gets each event of a rollout and its time, hidden or not, after the core's input.
 
     Attributes:
         feed: applies these rules. Pass it to the cluster of the LAN pool.
@@ -65,7 +65,7 @@ class Screening:
         outcome_of: Callable[[UserEvent], Receipt],
         sends_stderr: Callable[[], bool],
         on_new_leader: Callable[[], None],
-        on_rollout: Callable[[FiredEvent], None],
+        on_rollout: Callable[[FiredEvent, float | None], None],
     ) -> None:
         self._on_rollout = on_rollout
         self._node_name = node_name
@@ -91,7 +91,7 @@ class Screening:
             return _REPEAT
         try:
             if (fired := fired_event(event)).rollout:
-                asyncio.get_running_loop().call_soon(self._on_rollout, fired)
+                asyncio.get_running_loop().call_soon(self._on_rollout, fired, event.fired_at)
             if not self._is_for_us(event):
                 return _FILTERED
             return "" if self.feed.has_tags_for(fired) else _OTHER_TAGS

@@ -10,6 +10,8 @@ from gossip.patterns import Budget, PatternError, compile_pattern, searches
 if TYPE_CHECKING:
     from collections.abc import Container, Iterable, Mapping
 
+    from gossip.wire.retained import EventSelector
+
 __all__ = [
     "EXACT_GUARD",
     "FILTERS",
@@ -84,6 +86,11 @@ class Selector:
         where, members = query.get("where", ()), query.get("member", ())
         return cls(query.get("member-tag", ()), query.get("node", ""), where=where, members=members)
 
+    @classmethod
+    def of_stored(cls, stored: EventSelector) -> Selector:
+        """Return the selector of a retained event or a rollout, without its service filters."""
+        return cls(stored.member_tag, stored.node, where=stored.where, members=stored.member)
+
     @property
     def has_plain_words(self) -> bool:
         """Whether a pattern looks like an exact value. Only those have `partial_matches`."""
@@ -91,11 +98,13 @@ class Selector:
 
     def selects(self, name: str, tags: Mapping[str, str]) -> bool:
         """Whether the member with this name and these tags is selected."""
-        return (
-            self.may_select(name)
-            and all(tags.get(key) == value for key, value in self.where.items())
-            and all(searches(pattern, tags.get(key, "")) for key, pattern in self._tags)
-        )
+        return self.may_select(name) and self.accepts_tags(tags)
+
+    def accepts_tags(self, tags: Mapping[str, str]) -> bool:
+        """Whether a member meets the conditions on its tags."""
+        if any(tags.get(key) != value for key, value in self.where.items()):
+            return False
+        return all(searches(pattern, tags.get(key, "")) for key, pattern in self._tags)
 
     def may_select(self, name: str) -> bool:
         """Whether a member meets the conditions on its name."""

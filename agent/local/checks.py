@@ -11,9 +11,11 @@ import asyncio
 import logging
 from dataclasses import dataclass, replace
 from enum import Enum, auto
+from math import inf
 from typing import TYPE_CHECKING
 
 from agent.check_runners.alias import ALIAS, Aliased, judge
+from agent.check_runners.periodic import Periodic
 from agent.check_runners.ttl import TtlClock
 from agent.local.changes import Kind
 from agent.local.files import SavedStatus
@@ -60,6 +62,8 @@ class Check:
         passed: the number of consecutive non-critical results.
         failed: the number of consecutive critical results.
         ran: whether any result has been applied yet.
+        good_at: the loop time at which its last run began or its last update came, unless that
+            was critical.
     """
 
     definition: CheckDefinition
@@ -71,6 +75,7 @@ class Check:
     passed: int = 0
     failed: int = 0
     ran: bool = False
+    good_at: float = -inf
 
 
 class Checks:
@@ -171,6 +176,7 @@ class Checks:
         if check is None or not isinstance(check.runner, TtlClock):
             raise GossipError(f'CheckID "{check_id}" does not have associated TTL')
         check.note = cut(output)
+        check.good_at = -inf if status is Status.CRITICAL else self._clock()
         self._set(check, status, check.note)
         check.runner.restart()
         return SavedStatus(status, check.note), check.definition.ttl
@@ -188,10 +194,8 @@ class Checks:
     def _repeats_ours(self, check: CheckDefinition) -> bool:
         return check.kind == ALIAS and folded(check.alias_node) in {"", folded(self._node)}
 
-    def healthy_for(self) -> float:
-        """Return the seconds for which no check has been critical."""
-        if any(check.critical_since is not None for check in self):
-            return 0.0
+    def since_recovery(self) -> float:
+        """Return the seconds since a check last stopped being critical."""
         return self._clock() - self._recovered_at
 
     def overdue(self) -> set[str]:
@@ -237,11 +241,14 @@ class Checks:
         defined = check.definition
         if result.status is Status.CRITICAL:
             check.failed, check.passed = check.failed + 1, 0
+            check.good_at = -inf
             counts = check.failed >= defined.critical_after or bool(self._runners.obstacle(defined))
             if not counts and 0 < defined.warning_after <= check.failed:
                 counts, result = True, result._replace(status=Status.WARNING)
         else:
             check.passed, check.failed = check.passed + 1, 0
+            if isinstance(check.runner, Periodic):
+                check.good_at = check.runner.began_at
             counts = check.passed >= defined.passing_after
         if counts:
             self._set(check, result.status, result.output)

@@ -6,7 +6,7 @@ import logging
 from typing import TYPE_CHECKING
 
 from agent.logs.lines import Value
-from agent.model.definitions import MAINTENANCE, CheckDefinition
+from agent.model.definitions import MAINTENANCE, NODE_CHECK, SERVICE_CHECK, CheckDefinition
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:
@@ -22,8 +22,6 @@ __all__ = [
 
 log = logging.getLogger(__name__)
 
-NODE_CHECK = "_node_maintenance"
-SERVICE_CHECK = "_service_maintenance:"
 NO_REASON = "Maintenance mode is enabled for this {}, but no reason was provided. This is a default message."
 
 

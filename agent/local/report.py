@@ -1,14 +1,22 @@
-"""Adds this agent's services and checks to its report; see `gossip.api.reports`."""
+"""Adds this agent's services and checks to its report; see `gossip.api.reports`.
+
+A check's status may be older than the version that a handler has just installed. So a rollout with
+``-healthy`` has the checks run when the handler has ended, while they fail, and at the end of the period.
+"""
 
 from __future__ import annotations
 
-from itertools import islice
+import asyncio
 from typing import TYPE_CHECKING
 
+from agent.check_runners.alias import ALIAS
+from agent.check_runners.periodic import Periodic
+from agent.model.definitions import MAINTENANCE
 from gossip.consul_events import has_service
 from gossip.wire.report import CriticalCheck
 
 if TYPE_CHECKING:
+    from agent.local.checks import Check
     from agent.local.state import LocalState
     from agent.model.entries import CheckEntry
     from gossip.wire.report import Question, Report
@@ -22,13 +30,46 @@ MAX_CRITICAL = 8
 def add_local_state(local: LocalState, question: Question, report: Report) -> Report:
     """Return the report with what a rollout needs for ``-service`` and ``-healthy``."""
     services = (service.entry for service in local.services.values())
-    critical = (_named(check.entry) for check in local.checks if check.critical_since is not None)
-    return report._replace(
+    checks = list(local.checks)
+    if question.excuses_maintenance:
+        checks = [check for check in checks if not _may_show_maintenance(check)]
+    critical = [check for check in checks if check.critical_since is not None]
+    critical.sort(key=lambda check: check.definition.kind != MAINTENANCE)  # never cut those off
+    report = report._replace(
         has_service=has_service(question.service, question.tag, services),
-        healthy_for=min(report.healthy_for, local.checks.healthy_for()),
-        critical=tuple(islice(critical, MAX_CRITICAL)),
+        healthy_for=0.0 if critical else min(report.healthy_for, local.checks.since_recovery()),
+        critical=tuple(_named(check.entry) for check in critical[:MAX_CRITICAL]),
         recovered=_named(local.checks.recovered) if local.checks.recovered else None,
     )
+    if question.healthy and report.idle_for:
+        return _with_evidence(report, question, [check for check in checks if check.runner])
+    return report
+
+
+def _may_show_maintenance(check: Check) -> bool:
+    """An alias without a runner only repeats other checks of this node."""
+    kind = check.definition.kind
+    return kind == MAINTENANCE or (kind == ALIAS and check.runner is None)
+
+
+def _with_evidence(report: Report, question: Question, checks: list[Check]) -> Report:
+    """Name the checks that lack a result from the end of the period, and run those that are due."""
+    now = asyncio.get_running_loop().time()
+    handler_ended_at = now - (report.idle_for or 0.0)
+    period_ends_at = max(handler_ended_at, now - report.healthy_for) + question.healthy
+    needed_from = period_ends_at if period_ends_at <= now else handler_ended_at
+    for check in checks:
+        is_due = check.good_at < needed_from or check.critical_since is not None
+        if is_due and question.runs_checks and isinstance(check.runner, Periodic):
+            check.runner.run_now()
+        if check.good_at >= period_ends_at:
+            continue
+        # Nobody can hurry a TTL check, and that of a nightly job must not block every rollout.
+        if not isinstance(check.runner, Periodic) and check.definition.ttl > question.patience:
+            report = report._replace(too_slow=_named(check.entry))
+        else:
+            report = report._replace(unchecked=_named(check.entry))
+    return report
 
 
 def _named(entry: CheckEntry) -> CriticalCheck:

@@ -28,12 +28,15 @@ __all__ = [
     "MAINTENANCE",
     "MAX_CHECKS",
     "MAX_SERVICES",
+    "NODE_CHECK",
     "NOT_RUN",
+    "SERVICE_CHECK",
     "CheckDefinition",
     "DefinitionError",
     "ServiceDefinition",
     "check_definition",
     "check_service",
+    "is_maintenance",
     "service_definition",
     "service_entry",
     "status_of",
@@ -50,6 +53,8 @@ MIN_DEREGISTER_AFTER = 60.0
 """A shorter ``DeregisterCriticalServiceAfter`` is raised to this many seconds."""
 MAX_WEIGHT = 65535
 """The largest weight that DNS can represent."""
+NODE_CHECK = "_node_maintenance"
+SERVICE_CHECK = "_service_maintenance:"
 MAINTENANCE = "maintenance"
 CONSUL_SERVICE = "consul"
 """The service by which gossip registers servers in the catalog."""
@@ -429,3 +434,8 @@ def _check_address(address: str, problem: str) -> None:
     numeric = port.isascii() and port.isdigit() and len(port) <= 5 and 0 < int(port) <= 65535
     if not colon or not numeric or not address.isprintable() or (":" in host and host[:1] != "["):
         raise DefinitionError(f"Invalid check: {problem}")
+
+
+def is_maintenance(check_id: str) -> bool:
+    """Whether a check stands for the maintenance mode of a node or service."""
+    return check_id == NODE_CHECK or check_id.startswith(SERVICE_CHECK)

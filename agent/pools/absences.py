@@ -93,6 +93,22 @@ class Absences:
             return _end_of_hold(member.tags, now - self._cluster.gone_for(name), now)
         return -inf
 
+    def is_overdue(self, name: str) -> bool:
+        """Whether a member is expected back, and is late even if its ``maint -for`` is allowed for."""
+        expected = self.expected().get(name)
+        if expected is None:
+            return False
+        return max(expected.due_at, self.held_until(name)) <= time.monotonic()
+
+    def is_retired(self, name: str) -> bool:
+        """Whether a member that has left was forced to, or was told to by ``gossip leave``.
+
+        The latter shows only with `expect_back`, where a signal would have changed the tag.
+        """
+        seen = self._cluster.last_seen(name)
+        tag = tags_of(seen.meta).get(BACK_TAG, "") if seen else ""
+        return tag.isdigit() or self.is_removed(name)
+
     def is_removed(self, name: str) -> bool:
         """Whether a member that is neither expected nor back was forced to leave, or just aged out."""
         return self._cluster.was_removed(name)

@@ -9,9 +9,12 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from gossip.wire.receipt import Receipt, ReceiptState
-from gossip.wire.retained import EventSelector  # noqa: TC001 - `from_data` reads the annotations
+from gossip.wire.retained import EventSelector
 
-__all__ = ["CriticalCheck", "Question", "Report", "Rollout", "Run", "Turn"]
+__all__ = ["CriticalCheck", "Question", "Report", "Rollout", "RolloutOptions", "Run", "Turn"]
+
+DEFAULT_PATIENCE = 70.0
+"""`RolloutOptions.patience` without ``-wait``: enough for a check that reports once a minute."""
 
 
 class Question(NamedTuple):
@@ -21,6 +24,10 @@ class Question(NamedTuple):
         event: the ID of an event whose outcome is wanted.
         service: a service filter for the member to apply, with the tag filter `tag`.
         rollout: the ID of a rollout that is wanted with its turns.
+        healthy: the member must have been healthy for this many seconds since its handler ended.
+        patience: the seconds after that for which the asker waits for a TTL check's update.
+        runs_checks: the member should run the checks whose results are needed for that.
+        excuses_maintenance: maintenance mode does not count as a critical check.
     """
 
     name: str
@@ -28,6 +35,10 @@ class Question(NamedTuple):
     service: str = ""
     tag: str = ""
     rollout: str = ""
+    healthy: float = 0.0
+    patience: float = 0.0
+    runs_checks: bool = False
+    excuses_maintenance: bool = False
 
 
 class Run(NamedTuple):
@@ -77,10 +88,38 @@ class Run(NamedTuple):
 
 
 class Turn(NamedTuple):
-    """A rollout sent `member` its event at this Lamport time. It is 0 if the member was absent."""
+    """A rollout sent `member` its event at this Lamport time. It is 0 if the member was absent.
+
+    `in_maintenance` says that it was in maintenance mode before that.
+    """
 
     member: str
     ltime: int = 0
+    in_maintenance: bool = False
+
+
+class RolloutOptions(NamedTuple):
+    """How a rollout goes, by the flags of its command.
+
+    Attributes:
+        size: members per batch, or their percentage if it `is_share`.
+        wait: seconds for each batch, or 0 for the default.
+        healthy: seconds for which each member must be healthy after its run, or 0.
+        retains: it becomes the retained event at its end.
+    """
+
+    size: int
+    is_share: bool = False
+    max_failures: int = 0
+    wait: float = 0.0
+    healthy: float = 0.0
+    selector: EventSelector = EventSelector()
+    retains: bool = False
+
+    @property
+    def patience(self) -> float:
+        """The seconds beyond `healthy` for which a batch waits for the last result of a check."""
+        return self.wait - self.healthy if self.wait else DEFAULT_PATIENCE
 
 
 class Rollout(NamedTuple):
@@ -89,11 +128,13 @@ class Rollout(NamedTuple):
     Attributes:
         payload: in base64, if it is kept.
         checksum: tells payloads apart where they are not kept, or 0.
-        at: the Unix time at which its start arrived at an agent, or 0.
+        at: the Unix time of its start, or 0.
         last_turn: the Lamport time of its last turn.
         finish: the Lamport time of its last finish. A rollout can be resumed for more members.
         failures: the most failures that a command has shown when it stopped.
         token: the name of the one of ``http_tokens`` that started it, if that is known.
+        options: those of its last command, from the Lamport time `options_at`. 0.5.0 stores none.
+        reason: the counts of the bad states with which it last ended, at the Lamport time `stop`.
     """
 
     name: str
@@ -107,11 +148,20 @@ class Rollout(NamedTuple):
     failures: int = 0
     turns: tuple[Turn, ...] = ()
     token: str = ""
+    options: RolloutOptions | None = None
+    options_at: int = 0
+    reason: str = ""
+    stop: int = 0
 
     @property
     def is_finished(self) -> bool:
         """Whether it reached its end without a failure."""
-        return self.finish > self.last_turn
+        return self.finish > max(self.last_turn, self.stop)
+
+    @property
+    def stopped_by(self) -> str:
+        """Its `reason`, unless it has gone on since."""
+        return self.reason if self.stop > max(self.last_turn, self.finish) else ""
 
     @property
     def rank(self) -> tuple[int, str]:
@@ -143,6 +193,8 @@ class Report(NamedTuple):
         uptime: the seconds since it started.
         idle_for: the seconds since a handler last ended a run of this name, but at most `uptime`.
             It is 0 during a run. Release 0.5.0 does not report it.
+        unchecked: a check without a good result from the end of `Question.healthy`, or later.
+        too_slow: such a check whose TTL is beyond `Question.patience`. It is not `unchecked`.
     """
 
     now: float
@@ -160,6 +212,8 @@ class Report(NamedTuple):
     is_behind: bool = False
     uptime: float = 0.0
     idle_for: float | None = None
+    unchecked: CriticalCheck | None = None
+    too_slow: CriticalCheck | None = None
 
     def without_stderr(self) -> Report:
         """Return the report without what its handlers printed."""

@@ -1,28 +1,35 @@
 """Takes a rollout through its batches.
 
-    earlier turns --> batch, batch, ... --> members that have returned --> away members --> finish
+    earlier turns --> batch, batch, ... --> newcomers and returners --> away members --> finish
 
 It stops before the next of these if a newer event has overtaken it, or if a new failure makes more
 than ``-max-failures``. So at most one batch and the allowed failures are at work or down.
+
+It finishes, and is retained, if nothing speaks against its version. A member that it could not reach
+still makes the exit status 2.
 """
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from agent.commands.rollout.effects import Pause
-from agent.commands.rollout.plan import in_groups
+from agent.commands.rollout.options import batch_seconds
+from agent.commands.rollout.plan import in_groups, make_plan
 from agent.commands.rollout.remote import SHORT_WAIT, AgentLostError
-from agent.commands.rollout.turn import AWAY, BAD, NOT_STARTED, Turn
+from agent.commands.rollout.turn import BAD, NOT_STARTED, Turn
+from agent.events.verdict import IS_AWAY, Demand, judge
 from gossip.events import MemberStatus
 from gossip.wire.receipt import ReceiptState
 
 if TYPE_CHECKING:
     from agent.commands.rollout.effects import Waiting
-    from agent.commands.rollout.options import Options
     from agent.commands.rollout.plan import Plan
-    from agent.commands.rollout.remote import Remote, Sighting
+    from agent.commands.rollout.remote import Remote
     from agent.commands.rollout.report import Report
+    from agent.events.verdict import Sighting
+    from gossip.wire.report import RolloutOptions
 
 __all__ = ["Batches"]
 
@@ -32,6 +39,8 @@ AFTERMATH = 60.0
 """Seconds after its batch in which a member that goes down still holds the rollout up."""
 LOOK_INTERVAL = 0.5
 """Seconds between looks that return at once, as while a member has to stay healthy."""
+MAX_ROUNDS = 4
+"""How often the members that have joined or returned get turns. A pool may never stop growing."""
 
 
 class _StopError(Exception):
@@ -41,7 +50,7 @@ class _StopError(Exception):
 class Batches:
     """One command's pass through a plan. It keeps `report` up to date."""
 
-    def __init__(self, remote: Remote, plan: Plan, options: Options, report: Report) -> None:
+    def __init__(self, remote: Remote, plan: Plan, options: RolloutOptions, report: Report) -> None:
         self._remote = remote
         self._clock = remote.clock
         self._plan = plan
@@ -49,8 +58,10 @@ class Batches:
         self._report = report
         self._turns: dict[str, Turn] = {}
         self._handled_at: dict[str, float] = {}
+        self._members = dict(plan.members)
         self._away = list(plan.away)
         self._failures: set[str] = set()
+        self._has_too_many = False
         self._known_failures = plan.known_failures  # those that have not been met again yet
 
     def run(self) -> Waiting[None]:
@@ -58,15 +69,11 @@ class Batches:
         if not self._plan.members:
             return
         try:
-            yield from self._remote.start()
-            yield from self._await_earlier_turns()
-            for number, batch in enumerate(self._plan.batches, 1):
-                yield from self._run_batch(f"batch {number} of {len(self._plan.batches)}", batch)
-            yield from self._address_away()
-            if not self._report.reason():
-                yield from self._finish()
-        except _StopError:
-            return
+            if warning := (yield from self._remote.start()):
+                self._report.note(warning)
+            with suppress(_StopError):
+                yield from self._go_through()
+            yield from self._tell_why_it_ended()
         except AgentLostError as error:
             if self._plan.agent not in self._turns:
                 raise
@@ -74,8 +81,41 @@ class Batches:
             self._report.receipts[self._plan.agent] = {"State": ReceiptState.SILENT}
             self._report.error = f"{self._plan.agent} has not come back after its event: {error}"
 
+    def _go_through(self) -> Waiting[None]:
+        yield from self._await_earlier_turns()
+        for number, batch in enumerate(self._plan.batches, 1):
+            yield from self._run_batch(f"batch {number} of {len(self._plan.batches)}", batch)
+        latecomers = yield from self._find_latecomers()
+        for _ in range(MAX_ROUNDS):
+            if not latecomers:
+                break
+            for batch in in_groups(latecomers, self._plan.size):
+                is_known = self._plan.members.keys() >= set(batch)
+                yield from self._run_batch("returned" if is_known else "joined", batch)
+            latecomers = yield from self._find_latecomers()
+        self._report.too_late = latecomers
+        states = {turn.receipt["State"] for turn in self._turns.values() if not turn.was_dead}
+        if ReceiptState.HANDLED not in states:
+            return  # the others would all run an event that has worked nowhere
+        yield from self._address_away()
+        has_lost_one = any(
+            self._report.receipts[one]["State"] == ReceiptState.LEFT for one in self._away
+        )
+        if not (states & BAD or has_lost_one or self._plan.unknown):
+            yield from self._finish()
+
+    def _tell_why_it_ended(self) -> Waiting[None]:
+        reason = self._report.bad_counts()
+        if reason and not self._report.newer:
+            final = sum(not self._turns[name].is_open for name in self._failures)
+            with suppress(AgentLostError):  # the result stands without its record
+                yield from self._remote.stop(final if self._has_too_many else 0, reason)
+
     def _finish(self) -> Waiting[None]:
-        self._report.is_retained = yield from self._remote.finish()
+        answer = yield from self._remote.finish()
+        self._report.is_retained = bool(answer.get("Retained"))
+        if "Warning" in answer:
+            self._report.note(answer["Warning"])
         if self._options.retains and not self._report.is_retained:
             self._report.error = "A newer event is retained, or this rollout was forgotten."
             self._report.is_id_refused = True
@@ -101,7 +141,7 @@ class Batches:
         yield from self._settle("earlier batches", names)
         if failures := self._new_failures(names):
             self._report.print_states("earlier batches", failures)
-            yield from self._stop_if_too_many()
+            self._stop_if_too_many()
 
     def _look_ahead(self, names: list[str]) -> Waiting[dict[str, Sighting]]:
         """Look at the next members, after waiting for any that went down soon after their batch."""
@@ -118,13 +158,15 @@ class Batches:
         return (yield from self._look_ahead(names))
 
     def _run_batch(self, title: str, batch: list[str]) -> Waiting[None]:
+        if self._has_too_many:
+            raise _StopError
         names = yield from self._send([name for name in batch if name not in self._turns])
         try:
             yield from self._settle(title, names)
         finally:
             self._report.print_states(title, batch)
         if self._new_failures(names):
-            yield from self._stop_if_too_many()
+            self._stop_if_too_many()
         self._handled_at |= dict.fromkeys(set(names) - self._failures, self._clock.now)
 
     def _send(self, batch: list[str]) -> Waiting[list[str]]:
@@ -132,23 +174,25 @@ class Batches:
         present, absent = [], []
         sightings = yield from self._look_ahead(batch)
         for name, sighting in sightings.items():
-            if self._plan.members[name].is_away(sighting.status):
+            if self._members[name].is_away(sighting.status):
                 self._away.append(name)
-                self._report.receipts[name] = {"State": AWAY}
+                self._report.receipts[name] = {"State": _state_when_away(sighting)}
                 continue
             self._begin_turn(name, sighting, was_absent=not _answers(sighting))
             if not _answers(sighting):
                 absent.append(name)
             elif sighting.receipt is None:
                 present.append(name)
-        repeats = yield from self._remote.send(present, absent=False)
+        in_maintenance = [name for name in present if sightings[name].in_maintenance]
+        self._report.name_maintenance(in_maintenance)
+        repeats = yield from self._remote.send(present, absent=False, in_maintenance=in_maintenance)
         repeats += yield from self._remote.send(absent, absent=True)
         for name in repeats:
             self._turns[name].is_earlier = True
         return [name for name in batch if name in self._turns]
 
     def _begin_turn(self, name: str, sighting: Sighting, *, was_absent: bool) -> None:
-        is_earlier = self._plan.members[name].was_sent or sighting.receipt is not None
+        is_earlier = self._members[name].was_sent or sighting.receipt is not None
         turn = self._turns[name] = Turn(self._options, was_absent=was_absent, is_earlier=is_earlier)
         self._report.receipts[name] = turn.receipt
         if sighting.receipt:
@@ -174,39 +218,57 @@ class Batches:
             self._report.progress(title, names)
             waiting = [name for name in names if self._turns[name].is_open]
             longest = LONG_WAIT
-            if waiting and self._clock.now >= self._remote.deadline:
-                self._report.timed_out = self._options.wait
+            if waiting and self._clock.now >= self._remote.deadline + self._grace(waiting):
+                self._report.timed_out = batch_seconds(self._options) + self._grace(waiting)
                 return
             if waiting:
                 yield Pause(began + LOOK_INTERVAL)
+
+    def _grace(self, waiting: list[str]) -> float:
+        """Return the seconds that the default ``-wait`` adds for the last results of slow checks."""
+        options = self._options
+        if options.wait or not all(self._turns[name].awaits_check for name in waiting):
+            return 0.0
+        return options.healthy + options.patience - batch_seconds(options)
 
     def _see(self, name: str, sighting: Sighting) -> None:
         turn = self._turns[name]
         turn.see(sighting, self._clock.now)
         self._report.receipts[name] = turn.receipt
+        if (
+            self._options.healthy
+            and sighting.doubt
+            and turn.receipt["State"] == ReceiptState.HANDLED
+        ):
+            self._report.name_doubt(name, sighting.doubt)
         if turn.receipt["State"] == ReceiptState.SUPERSEDED and not self._remote.newer:
             self._remote.newer = {"ID": turn.receipt.get("Newer", ""), "Payload": None}
 
+    def _find_latecomers(self) -> Waiting[list[str]]:
+        """Return the members without a turn that have returned, joined or been tagged meanwhile."""
+        yield from self._look_ahead([])  # first, because this may wait for long
+        answer = yield from self._remote.plan()
+        plan = make_plan(answer, self._remote.event, self._options)
+        joined = [name for batch in plan.batches for name in batch if name not in self._members]
+        self._away += (name for name in plan.away if name not in self._members)
+        self._members = plan.members | self._members
+        sightings = yield from self._look(self._away)
+        back = [name for name in self._away if sightings[name].status == MemberStatus.ALIVE]
+        self._away = [name for name in self._away if sightings[name].status != MemberStatus.ALIVE]
+        for name in self._away:
+            self._report.receipts[name] = {"State": _state_when_away(sightings[name])}
+        self._report.receipts |= {name: {"State": NOT_STARTED} for name in back + joined}
+        return back + joined
+
     def _address_away(self) -> Waiting[None]:
-        """Give the members that have returned their turns, and leave the event for the others."""
-        while True:
-            sightings = yield from self._look_ahead(self._away)
-            back = [name for name in self._away if sightings[name].status == MemberStatus.ALIVE]
-            if not back:
-                break
-            self._away = [name for name in self._away if name not in back]
-            self._report.receipts |= {name: {"State": NOT_STARTED} for name in back}
-            for batch in in_groups(back, self._plan.size):
-                yield from self._run_batch("returned", batch)
-        if not any(turn.receipt["State"] == ReceiptState.HANDLED for turn in self._turns.values()):
-            return  # they would all run an event that has worked nowhere
+        """Leave the event for the members that are still away."""
         # A rollout that an older agent began has no record, so such a member may have had its turn.
         for name in (yield from self._remote.send(self._away, absent=True)):
             self._report.receipts[name] = {"State": ReceiptState.LEFT}
         self._report.has_addressed_away = True
 
     def _begin_wait(self) -> None:
-        self._remote.deadline = self._clock.now + self._options.wait
+        self._remote.deadline = self._clock.now + batch_seconds(self._options)
 
     def _look(self, names: list[str], wait: float = 0.0) -> Waiting[dict[str, Sighting]]:
         """Look at members. Without `wait`, this precedes a step, which a newer event forbids."""
@@ -223,19 +285,26 @@ class Batches:
             name for name in bad if self._turns[name].is_earlier and not self._turns[name].is_open
         }
         # A command that was killed, or whose time ran out, never saw how its handlers ended.
-        self._known_failures -= sum(self._plan.members[name].was_sent for name in earlier)
+        self._known_failures -= sum(self._members[name].was_sent for name in earlier)
         return bad if self._known_failures < 0 else [name for name in bad if name not in earlier]
 
-    def _stop_if_too_many(self) -> Waiting[None]:
+    def _stop_if_too_many(self) -> None:
+        """Allow no further turn. If the failures were all dead before, the rollout may still end."""
         if len(self._failures) > self._options.max_failures:
-            if final := sum(not self._turns[name].is_open for name in self._failures):
-                yield from self._remote.stop(final)
-            raise _StopError
+            self._has_too_many = True
+            if not all(self._turns[name].was_dead for name in self._failures):
+                raise _StopError
 
     def _stop_if_overtaken(self) -> None:
         if self._remote.newer:
             self._report.newer = self._remote.newer
             raise _StopError
+
+
+def _state_when_away(sighting: Sighting) -> str:
+    if sighting.status == MemberStatus.FAILED:  # it may not have the service
+        return IS_AWAY
+    return judge(sighting._replace(receipt=None), Demand()).state
 
 
 def _answers(sighting: Sighting) -> bool:

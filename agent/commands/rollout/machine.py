@@ -16,13 +16,17 @@ from typing import TYPE_CHECKING, Any
 from agent.commands.rollout.batches import Batches
 from agent.commands.rollout.effects import Clock, Line, LineKind, Pause
 from agent.commands.rollout.older_agent import OlderAgent
-from agent.commands.rollout.options import read_options, resuming_command
+from agent.commands.rollout.options import read_options, resumed, resuming_command
 from agent.commands.rollout.plan import make_plan
 from agent.commands.rollout.remote import Remote
 from agent.commands.rollout.report import Report
 from agent.commands.support.base import CommandError
 from agent.commands.support.client import ApiError
 from agent.commands.support.requests import heading
+from agent.events.retained import flags_of
+from agent.events.rollouts.options import flags_for
+from gossip.system.records import from_data
+from gossip.wire.report import RolloutOptions
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -37,6 +41,11 @@ OLDER_AGENT = (
     "This agent is older than 0.5.0, so the rollout cannot notice a rollback, and would undo it. "
     "Name a newer agent with -http-addr."
 )
+AGENT_OF_0_5 = (
+    "This agent is of 0.5.0, so -healthy may pass on results from before the deployment, and "
+    "counts maintenance. Name a newer agent with -http-addr."
+)
+NO_OPTIONS = "The earlier options of this rollout are not known, so only the given ones count."
 
 
 class Phase(Enum):
@@ -75,7 +84,7 @@ class RolloutMachine:
         self.status = ERROR
         self.document: dict[str, Any] | None = None
         self._flags = flags
-        self._options = read_options(flags, query, new_id)
+        self._ident, self._options = read_options(flags, query, new_id)
         self._clock = Clock(now)
         self._lines: list[Line] = []
         self._work = self._run(name, payload)
@@ -135,10 +144,16 @@ class RolloutMachine:
     def _run(self, name: str, payload: bytes) -> Waiting[None]:
         with heading("Error planning the rollout"):
             remote, answer = yield from self._ask_for_plan(name, payload)
+            self._follow_earlier_command(answer)
+            remote.options = self._options
             plan = make_plan(answer, remote.event, self._options)
-        if "Warning" in answer:
+        if "Warning" in answer and not self._options.retains:
             self._note(answer["Warning"])
-        self._report = Report(self._lines.append, plan, self._options)
+        if "Maintenance" not in answer and self._options.healthy:
+            self._note(AGENT_OF_0_5)
+        if "Earlier" not in answer and any(one.was_sent for one in plan.members.values()):
+            self._note(NO_OPTIONS)
+        self._report = Report(self._lines.append, self._ident, plan, self._options)
         if self._flags.on("dry-run"):
             self.document = self._report.print_plan()
             self.status = 0 if plan.batches and not plan.unknown else INCOMPLETE
@@ -157,9 +172,13 @@ class RolloutMachine:
 
     def _ask_for_plan(self, name: str, payload: bytes) -> Waiting[tuple[Remote, Any]]:
         options = self._options
-        remote = Remote(self._clock, name, payload, options)
+        is_thorough = options.healthy or self._flags.on("dry-run")
+        query = {"maintenance": "all" if is_thorough else "first"}
+        if "id" in self._flags.values:
+            query["id"] = self._ident
+        remote = Remote(self._clock, self._ident, name, payload, options)
         try:
-            return remote, (yield from remote.plan())
+            return remote, (yield from remote.plan(**query))
         except ApiError as error:
             if error.status != 404:
                 raise
@@ -167,12 +186,32 @@ class RolloutMachine:
             flag = "-healthy" if options.healthy else "-retain"
             raise CommandError(f"Nothing was fired: {flag} needs an agent of 0.5.0.")
         self._note(OLDER_AGENT)
-        remote = OlderAgent(self._clock, name, payload, options)
+        remote = OlderAgent(self._clock, self._ident, name, payload, options)
         return remote, (yield from remote.plan())
+
+    def _follow_earlier_command(self, answer: Any) -> None:
+        """Take over the options of an unfinished rollout, and name any change of its selectors."""
+        if not isinstance(answer, dict) or "Earlier" not in answer:
+            return
+        try:
+            stored = from_data(RolloutOptions, answer["Earlier"]["Options"])
+        except ValueError:
+            self._note(NO_OPTIONS)
+            return
+        if not answer["Earlier"]["Finished"]:
+            self._options = resumed(self._options, stored, self._flags)
+            self._note(f"Resuming with {flags_for(self._options)}")
+        if self._options.selector != stored.selector:
+            before = flags_of(stored.selector) or "all members"
+            now = flags_of(self._options.selector) or "all members"
+            self._note(f"Warning: this rollout was for {before}, and is now for {now}.")
+            if stored.retains and not self._options.retains:
+                self._note("To retain it for these members, add -retain.")
 
     def _conclude(self, status_if_incomplete: int) -> None:
         failures = self._report.lasting_failures()
-        self.document = self._report.end(resuming_command(self._flags, self._options, failures))
+        resuming = resuming_command(self._flags, self._ident, self._options, failures)
+        self.document = self._report.end(resuming)
         self.status = 0 if self.document["Complete"] else status_if_incomplete
 
     def _note(self, text: str) -> None:

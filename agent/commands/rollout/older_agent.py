@@ -8,10 +8,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from agent.commands.rollout.effects import Request
-from agent.commands.rollout.remote import MAX_MEMBERS, SHORT_WAIT, Remote, Sighting
+from agent.commands.rollout.remote import MAX_MEMBERS, SHORT_WAIT, Remote
 from agent.commands.support.client import ApiError, segment
 from agent.events.parts import filter_for, part_id
 from agent.events.selectors import Selector
+from agent.events.verdict import Sighting
 from agent.version import is_ours, release_of
 from gossip.events import MemberStatus
 from gossip.wire.receipt import ReceiptState
@@ -29,9 +30,9 @@ _WITHOUT_RECEIPTS = {"0.1.0", "0.2.0"}
 class OlderAgent(Remote):
     """Does what it can of each step with the routes of those releases."""
 
-    def plan(self) -> Waiting[Any]:
+    def plan(self, **_more: str) -> Waiting[Any]:
         """Select from the member list."""
-        selector = Selector.of_query(self.options.selectors)
+        selector = Selector.of_stored(self.options.selector)
         members = yield from self._members({})
         # Only the agent can tell a library member from Serf. 0.3.0 lists all, so the tags decide.
         doubtful = yield from self._members({"without-receipts": "1"})
@@ -39,7 +40,7 @@ class OlderAgent(Remote):
             name: {
                 "Status": status,
                 "Confirms": name not in doubtful or _confirms(tags),
-                "MayLackService": "service" in self.options.selectors,
+                "MayLackService": bool(self.options.selector.service),
                 "Sent": False,
                 "Unconfirmed": False,
             }
@@ -49,18 +50,19 @@ class OlderAgent(Remote):
         unknown = sorted(selector.members - members.keys())
         return {"Members": selected, "Unknown": unknown, "Agent": ""}
 
-    def start(self) -> Waiting[None]:
+    def start(self) -> Waiting[str]:
+        """Do nothing."""
+        yield from ()
+        return ""
+
+    def stop(self, failures: int, reason: str) -> Waiting[None]:  # noqa: ARG002 - it keeps no record
         """Do nothing."""
         yield from ()
 
-    def stop(self, failures: int) -> Waiting[None]:  # noqa: ARG002 - it keeps no record
+    def finish(self) -> Waiting[Any]:
         """Do nothing."""
         yield from ()
-
-    def finish(self) -> Waiting[bool]:
-        """Do nothing."""
-        yield from ()
-        return False
+        return {}
 
     def look(self, names: list[str], wait: float = 0.0) -> Waiting[dict[str, Sighting]]:
         """With `wait`, ask for receipts. That would fire the events of members before their turn."""
@@ -76,7 +78,7 @@ class OlderAgent(Remote):
             for name in names
         }
 
-    def send(self, names: list[str], *, absent: bool) -> Waiting[list[str]]:  # noqa: ARG002 - it has no such events
+    def send(self, names: list[str], **_kinds: object) -> Waiting[list[str]]:
         """Fire the members' events, unless the agent has them already."""
         repeats = []
         for name in names:  # one by one, so that an agent that is too old fires only one
@@ -97,13 +99,13 @@ class OlderAgent(Remote):
         common = self._only("service", "tag") | more
         requests = []
         for name in names:
-            query = {"node": filter_for([name]), "id": part_id(self.options.ident, name)}
+            query = {"node": filter_for([name]), "id": part_id(self.ident, name)}
             requests.append(Request("PUT", path, query | common, self._payload))
         answers = yield from self._request_all(requests)
         return {name: self._checked(name, one) for name, one in zip(names, answers, strict=True)}
 
     def _checked(self, name: str, answer: object) -> dict[str, Any]:
-        if not isinstance(answer, dict) or answer.get("ID") != part_id(self.options.ident, name):
+        if not isinstance(answer, dict) or answer.get("ID") != part_id(self.ident, name):
             raise ApiError(f"this agent is too old for -batch; it has fired the event for {name}")
         if (answer.get("Payload") or "") != self._state["Payload"]:
             raise ApiError(f"{name} got another payload under this ID. To fire yours, use a new ID")

@@ -1,49 +1,37 @@
-"""The flags of a rollout, and the combinations that cannot work."""
+"""The flags of a rollout, the combinations that cannot work, and what a resume takes over."""
 
 from __future__ import annotations
 
 import re
 import shlex
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any
 from uuid import UUID
 
 from agent.durations import parse_duration
-from agent.events.selectors import FILTERS, MEMBER_SELECTORS
+from agent.events.rollouts.options import flags_for
+from agent.events.selectors import FILTERS, in_order
 from agent.flags import UsageError
+from gossip.wire.report import RolloutOptions
+from gossip.wire.retained import EventSelector
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from agent.flags import ParsedFlags
 
-__all__ = ["Options", "read_options", "resuming_command"]
+__all__ = ["batch_seconds", "query_for", "read_options", "resumed", "resuming_command"]
+
+DEFAULT_WAIT = 10.0
+"""Seconds for a batch, besides ``-healthy``."""
+OFF = "off"
+"""The value of ``-healthy`` with which a resume drops the stored one."""
+_SELECTOR_FLAGS = {"where", "member", *FILTERS}
 
 
-class Options(NamedTuple):
-    """How to roll out.
-
-    Attributes:
-        may_exist: the user chose the ID, so the rollout may have begun before.
-        size: members per batch, or their percentage if it `is_share`.
-        wait: seconds for each batch.
-        healthy: seconds for which each member must be healthy after its run, or 0.
-        selectors: the query parameters that choose the members.
-        retains: it becomes the retained event if it succeeds.
-    """
-
-    ident: str
-    may_exist: bool
-    size: int
-    is_share: bool
-    max_failures: int
-    wait: float
-    healthy: float
-    selectors: dict[str, Any]
-    retains: bool = False
-
-
-def read_options(flags: ParsedFlags, query: Mapping[str, Any], new_id: str) -> Options:
-    """Return the options, given the query of a single event, or raise `UsageError`."""
+def read_options(
+    flags: ParsedFlags, query: Mapping[str, Any], new_id: str
+) -> tuple[str, RolloutOptions]:
+    """Return the ID and the options, given the query of a single event, or raise `UsageError`."""
     errors = [
         f"flag -batch cannot be combined with -{flag}"
         for flag in ("serf", "coalesce", "large", "datacenter")
@@ -60,28 +48,53 @@ def read_options(flags: ParsedFlags, query: Mapping[str, Any], new_id: str) -> O
     except ValueError:
         errors.append("flag -id: it has to be a UUID, as from uuidgen")
     healthy = _healthy(flags)
-    wait = parse_duration(query["wait"])
-    if "wait" not in flags.values:
-        wait += healthy
-    elif wait <= healthy:
+    wait = parse_duration(query["wait"]) if "wait" in flags.values else 0.0
+    if 0 < wait <= healthy:
         errors.append("flag -wait: it includes -healthy, so it has to be longer")
     if errors:
         raise UsageError(errors)
-    selectors = {key: query[key] for key in (*FILTERS, *MEMBER_SELECTORS) if key in query}
-    return Options(
-        ident,
-        "id" in query,
-        size,
-        is_share,
-        max_failures,
-        wait,
-        healthy,
-        selectors,
-        "retain" in query,
+    where, member, member_tag = (
+        tuple(sorted(set(query.get(key, ())))) for key in ("where", "member", "member-tag")
     )
+    filters = (in_order(query.get(key, "")) for key in FILTERS)
+    selector = EventSelector(where, member, member_tag, *filters)
+    retains = "retain" in query
+    return ident, RolloutOptions(size, is_share, max_failures, wait, healthy, selector, retains)
 
 
-def resuming_command(flags: ParsedFlags, options: Options, failures: int) -> str:
+def batch_seconds(options: RolloutOptions) -> float:
+    """Return the time for each batch."""
+    return options.wait or DEFAULT_WAIT + options.healthy
+
+
+def query_for(selector: EventSelector) -> dict[str, Any]:
+    """Return the query parameters that give a selector."""
+    return {
+        key.replace("_", "-"): list(value) if isinstance(value, tuple) else value
+        for key, value in selector._asdict().items()
+        if value
+    }
+
+
+def resumed(given: RolloutOptions, stored: RolloutOptions, flags: ParsedFlags) -> RolloutOptions:
+    """Return the options for an unfinished rollout: the stored ones, unless a flag says otherwise."""
+    options = given
+    if not any(given.selector):
+        options = options._replace(selector=stored.selector)
+    # Under other selectors it would be a second retained event, which nobody has asked for.
+    if "retain" not in flags.values and options.selector == stored.selector:
+        options = options._replace(retains=stored.retains)
+    if "healthy" not in flags.values:
+        options = options._replace(healthy=stored.healthy)
+    if "max-failures" not in flags.values:
+        options = options._replace(max_failures=stored.max_failures)
+    wait = given.wait or stored.wait
+    if 0 < wait <= options.healthy:  # they come from two commands
+        wait += options.healthy
+    return options._replace(wait=wait)
+
+
+def resuming_command(flags: ParsedFlags, ident: str, options: RolloutOptions, failures: int) -> str:
     """Return the command that resumes the rollout, without the token.
 
     It allows for the known `failures`: an older agent that lacks the earlier events takes them for new.
@@ -91,12 +104,17 @@ def resuming_command(flags: ParsedFlags, options: Options, failures: int) -> str
     if allowed := max(options.max_failures, failures):
         given.append(("max-failures", allowed))
     words = [f"-{key}" if value is True else f"-{key}={value}" for key, value in given]
+    present = flags.values.keys() | replaced
+    if any(value for key, value in given if key in _SELECTOR_FLAGS):
+        present |= _SELECTOR_FLAGS
+    in_force = shlex.split(flags_for(options))
+    words += (word for word in in_force if word[1:].partition("=")[0] not in present)
     dashes = ["--"] if any(word.startswith("-") for word in flags.args) else []
-    return shlex.join(["gossip", "event", *words, f"-id={options.ident}", *dashes, *flags.args])
+    return shlex.join(["gossip", "event", *words, f"-id={ident}", *dashes, *flags.args])
 
 
 def _healthy(flags: ParsedFlags) -> float:
-    if "healthy" not in flags.values:
+    if flags.text("healthy", OFF) == OFF:
         return 0.0
     text = flags.text("healthy")
     try:

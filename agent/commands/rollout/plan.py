@@ -13,8 +13,8 @@ from gossip.events import MemberStatus
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from agent.commands.rollout.options import Options
     from gossip.consul_events import FiredEvent
+    from gossip.wire.report import RolloutOptions
 
 __all__ = ["Member", "Plan", "in_groups", "make_plan"]
 
@@ -52,6 +52,8 @@ class Plan(NamedTuple):
         unknown: the names in ``-member`` that the agent does not list.
         agent: the name of the agent that takes the steps, if it has said so.
         known_failures: the failures at which an earlier command has stopped.
+        in_maintenance: the members that are known to be in maintenance mode.
+        retired: the away members that were removed on purpose.
     """
 
     members: dict[str, Member]
@@ -61,9 +63,11 @@ class Plan(NamedTuple):
     unknown: list[str]
     agent: str
     known_failures: int
+    in_maintenance: list[str]
+    retired: list[str]
 
 
-def make_plan(answer: Mapping[str, Any], event: FiredEvent, options: Options) -> Plan:
+def make_plan(answer: Mapping[str, Any], event: FiredEvent, options: RolloutOptions) -> Plan:
     """Return the plan for the agent's answer, or raise `CommandError` if a member is out of reach."""
     keys = "Status", "Confirms", "MayLackService", "Sent", "Unconfirmed"
     try:
@@ -98,6 +102,8 @@ def make_plan(answer: Mapping[str, Any], event: FiredEvent, options: Options) ->
         unknown,
         agent,
         answer.get("Failures", 0),
+        answer.get("Maintenance", []),
+        [name for name in away if listed[name].get("Retired")],
     )
 
 

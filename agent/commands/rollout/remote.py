@@ -4,18 +4,23 @@ from __future__ import annotations
 
 import json
 from base64 import b64encode
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any
 
 from agent.commands.rollout.effects import Pause, Request
+from agent.commands.rollout.options import batch_seconds, query_for
 from agent.commands.rollout.plan import in_groups
 from agent.commands.support.client import ApiError, segment
+from agent.events.verdict import Sighting
 from gossip.consul_events import FiredEvent
+from gossip.system.records import to_data
 
 if TYPE_CHECKING:
-    from agent.commands.rollout.effects import Clock, Waiting
-    from agent.commands.rollout.options import Options
+    from collections.abc import Container
 
-__all__ = ["MAX_MEMBERS", "SHORT_WAIT", "AgentLostError", "Remote", "Sighting"]
+    from agent.commands.rollout.effects import Clock, Waiting
+    from gossip.wire.report import RolloutOptions
+
+__all__ = ["MAX_MEMBERS", "SHORT_WAIT", "AgentLostError", "Remote"]
 
 MAX_MEMBERS = 32
 """Members in one request; the agent refuses more."""
@@ -31,24 +36,6 @@ class AgentLostError(ApiError):
     """The agent did not take a step before the deadline."""
 
 
-class Sighting(NamedTuple):
-    """What the agent sees of one member.
-
-    Attributes:
-        receipt: as in the HTTP API. None if nothing shows that the member was sent its event.
-        is_silent: it was asked for its report, and gave none.
-        unhealthy: why it is not known to be healthy now, or an empty string.
-        recovered: names the check that was critical last, if there was one.
-    """
-
-    status: int
-    receipt: dict[str, Any] | None
-    is_silent: bool = False
-    healthy_for: float = 0.0
-    unhealthy: str = ""
-    recovered: str = ""
-
-
 class Remote:
     """One rollout at one agent.
 
@@ -58,74 +45,79 @@ class Remote:
         gone: the members that have had their turns, and were not alive at the last look.
     """
 
-    def __init__(self, clock: Clock, name: str, payload: bytes, options: Options) -> None:
+    def __init__(
+        self, clock: Clock, ident: str, name: str, payload: bytes, options: RolloutOptions
+    ) -> None:
         self.clock = clock
-        self.deadline = clock.now + options.wait
+        self.deadline = clock.now + batch_seconds(options)
+        self.ident = ident
         self.newer: dict[str, Any] | None = None
         self.gone: list[str] = []
         self.options = options
         self._name = name
         self._payload = payload
         self._has_answered = False  # before that, a missing agent is a wrong address
-        self._state: dict[str, Any] = {"ID": options.ident, "Payload": b64encode(payload).decode()}
+        self._state: dict[str, Any] = {"ID": ident, "Payload": b64encode(payload).decode()}
 
     @property
     def event(self) -> FiredEvent:
         """The event, as each member gets it but for its ID and node filter."""
-        service, tag = (self.options.selectors.get(key, "") for key in ("service", "tag"))
-        return FiredEvent(self.options.ident, self._name, self._payload, "", service, tag)
+        selector = self.options.selector
+        return FiredEvent(self.ident, self._name, self._payload, "", selector.service, selector.tag)
 
-    def plan(self) -> Waiting[Any]:
-        """Return the agent's list of the rollout's members."""
-        query = self._selectors()
-        if self.options.may_exist:
-            query["id"] = self.options.ident
+    def plan(self, **more: str) -> Waiting[Any]:
+        """Return the agent's list of the rollout's members. `more` has further query parameters."""
+        query = self._selectors() | more
         path = f"/v1/internal/rollout/plan/{segment(self._name)}"
         return (yield from self._request(Request("GET", path, query)))
 
-    def start(self) -> Waiting[None]:
-        """Give the rollout its age, or find the one that it has."""
-        answer = yield from self._step("start")
+    def start(self) -> Waiting[str]:
+        """Give the rollout its age, or find the one that it has. Return a warning, if there is one."""
+        answer = yield from self._step("start", Options=json.dumps(to_data(self.options)))
         self._state["Age"] = answer["Age"]
+        return str(answer.get("Warning", ""))
 
     def look(self, names: list[str], wait: float = 0.0) -> Waiting[dict[str, Sighting]]:
         """Look at some members, and for a newer event. With `wait`, their handlers get time to end."""
         if len(names) > MAX_MEMBERS:  # the groups of a large batch take turns
             wait = min(wait, SHORT_WAIT)
+        gate = {}
+        if self.options.healthy:
+            gate = {"Healthy": self.options.healthy, "Patience": self.options.patience}
         sightings = {}
         for group in in_groups(names, MAX_MEMBERS) or [[]]:
-            answer = yield from self._step("look", Members=group, Wait=wait)
+            answer = yield from self._step("look", Members=group, Wait=wait, **gate)
             self._state |= answer["Place"]
             self.newer = self.newer or answer["Newer"]
             self.gone = answer["Gone"]
             for name, seen in answer["Members"].items():
-                health = (
-                    seen.get("HealthyFor", 0.0),
-                    seen.get("Unhealthy", ""),
-                    seen.get("Recovered", ""),
-                )
-                sightings[name] = Sighting(seen["Status"], seen["Receipt"], seen["Silent"], *health)
+                sightings[name] = Sighting.of_json(seen)
         return sightings
 
-    def send(self, names: list[str], *, absent: bool) -> Waiting[list[str]]:
+    def send(
+        self, names: list[str], *, absent: bool, in_maintenance: Container[str] = ()
+    ) -> Waiting[list[str]]:
         """Fire the events of some members. Return those that had one, although the plan said no."""
         repeats = []
         for group in in_groups(names, MAX_MEMBERS):
-            answer = yield from self._step("send", Members=group, Absent=absent)
+            excused = [name for name in group if name in in_maintenance]
+            answer = yield from self._step(
+                "send", Members=group, Absent=absent, Maintenance=excused
+            )
             repeats += answer["Repeats"]
         return repeats
 
-    def stop(self, failures: int) -> Waiting[None]:
-        """Tell the pool at how many final failures the rollout has stopped."""
-        yield from self._step("stop", Failures=failures)
+    def stop(self, failures: int, reason: str) -> Waiting[None]:
+        """Tell the pool why the rollout has ended, and at how many final failures it has stopped."""
+        yield from self._step("stop", Failures=failures, Reason=reason)
 
-    def finish(self) -> Waiting[bool]:
-        """Tell the pool that the rollout has succeeded. Return whether it is the retained event now."""
-        answer = yield from self._step("finish")
-        return bool(answer.get("Retained"))
+    def finish(self) -> Waiting[Any]:
+        """Tell the pool that all turns have gone well. The answer says whether it is ``Retained``."""
+        return (yield from self._step("finish"))
 
     def _selectors(self) -> dict[str, Any]:
-        return self.options.selectors | ({"retain": "true"} if self.options.retains else {})
+        retain = {"retain": "true"} if self.options.retains else {}
+        return query_for(self.options.selector) | retain
 
     def _step(self, step: str, **fields: object) -> Waiting[Any]:
         body = json.dumps(self._state | fields | {"Step": step}).encode()
@@ -136,7 +128,7 @@ class Remote:
         return (yield from self._request(Request("PUT", path, query, body)))
 
     def _only(self, *keys: str) -> dict[str, Any]:
-        return {key: value for key, value in self.options.selectors.items() if key in keys}
+        return {key: value for key, value in self._selectors().items() if key in keys}
 
     def _request(self, request: Request) -> Waiting[Any]:
         (answer,) = yield from self._request_all([request])

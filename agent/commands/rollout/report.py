@@ -7,11 +7,12 @@ from itertools import groupby
 from typing import TYPE_CHECKING, Any
 
 from agent.commands.rollout.effects import Line, LineKind
-from agent.commands.rollout.turn import AWAY, BAD, LASTING, NO_HANDLER, NOT_STARTED, UNHEALTHY
+from agent.commands.rollout.turn import BAD, LASTING, NOT_STARTED
 from agent.commands.support.payloads import short_payload
 from agent.commands.support.receipts import ending_of, last_line, listed
 from agent.durations import format_duration
 from agent.events.answers import UNKNOWN_MEMBER
+from agent.events.verdict import IS_AWAY, MISSING, NO_HANDLER, UNHEALTHY
 from gossip.events import MemberStatus
 from gossip.serf.event_log.verdict import NO_EVIDENCE, reason_for
 from gossip.wire.receipt import ReceiptState
@@ -19,21 +20,25 @@ from gossip.wire.receipt import ReceiptState
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping
 
-    from agent.commands.rollout.options import Options
     from agent.commands.rollout.plan import Plan
+    from gossip.wire.report import RolloutOptions
 
 __all__ = ["Report"]
 
-_ORDER = dict.fromkeys(("handled", *ReceiptState, NO_HANDLER, UNHEALTHY, NOT_STARTED, AWAY))
+_ORDER = dict.fromkeys(
+    ("handled", *ReceiptState, NO_HANDLER, UNHEALTHY, MISSING, NOT_STARTED, IS_AWAY)
+)
 _NOBODY = "No member is selected."
 NO_HANDLER_ADVICE = (
     "A selected member without a handler fails a rollout. To pass over it, narrow the selectors, "
     "or give it a handler that does nothing: -event-handler=user:EVENT=true"
 )
+ROLLBACK_ADVICE = "If the version is at fault, roll back: deploy the previous one, without -id."
 _DOUBTS = {
     "Down": "Down, which counts as a failure",
     "CannotConfirm": "Cannot confirm a handler's run, so no batch waits for it",
     "MayLackService": "Cannot say whether it has the service",
+    "Maintenance": "In maintenance, which does not keep the handler from running",
     "Away": "Away, so addressed last",
     "Unknown": "No such member",
 }
@@ -47,12 +52,15 @@ class Report:
         error: what ended the rollout, other than bad states and a newer event.
         newer: the event that has overtaken it.
         timed_out: the seconds of ``-wait``, if they ran out in a batch.
+        too_late: the members that came after the last round of turns.
     """
 
-    def __init__(self, show: Callable[[Line], None], plan: Plan, options: Options) -> None:
+    def __init__(
+        self, show: Callable[[Line], None], ident: str, plan: Plan, options: RolloutOptions
+    ) -> None:
         present = {name: plan.members[name] for batch in plan.batches for name in batch}
         self.receipts: dict[str, dict[str, Any]] = {
-            name: {"State": NOT_STARTED if name in present else AWAY} for name in plan.members
+            name: {"State": NOT_STARTED if name in present else IS_AWAY} for name in plan.members
         }
         self.error = ""
         self.newer: dict[str, Any] | None = None
@@ -60,13 +68,18 @@ class Report:
         self.is_id_refused = False
         self.is_retained = False
         self.has_addressed_away = False
+        self.too_late: list[str] = []
         self._show = show
+        self._ident = ident
+        self._retired = set(plan.retired)
+        self._doubted: set[str] = set()
         self._options = options
         self._plan: dict[str, list[Any]] = {
             "Batches": plan.batches,
             "Down": [name for name, one in present.items() if one.status == MemberStatus.FAILED],
             "CannotConfirm": [name for name, one in present.items() if not one.confirms],
             "MayLackService": [name for name, one in plan.members.items() if one.may_lack_service],
+            "Maintenance": list(plan.in_maintenance),
             "Away": plan.away,
             "Unknown": plan.unknown,
         }
@@ -81,12 +94,30 @@ class Report:
                 filter(None, [payload, self.newer["ID"] and f"ID {self.newer['ID']}"])
             )
             return f"a newer event has superseded this rollout{named and f': {named}'}"
-        states = {receipt["State"] for receipt in self.receipts.values()} - {AWAY}
+        states = {receipt["State"] for receipt in self.receipts.values()} - {IS_AWAY}
         return reason_for(states, handled=True) or (UNKNOWN_MEMBER if self._plan["Unknown"] else "")
 
     def lasting_failures(self) -> int:
         """Count the failures that will still be there when the rollout is resumed."""
         return len(self._having(*LASTING))
+
+    def bad_counts(self) -> str:
+        """Count the states that make the rollout incomplete. It names no member, so all may read it."""
+        return self._counts(self._having(*BAD, NOT_STARTED))
+
+    def name_maintenance(self, names: list[str]) -> None:
+        """Name the members of the next batch whose maintenance the plan did not know."""
+        if news := [name for name in names if name not in self._plan["Maintenance"]]:
+            self._plan["Maintenance"] += news
+            self.note(f"{_DOUBTS['Maintenance']}: {listed(news)}")
+
+    def name_doubt(self, name: str, doubt: str) -> None:
+        """Warn once about a member that has passed ``-healthy`` without full evidence."""
+        if name not in self._doubted:
+            self._doubted.add(name)
+            self.note(
+                f"Warning: {name} may have passed -healthy on an old result, because {doubt}."
+            )
 
     def print_plan(self) -> dict[str, Any]:
         """Print the batches of a dry run, and return them as JSON data."""
@@ -99,7 +130,7 @@ class Report:
 
     def begin(self) -> None:
         """Print what is known before the first batch."""
-        self.note(f"Rollout ID: {self._options.ident}")
+        self.note(f"Rollout ID: {self._ident}")
         self._name_doubtful()
 
     def progress(self, title: str, names: list[str]) -> None:
@@ -119,24 +150,25 @@ class Report:
     def end(self, resuming: str) -> dict[str, Any]:
         """Print the result, and the command that resumes. Return the same as JSON data."""
         reason = self.reason()
-        has_spared = self._having(AWAY) and not self.has_addressed_away
+        has_spared = self._having(IS_AWAY) and not self.has_addressed_away
         is_stopped = bool(self.error or self.newer or has_spared or self._having(NOT_STARTED))
         is_final = self.newer or self.is_id_refused
-        can_resume = not is_final and (is_stopped or bool(self._having(*BAD - LASTING)))
-        for line in self._remarks(is_stopped=is_stopped):
+        can_resume = not is_final and (is_stopped or bool(self._having(*BAD)))
+        for line in (*self._about_members(), *self._about_result(is_stopped=is_stopped)):
             self._print(line)
         verb = "Stopped" if is_stopped else "Incomplete" if reason else "Done"
         self._print(f"{verb}: {self._counts(self.receipts)}." if self.receipts else _NOBODY)
         if self.error:
             self._show(Line(LineKind.ERROR, self.error))
-        elif self.receipts and self._having(AWAY) == list(self.receipts):
+        elif self.receipts and self._having(IS_AWAY) == list(self.receipts):
             self._print("Every selected member is away.")
         elif self.newer or (self.receipts and reason in {*NO_EVIDENCE, UNKNOWN_MEMBER}):
             self._print(f"{reason[0].upper()}{reason[1:]}.")
         if can_resume:
-            self._print(f"{'To resume' if is_stopped else 'To ask again'}: {resuming}")
+            purpose = "To resume" if is_stopped or self._having(*LASTING) else "To ask again"
+            self._print(f"{purpose}: {resuming}")
         result = {
-            "ID": self._options.ident,
+            "ID": self._ident,
             "Complete": not reason,
             "Reason": reason,
             "Members": self.receipts,
@@ -146,19 +178,29 @@ class Report:
         ending = {"Newer": self.newer, "Resume": resuming if can_resume else None}
         return result | self._plan | ending
 
-    def _remarks(self, *, is_stopped: bool) -> Iterator[str]:
+    def _about_members(self) -> Iterator[str]:
         if names := self._having(ReceiptState.RECEIVED):
             yield f"No handler, so nothing ran: {listed(names)}"
         if self._having(NO_HANDLER):
             yield NO_HANDLER_ADVICE
-        if names := self._having(AWAY):
+        if self.too_late:
+            yield f"Joined too late for a turn: {listed(self.too_late)}"
+        if names := self._having(MISSING):
+            yield f"Shut down, and overdue: {listed(names)}"
+        if self._having(MISSING, ReceiptState.DOWN):
+            yield "If a member is gone for good, remove it with gossip force-leave."
+        if names := [name for name in self._having(IS_AWAY) if name not in self._retired]:
             fate = "will get the event on return" if self.has_addressed_away else "not addressed"
             yield f"Away, and {fate}: {listed(names)}"
+
+    def _about_result(self, *, is_stopped: bool) -> Iterator[str]:
         if self.is_retained:
             yield "Retained: new machines will get this event."
         elif self._options.retains:
-            yield "Not retained, so nothing changes for new machines."
-        if self.timed_out and not self.newer:
+            yield "Not retained, so new machines still get what was retained before, if anything."
+        if self._having(UNHEALTHY) and not (self.newer or self.error):
+            yield f"{ROLLBACK_ADVICE} If it only needs more time, resume with a longer -wait."
+        elif self.timed_out and not self.newer:
             advice = "Give a batch more time with a longer -wait"
             if is_stopped:
                 advice += ", or continue without a member with a higher -max-failures"
@@ -169,7 +211,7 @@ class Report:
 
     def _name_doubtful(self) -> None:
         for key, text in _DOUBTS.items():
-            if names := self._plan[key]:
+            if names := [name for name in self._plan[key] if name not in self._retired]:
                 self.note(f"{text}: {listed(names)}")
 
     def _counts(self, names: Iterable[str]) -> str:

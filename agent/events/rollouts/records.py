@@ -6,17 +6,20 @@ One that was off or has joined since merges the records of the others when it ne
 
 from __future__ import annotations
 
+import json
 from base64 import b64encode
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 from zlib import crc32
 
+from agent.durations import is_duration
 from agent.events.parts import named_by
 from agent.events.recent import SIZE_LIMIT
 from gossip.consul_events import Step
 from gossip.system.machine import machine_of
 from gossip.system.record_file import RecordFile
-from gossip.wire.limits import NAME_MAX
-from gossip.wire.report import Rollout, Turn
+from gossip.system.records import from_data, to_data
+from gossip.wire.limits import NAME_MAX, U32_MAX
+from gossip.wire.report import Rollout, RolloutOptions, Turn
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -25,7 +28,7 @@ if TYPE_CHECKING:
     from gossip.consul_events import FiredEvent
     from gossip.wire.report import Question, Report
 
-__all__ = ["MAX_REPORTED", "RolloutRecords", "checksum_of", "merged"]
+__all__ = ["MAX_REPORTED", "Note", "RolloutRecords", "can_store", "checksum_of"]
 
 MAX_ROLLOUTS = 256
 MAX_TURNS = 20_000
@@ -34,6 +37,41 @@ MAX_REPORTED = 8
 """The newest rollouts of a name that a report lists."""
 MAX_TEXT = 4 * SIZE_LIMIT
 """Characters of a record's name, ID and payload. No agent fires a rollout with more."""
+MAX_SELECTOR = 8192
+"""Characters of a stored selector."""
+
+
+class Note(NamedTuple):
+    """What a command tells all agents about its rollout, in the payload of an event.
+
+    The payload has the `failures` in four bytes, which is all that release 0.5.0 reads or writes.
+    The other fields follow as JSON.
+    """
+
+    failures: int = 0
+    reason: str = ""
+    sets_options: bool = False
+    options: RolloutOptions | None = None
+
+    def encode(self) -> bytes:
+        """Return the payload."""
+        text = json.dumps(to_data(self._replace(failures=0)), separators=(",", ":"))
+        return min(self.failures, U32_MAX).to_bytes(4) + text.encode()
+
+    @classmethod
+    def decode(cls, payload: bytes) -> Note:
+        """Return what can be read of a payload."""
+        try:
+            note = from_data(cls, json.loads(payload[4:]))
+        except (ValueError, RecursionError):
+            note = cls()
+        return note._replace(failures=int.from_bytes(payload[:4]))
+
+
+def can_store(options: RolloutOptions) -> bool:
+    """Whether options are valid, and small enough for a record."""
+    are_valid = all(one >= 0 and is_duration(one) for one in (options.wait, options.healthy))
+    return are_valid and len(repr(options.selector)) <= MAX_SELECTOR
 
 
 def checksum_of(payload: bytes) -> int:
@@ -43,6 +81,8 @@ def checksum_of(payload: bytes) -> int:
 
 def merged(known: Rollout, news: Rollout) -> Rollout:
     """Combine two records of one rollout, without their turns."""
+    described = news if news.options_at > known.options_at else known
+    stopped = news if news.stop > known.stop else known
     return known._replace(
         age=min(known.age, news.age),  # two commands may have started it at once
         payload=news.payload if known.payload is None else known.payload,
@@ -53,6 +93,10 @@ def merged(known: Rollout, news: Rollout) -> Rollout:
         failures=max(known.failures, news.failures),
         turns=(),
         token=known.token or news.token,
+        options=described.options,
+        options_at=described.options_at,
+        reason=stopped.reason,
+        stop=stopped.stop,
     )
 
 
@@ -63,7 +107,7 @@ class RolloutRecords:
         self._stores_payloads = stores_payloads
         self._file = RecordFile(path, Rollout, self._stored)
         self._rollouts: dict[tuple[str, str], Rollout] = {}  # the last to change is last
-        self._turns: dict[tuple[str, str], dict[str, int]] = {}
+        self._turns: dict[tuple[str, str], dict[str, Turn]] = {}
         self._turn_count = 0
 
     async def open(self) -> None:
@@ -85,45 +129,59 @@ class RolloutRecords:
         found = (rollout for rollout in self._rollouts.values() if since <= rollout.at <= until)
         return sorted(found, key=lambda rollout: rollout.at)
 
-    def turns(self, name: str, ident: str) -> Mapping[str, int]:
-        """Return the `Turn.ltime` of each member that a rollout has addressed."""
+    def named(self, name: str) -> list[Rollout]:
+        """Return the rollouts of a name, oldest first."""
+        found = (rollout for rollout in self._rollouts.values() if rollout.name == name)
+        return sorted(found, key=lambda rollout: rollout.rank)
+
+    def turns(self, name: str, ident: str) -> Mapping[str, Turn]:
+        """Return the last turn of each member that a rollout has addressed."""
         return self._turns.get((name, ident), {})
 
     def is_unconfirmed(self, name: str, ident: str, member: str) -> bool:
         """Whether a member had its turn, and the rollout has not finished since."""
         rollout = self.get(name, ident)
-        return rollout is not None and self.turns(name, ident).get(member, 0) > rollout.finish
+        turn = self.turns(name, ident).get(member)
+        return rollout is not None and turn is not None and turn.ltime > rollout.finish
 
-    def note(self, event: FiredEvent) -> None:
-        """Note what an event says about its rollout."""
+    def note(self, event: FiredEvent, fired_at: float | None) -> None:
+        """Note what an event from this Unix time says about its rollout."""
         if event.rollout is None:
             return
         news = Rollout(event.name, event.rollout.id, event.rollout.age)
         member = named_by(event.node_filter)
         match event.rollout.step:
             case Step.TURN:
-                news = news._replace(last_turn=event.ltime, turns=(Turn(member, event.ltime),))
+                turn = Turn(member, event.ltime, event.rollout.in_maintenance)
+                news = news._replace(last_turn=event.ltime, turns=(turn,))
             case Step.ABSENT:
                 news = news._replace(turns=(Turn(member),))
             case Step.FINISH:
                 news = news._replace(finish=event.ltime)
-            case Step.STOP:
-                news = news._replace(failures=int.from_bytes(event.payload[:4]))
+            case Step.NOTE:
+                note = Note.decode(event.payload)
+                news = news._replace(failures=note.failures)
+                if note.reason:
+                    news = news._replace(reason=note.reason, stop=event.ltime)
+                if note.sets_options:
+                    news = news._replace(options=note.options, options_at=event.ltime)
             case Step.START:
+                now = float(machine_of().wall())
                 news = news._replace(
                     payload=b64encode(event.payload).decode(),
                     checksum=checksum_of(event.payload),
-                    at=float(machine_of().wall()),
+                    at=min(fired_at or now, now),  # the sender's clock may be ahead
                 )
         self.merge(news)
 
     def merge(self, news: Rollout) -> None:
         """Add what an event or another agent says."""
-        if len(news.name) + len(news.id) + len(news.payload or "") + len(news.token) > MAX_TEXT:
+        texts = news.name, news.id, news.payload or "", news.token, news.reason
+        if sum(map(len, texts)) > MAX_TEXT or (news.options and not can_store(news.options)):
             return
         known = self.get(news.name, news.id)
         turns = self.turns(news.name, news.id)
-        added = (turn for turn in news.turns if turn.ltime > turns.get(turn.member, -1))
+        added = (one for one in news.turns if one.member not in turns or one > turns[one.member])
         news = news._replace(turns=tuple(turn for turn in added if len(turn.member) <= NAME_MAX))
         if known is None or news.turns or merged(known, news) != known:
             self._keep(news)
@@ -136,16 +194,14 @@ class RolloutRecords:
             return report._replace(rollouts=(self._with_turns(found),) if found else ())
         if question.event:  # a rollout asks this often, and needs only the outcome
             return report
-        named = [rollout for rollout in self._rollouts.values() if rollout.name == question.name]
-        named.sort(key=lambda rollout: rollout.rank)
-        return report._replace(rollouts=tuple(named[-MAX_REPORTED:]))
+        return report._replace(rollouts=tuple(self.named(question.name)[-MAX_REPORTED:]))
 
     def _keep(self, news: Rollout) -> None:
         key = news.name, news.id
         self._rollouts[key] = merged(self._rollouts.pop(key, news), news)
         turns = self._turns.setdefault(key, {})
         self._turn_count -= len(turns)
-        turns.update(news.turns)
+        turns.update((turn.member, turn) for turn in news.turns)
         self._turn_count += len(turns)
         while len(self._rollouts) > MAX_ROLLOUTS or self._turn_count > MAX_TURNS:
             oldest = next(iter(self._rollouts))
@@ -154,7 +210,7 @@ class RolloutRecords:
 
     def _with_turns(self, rollout: Rollout) -> Rollout:
         turns = self.turns(rollout.name, rollout.id)
-        return rollout._replace(turns=tuple(map(Turn._make, turns.items())))
+        return rollout._replace(turns=tuple(turns.values()))
 
     def _stored(self) -> list[Rollout]:
         return [self._for_disk(self._with_turns(rollout)) for rollout in self._rollouts.values()]

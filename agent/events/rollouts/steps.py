@@ -14,7 +14,7 @@ from uuid import uuid4
 
 from agent.events.absence import AWAY, status_of
 from agent.events.parts import filter_for, part_id
-from agent.events.rollouts.records import checksum_of
+from agent.events.rollouts.records import Note, checksum_of
 from agent.events.rollouts.rivals import Winner, find_winner, rivals_of
 from agent.logs.lines import Value
 from gossip.api.reports import MAX_ASKED, NoReport
@@ -22,19 +22,19 @@ from gossip.consul_events import FiredEvent, InRollout, Step
 from gossip.errors import GossipError, LimitError
 from gossip.events import MemberStatus
 from gossip.serf.event_log.latest import rank_of
-from gossip.wire.limits import U32_MAX
 from gossip.wire.receipt import Receipt, ReceiptState
 from gossip.wire.report import Question, Report, Rollout
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Container, Mapping, Sequence
 
     from agent.events.rollouts.records import RolloutRecords
     from agent.events.sending import EventSender, Fired
     from gossip.aio import Cluster
     from gossip.consul_events import TagSelector
+    from gossip.wire.report import RolloutOptions
 
-__all__ = ["Sighting", "Steps", "UsedIdError", "recall"]
+__all__ = ["Look", "Steps", "UsedIdError", "recall"]
 
 log = logging.getLogger(__name__)
 
@@ -46,7 +46,7 @@ class UsedIdError(GossipError):
         super().__init__(f"{cause}. To fire yours, use a new ID")
 
 
-class Sighting(NamedTuple):
+class Look(NamedTuple):
     """What a look at one member showed.
 
     Attributes:
@@ -101,9 +101,7 @@ class Steps:
         """Fire the start, unless the rollout is known, and return its age."""
         event = self._event
         if known := self._records.get(event.name, event.id):
-            is_same = known.payload in {None, self._payload}
-            if not is_same or known.checksum not in {0, checksum_of(event.payload)}:
-                raise UsedIdError("the pool got another payload under this ID")
+            self._check_payload(known)
             return known.age
         if self._sender.logged(event.name, event.id):
             raise UsedIdError("a single event has this ID, so its handlers would run again")
@@ -114,20 +112,48 @@ class Steps:
             raise GossipError("the event log has no room for the start of the rollout")
         return logged.event.rollout.age
 
+    def check(self) -> Rollout:
+        """Return the record. Raise `UsedIdError` unless this rollout was started with this payload."""
+        known = self._records.get(self._event.name, self._event.id)
+        if known is None:
+            raise UsedIdError("no rollout was started under this ID")
+        self._check_payload(known)
+        return known
+
+    def _check_payload(self, known: Rollout) -> None:
+        is_same = known.payload in {None, self._payload}
+        if not is_same or known.checksum not in {0, checksum_of(self._event.payload)}:
+            raise UsedIdError("the pool got another payload under this ID")
+
+    async def store(self, options: RolloutOptions | None) -> None:
+        """Have all agents store the options of this command, or forget them if they are unknown."""
+        known = self._records.get(self._event.name, self._event.id)
+        if options != (known and known.options):
+            await self._announce(Note(sets_options=True, options=options))
+
     async def finish(self) -> None:
         """Announce that all turns have gone well."""
         known = self._records.get(self._event.name, self._event.id)
         if known is None or not known.is_finished:
             await self._fire(str(uuid4()), [], Step.FINISH)
 
-    async def stop(self, failures: int) -> None:
-        """Announce that a command has shown these many failures, so they need not stop it again."""
-        rollout = InRollout(self._event.id, self._age, Step.STOP)
-        payload = min(failures, U32_MAX).to_bytes(4)
-        event = FiredEvent(str(uuid4()), self._event.name, payload, filter_for([]), rollout=rollout)
+    async def stop(self, failures: int, reason: str) -> None:
+        """Announce why a command has ended, and how many failures need not stop the next one."""
+        await self._announce(Note(failures, reason))
+
+    async def _announce(self, note: Note) -> None:
+        rollout = InRollout(self._event.id, self._age, Step.NOTE)
+        name = self._event.name
+        event = FiredEvent(str(uuid4()), name, note.encode(), filter_for([]), rollout=rollout)
         await self._sender.fire_once(event, is_new=True, large=True)
 
-    async def send(self, members: Sequence[str], step: Step, tags: TagSelector | None) -> list[str]:
+    async def send(
+        self,
+        members: Sequence[str],
+        step: Step,
+        tags: TagSelector | None,
+        in_maintenance: Container[str],
+    ) -> list[str]:
         """Fire the events of some members. Return those whose event only the log knew of."""
         turns = self._records.turns(self._event.name, self._event.id)
         known = {name for name in members if name in turns}
@@ -135,15 +161,24 @@ class Steps:
         for name in members:
             # An absent member cannot say whether it ran the first event, whose ID may have expired.
             if step is Step.TURN or name not in known:
-                fired = await self._fire(part_id(self._event.id, name), [name], step, tags)
+                ident = part_id(self._event.id, name)
+                fired = await self._fire(
+                    ident, [name], step, tags, in_maintenance=name in in_maintenance
+                )
                 if fired.repeat and name not in known:
                     repeats.append(name)
         return repeats
 
     async def _fire(
-        self, ident: str, members: list[str], step: Step, tags: TagSelector | None = None
+        self,
+        ident: str,
+        members: list[str],
+        step: Step,
+        tags: TagSelector | None = None,
+        *,
+        in_maintenance: bool = False,
     ) -> Fired:
-        rollout = InRollout(self._event.id, self._age, step)
+        rollout = InRollout(self._event.id, self._age, step, in_maintenance)
         event = replace(self._event, id=ident, node_filter=filter_for(members), rollout=rollout)
         cluster = self._cluster
         if any(cluster.member(name) and not cluster.gives_receipts(name) for name in members):
@@ -164,22 +199,30 @@ class Steps:
 
     # Looking
 
-    async def look(self, members: Sequence[str], wait: float) -> dict[str, Sighting]:
+    async def look(
+        self, members: Sequence[str], wait: float, question: Question
+    ) -> dict[str, Look]:
         """Look at some members. With `wait`, give their handlers that many seconds to end."""
-        sightings = await asyncio.gather(*(self._look_at(name, wait) for name in members))
-        return dict(zip(members, sightings, strict=True))
+        looks = await asyncio.gather(*(self._look_at(name, wait, question) for name in members))
+        return dict(zip(members, looks, strict=True))
 
-    async def _look_at(self, name: str, wait: float) -> Sighting:
+    async def _look_at(self, name: str, wait: float, question: Question) -> Look:
         ident = part_id(self._event.id, name)
         receipt = await self._receipt(name, ident, wait) if wait else None
         is_busy = receipt is not None and receipt.state is ReceiptState.RUNNING
         if is_busy or self._status(name) is not MemberStatus.ALIVE:
-            return Sighting(self._status(name), receipt, None)
-        report = await self._cluster.reports.ask(name, Question(self._event.name, ident))
+            return Look(self._status(name), receipt, None)
+        question = question._replace(event=ident, excuses_maintenance=self.was_in_maintenance(name))
+        report = await self._cluster.reports.ask(name, question)
         if isinstance(report, NoReport):
-            return Sighting(self._status(name), receipt, report)
+            return Look(self._status(name), receipt, report)
         status = MemberStatus.LEAVING if report.is_leaving else self._status(name)
-        return Sighting(status, self._outcome(report, receipt), report)
+        return Look(status, self._outcome(report, receipt), report)
+
+    def was_in_maintenance(self, name: str) -> bool:
+        """Whether a member was in maintenance mode before its turn."""
+        turn = self._records.turns(self._event.name, self._event.id).get(name)
+        return turn is not None and turn.in_maintenance
 
     def _status(self, name: str) -> MemberStatus:
         return status_of(self._cluster, name)
@@ -191,7 +234,7 @@ class Steps:
             return []
         turns = self._records.turns(self._event.name, self._event.id)
         absent = (one.name for one in cluster.members() if one.status is not MemberStatus.ALIVE)
-        return [name for name in absent if turns.get(name)]
+        return [name for name in absent if name in turns and turns[name].ltime]
 
     async def _receipt(self, name: str, ident: str, wait: float) -> Receipt | None:
         logged = self._sender.logged(self._event.name, ident)
@@ -212,23 +255,23 @@ class Steps:
             return last.receipt
         return report.asked.receipt
 
-    async def winner(self, sightings: Mapping[str, Sighting], after: int) -> Winner | None:
+    async def winner(self, looks: Mapping[str, Look], after: int) -> Winner | None:
         """Return the event that ends the rollout. Earlier looks have read the log up to `after`."""
-        for sighting in sightings.values():
-            report = sighting.report
+        for look in looks.values():
+            report = look.report
             last = report.last if isinstance(report, Report) and report.wants_latest else None
             if last and last.rank > rank_of(self._event) and last.payload != self._payload:
                 return Winner(last.rank[1], last.payload)
         rivals = rivals_of(self._event, self._cluster, after)
         addressed = self._records.turns(self._event.name, self._event.id)
-        for members in (sightings, addressed):
+        for members in (looks, addressed):
             if winner := await find_winner(self._cluster, rivals, members):
                 return winner
         # Members of earlier releases report no runs, so any rival in the log may be theirs.
         older = {
             name
-            for name, sighting in sightings.items()
-            if sighting.report is NoReport.UNSUPPORTED and sighting.receipt is None
+            for name, look in looks.items()
+            if look.report is NoReport.UNSUPPORTED and look.receipt is None
         }
         if not older:
             return None

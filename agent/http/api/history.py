@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 
 from agent.durations import parse_duration
+from agent.events.rollouts.options import flags_for
 from agent.http.access import own_node, reads
 from agent.http.api.fire_selection import may_read
 from agent.http.api.overview import visible_members
@@ -54,6 +55,8 @@ async def history(call: Call) -> Reply:
             "Payload": one.payload,
             "Start": timestamp(one.at),
             "Finished": one.is_finished,
+            "Flags": flags_for(one.options),
+            "Reason": one.stopped_by,
         }
         | ({"Token": one.token} if one.token else {})
         for one in records.between(since, now)

@@ -6,20 +6,23 @@ from typing import TYPE_CHECKING, Any
 
 from agent.events.absence import status_of
 from agent.events.answers import UNKNOWN_MEMBER
-from agent.events.last_runs import survey
+from agent.events.last_runs import Survey
 from agent.events.parts import name_order
 from agent.events.rendering import render_receipt
+from agent.events.rollouts.options import flags_for
 from agent.events.selectors import FILTERS, MEMBER_SELECTORS
 from agent.http.access import in_path, reads
 from agent.http.api.event import moment
 from agent.http.api.fire_options import read_selection
 from agent.http.api.fire_selection import may_read, require_node_read
 from agent.http.api.retained import doubt_about_pool, dropped_warnings, render_retained
+from agent.http.api.rollout import observer_for
 from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
 from gossip.wire.user_event import MILLISECONDS_MAX
 
 if TYPE_CHECKING:
     from agent.events.last_runs import LastRun
+    from gossip.wire.report import Rollout
 
 __all__ = ["routes"]
 
@@ -49,12 +52,12 @@ async def last_runs(call: Call) -> Reply:
     require_node_read(call, selector.members)
     doubt = await doubt_about_pool(call)
     with agent.asking():
-        found = await survey(agent.cluster, agent.rollouts, selector, question)
+        survey = Survey(agent.cluster, agent.rollouts, observer_for(call), question)
+        found = await survey.run(selector)
     unlisted = selector.members - found.members.keys()
     unknown = sorted(name for name in unlisted if not status_of(agent.cluster, name))
     reason = doubt or (UNKNOWN_MEMBER if unknown else found.reason)
     names = sorted((name for name in found.members if may_read(call, name)), key=name_order)
-    unfinished = found.unfinished
     return Reply(
         {
             "Name": call.rest,
@@ -62,19 +65,31 @@ async def last_runs(call: Call) -> Reply:
             "Reason": reason,
             "Members": {name: _render(found.members[name]) for name in names},
             "Unknown": unknown,
-            "Unfinished": unfinished and {"ID": unfinished.id, "Payload": unfinished.payload},
+            "Unfinished": found.unfinished and _render_rollout(found.unfinished),
             "Retained": list(map(render_retained, agent.cluster.keeper.table.events(call.rest))),
-            "Behind": [name for name in names if name in found.behind],
+            "Behind": [name for name in names if found.members[name].is_behind],
+            "Ahead": [name for name in names if found.members[name].is_ahead],
             **dropped_warnings(call, call.rest),
         }
     )
 
 
+def _render_rollout(rollout: Rollout) -> dict[str, Any]:
+    details = {"Flags": flags_for(rollout.options), "Reason": rollout.stopped_by}
+    known = {key: text for key, text in details.items() if text}
+    return {"ID": rollout.id, "Payload": rollout.payload} | known
+
+
 def _render(last: LastRun) -> dict[str, Any]:
+    verdict = {"State": str(last.verdict.state), "Right": last.verdict.is_right}
+    if last.verdict.problem:
+        verdict["Problem"] = last.verdict.problem
     run = last.run
     if run is None:
-        return {"State": str(last.state), "Remark": last.remark}
-    return render_receipt(run.receipt) | {
+        return verdict | {"Remark": last.remark}
+    return {
+        **render_receipt(run.receipt),
+        **verdict,
         "ID": run.rollout or run.id,
         "Rollout": bool(run.rollout),
         "LTime": run.age,

@@ -2,17 +2,23 @@
 
 from __future__ import annotations
 
+import asyncio
+import json
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 from uuid import UUID
 
 from agent.decode import Body, DecodeError
-from agent.events.absence import status_of
+from agent.events.absence import AWAY, status_of
 from agent.events.answers import NOT_JOINED
+from agent.events.parts import name_order
 from agent.events.recent import SIZE_LIMIT, new_event
 from agent.events.rendering import render_receipt
 from agent.events.retained import unretained_warning
+from agent.events.rollouts.records import can_store
 from agent.events.rollouts.steps import Steps, UsedIdError, recall
-from agent.events.selectors import FILTERS, MEMBER_SELECTORS
+from agent.events.selectors import FILTERS, MEMBER_SELECTORS, Selector, SelectorError
+from agent.events.sightings import Observer, is_in_maintenance
 from agent.http.access import in_path, lists, writes
 from agent.http.admission import record_firing
 from agent.http.api.fire_options import event_selector, read_selection, tag_selector_of
@@ -20,20 +26,26 @@ from agent.http.api.fire_selection import matching, may_read, require_node_read
 from agent.http.endpoint import Call, Methods, Reply, Route
 from agent.http.error_responses import HttpError
 from agent.overload import BusyError
+from agent.pools.absences import HOLD_TAG
 from gossip.api.reports import MAX_ASKED, NoReport
 from gossip.consul_events import FiredEvent, Step
 from gossip.errors import LimitError
-from gossip.wire.report import CriticalCheck, Report, Rollout
-from gossip.wire.retained import RetainedEvent
+from gossip.system.records import from_data, to_data
+from gossip.wire.report import Question, Report, Rollout, RolloutOptions
+from gossip.wire.retained import EventSelector, RetainedEvent
 
 if TYPE_CHECKING:
-    from agent.events.rollouts.steps import Sighting
+    from gossip.events import Member
 
-__all__ = ["routes"]
+__all__ = ["observer_for", "routes"]
 
 MAX_BODY = 256 * 1024
 MAX_WAIT = 5.0
 """Seconds that one look waits for handlers."""
+MAINTENANCE_WAIT = 3.0
+"""Seconds in which a plan asks members whether they are in maintenance."""
+MAX_REASON = 200
+"""Characters."""
 
 
 def routes() -> tuple[Route, ...]:
@@ -56,51 +68,117 @@ def routes() -> tuple[Route, ...]:
     )
 
 
+def observer_for(call: Call) -> Observer:
+    """Return what describes members, as far as the request's token may know them."""
+    rights = call.rights
+    return Observer(
+        call.agent.lan.absences.is_overdue,
+        lambda name: rights is None or rights.reads("service", name),
+    )
+
+
 async def plan(call: Call) -> Reply:
     """List the members of a rollout, for ``gossip event -batch``.
 
     They are those that the selectors of ``fire`` choose, and those that the rollout ``?id=`` has addressed.
+    Without selectors, an unfinished rollout keeps its own.
     """
-    selector, question = read_selection(call)
+    read_selection(call)
     _require_pool(call)
     cluster = call.agent.cluster
-    records = call.agent.rollouts
-    selected = [member.name for member in await matching(call, selector)]
     ident = _uuid(call.get("id")) if call.has("id") else ""
     if ident:
-        await recall(cluster, records, call.rest, ident)
+        await recall(cluster, call.agent.rollouts, call.rest, ident)
+    known = call.agent.rollouts.get(call.rest, ident)
+    selector = _selector(call, known)
+    try:
+        selected = await matching(call, Selector.of_stored(selector))
+    except SelectorError as error:
+        raise HttpError(400, str(error)) from None
+    members = await _planned(call, ident, selector, [member.name for member in selected])
+    unknown = [
+        name for name in selector.member if not (name in members or status_of(cluster, name))
+    ]
+    answer = {
+        "Members": members,
+        "Unknown": unknown,
+        "Agent": cluster.config.name if may_read(call, cluster.config.name) else "",
+        "Failures": known.failures if known else 0,
+        "Maintenance": await _in_maintenance(
+            call, [one for one in selected if one.name in members]
+        ),
+    }
+    if call.has("retain"):
+        await _check_room(call, b"", selector)
+    if call.rights is None or call.rights.reads("event", call.rest):
+        if known is not None:
+            answer["Earlier"] = {"Finished": known.is_finished, "Options": to_data(known.options)}
+        if not call.has("retain"):
+            answer |= unretained_warning(cluster.keeper.table.events(call.rest))
+    return Reply(answer)
+
+
+def _selector(call: Call, known: Rollout | None) -> EventSelector:
+    """Return the selector that counts. The agent decides, so that older commands widen nothing."""
+    given = event_selector(call)
+    if given == EventSelector() and known and known.options and not known.is_finished:
+        return known.options.selector
+    return given
+
+
+async def _planned(
+    call: Call, ident: str, selector: EventSelector, selected: list[str]
+) -> dict[str, Any]:
+    cluster = call.agent.cluster
+    records = call.agent.rollouts
     turns = records.turns(call.rest, ident)
     unconfirmed = {name for name in turns if records.is_unconfirmed(call.rest, ident, name)}
     require_node_read(call, unconfirmed)
+    question = Question(call.rest, service=selector.service, tag=selector.tag)
     reports = await cluster.reports.ask_all(selected if question.service else (), question)
     members = {}
     for name in (*selected, *unconfirmed):
-        member = cluster.member(name)
         report = None if name in unconfirmed else reports.get(name)
         if not isinstance(report, Report) or report.has_service:
+            status = status_of(cluster, name)
             members[name] = {
-                "Status": status_of(cluster, name),
-                "Confirms": member is None or cluster.gives_receipts(name),
+                "Status": status,
+                "Confirms": cluster.member(name) is None or cluster.gives_receipts(name),
                 "MayLackService": isinstance(report, NoReport),
                 "Sent": name in turns,
                 "Unconfirmed": name in unconfirmed,
             }
-    unknown = [name for name in selector.members - members.keys() if not status_of(cluster, name)]
-    known = records.get(call.rest, ident)
-    stay_retained = []
-    if call.has("retain"):
-        await _check_room(call, b"")
-    elif call.rights is None or call.rights.reads("event", call.rest):
-        stay_retained = cluster.keeper.table.events(call.rest)
-    return Reply(
-        {
-            "Members": members,
-            "Unknown": sorted(unknown),
-            "Agent": cluster.config.name if may_read(call, cluster.config.name) else "",
-            "Failures": known.failures if known else 0,
-            **unretained_warning(stay_retained),
-        }
-    )
+            if status in AWAY and call.agent.lan.absences.is_retired(name):
+                members[name]["Retired"] = True
+    return members
+
+
+async def _in_maintenance(call: Call, members: list[Member]) -> list[str]:
+    """Return those that are known to be in maintenance, if ``?maintenance=`` asks for that.
+
+    Only ``maint -for`` shows in the tags. Asking costs a connection to each member, so unless the
+    value is ``all``, only the first are asked, whose connections are kept for their turns.
+    """
+    if not call.has("maintenance"):
+        return []
+    cluster = call.agent.cluster
+    found = {member.name for member in members if HOLD_TAG in member.tags}
+    names = sorted(filter(cluster.gives_receipts, (one.name for one in members)), key=name_order)
+    if call.get("maintenance") != "all":
+        names = names[:MAX_ASKED]
+    waiting = iter(names)
+    question = Question(call.rest, event="none")  # with an event, the report omits the rollouts
+
+    async def ask_next() -> None:
+        for name in waiting:
+            report = await cluster.reports.ask(name, question)
+            if isinstance(report, Report) and is_in_maintenance(report):
+                found.add(name)
+
+    with suppress(TimeoutError):
+        async with asyncio.timeout(MAINTENANCE_WAIT):
+            await asyncio.gather(*(ask_next() for _ in names[:MAX_ASKED]))
+    return sorted(found, key=name_order)
 
 
 async def step(call: Call) -> Reply:
@@ -128,97 +206,107 @@ async def _take(call: Call, body: Body) -> dict[str, Any]:
     steps = Steps(agent.cluster, sender, agent.rollouts, event, body.unsigned("Age"))
     match body.text("Step"):
         case "start":
-            return {"Age": await _start(call, steps, ident)}
+            return await _start(call, steps, ident, _options(body))
         case "look":
             return await _look(call, steps, body)
         case "send":
             kind = Step.ABSENT if body.truth("Absent") else Step.TURN
-            repeats = await steps.send(members, kind, tag_selector_of(call))
+            repeats = await steps.send(
+                members, kind, tag_selector_of(call), body.texts("Maintenance")
+            )
             record_firing(call, ident, "send")
             return {"Repeats": repeats}
         case "stop":
-            await steps.stop(body.unsigned("Failures"))
+            record_firing(call, ident, "stop")
+            await steps.stop(body.unsigned("Failures"), body.text("Reason")[:MAX_REASON])
             return {}
         case "finish":
-            # First, so that a rollout that counts as finished is never left unretained.
-            answer = await _retain(call, event, body.unsigned("Age")) if call.has("retain") else {}
-            await steps.finish()
-            return answer
+            return await _finish(call, steps, event)
     raise HttpError(400, "Invalid Step: it has to be start, look, send, stop or finish")
 
 
-async def _start(call: Call, steps: Steps, ident: str) -> int:
+def _options(body: Body) -> RolloutOptions | None:
+    """Return the options of a start. The command of 0.5.0 sends none."""
+    text = body.text("Options")
+    try:
+        return from_data(RolloutOptions, json.loads(text)) if text else None
+    except (ValueError, RecursionError) as error:
+        raise HttpError(400, f"Invalid Options: {error}") from None
+
+
+async def _start(
+    call: Call, steps: Steps, ident: str, options: RolloutOptions | None
+) -> dict[str, Any]:
     records = call.agent.rollouts
-    is_new = records.get(call.rest, ident) is None
+    known = records.get(call.rest, ident)
     age = await steps.start()
     record_firing(call, ident, "start")
-    if is_new and call.own_token is not None:
+    if known is None and call.own_token is not None:
         records.merge(Rollout(call.rest, ident, age, token=call.own_token.definition.name))
-    return age
+    if options and not can_store(options):
+        await steps.store(None)
+        return {
+            "Age": age,
+            "Warning": "The selectors are too long to store. A resume needs all flags.",
+        }
+    if options or (known and known.is_finished):  # an older command may be widening it
+        await steps.store(options)
+    return {"Age": age}
 
 
-async def _check_room(call: Call, payload: bytes) -> None:
+async def _check_room(call: Call, payload: bytes, selector: EventSelector) -> None:
     keeper = call.agent.cluster.keeper
     await keeper.up_to_date()
     try:
-        keeper.check(call.rest, payload, event_selector(call))
+        keeper.check(call.rest, payload, selector)
     except LimitError as error:
         raise HttpError(400, str(error)) from None
 
 
-async def _retain(call: Call, event: FiredEvent, age: int) -> dict[str, bool]:
+async def _finish(call: Call, steps: Steps, event: FiredEvent) -> dict[str, Any]:
     cluster = call.agent.cluster
-    if not 0 < age < cluster.event_time:
-        raise HttpError(400, "Invalid Age: it has to be that of the rollout's start")
-    await _check_room(call, event.payload)
-    selector = event_selector(call)
-    retained = RetainedEvent(event.name, event.payload, event.id, age, selector, is_rollout=True)
-    return {"Retained": await cluster.keeper.retain(retained)}
+    if call.agent.rollouts.get(event.name, event.id) is None:  # as after a restart without a disk
+        await recall(cluster, call.agent.rollouts, event.name, event.id)
+    known = steps.check()
+    record_firing(call, event.id, "finish")
+    answer: dict[str, Any] = {}
+    if call.has("retain"):  # first, so that a finished rollout is never left unretained
+        selector = _selector(call, known)
+        await _check_room(call, event.payload, selector)
+        retained = RetainedEvent(
+            event.name, event.payload, event.id, known.age, selector, is_rollout=True
+        )
+        answer = {"Retained": await cluster.keeper.retain(retained)}
+    await steps.finish()
+    return answer
 
 
 async def _look(call: Call, steps: Steps, body: Body) -> dict[str, Any]:
     feed = call.agent.cluster.feed
+    healthy = float(body.real("Healthy"))
+    patience = float(body.real("Patience"))
+    question = Question(call.rest, healthy=healthy, patience=patience, runs_checks=bool(healthy))
     try:
-        sightings = await steps.look(body.texts("Members"), min(body.real("Wait"), MAX_WAIT))
+        looks = await steps.look(body.texts("Members"), min(body.real("Wait"), MAX_WAIT), question)
     except LimitError as error:
         raise BusyError(str(error)) from None
     # The command passes this place back, so that each look reads only the log's new entries.
     place = {"Log": feed.start, "Read": feed.appended}
     after = min(body.unsigned("Read"), feed.appended) if body.text("Log") == feed.start else 0
-    winner = await steps.winner(sightings, after)
+    winner = await steps.winner(looks, after)
+    observer = observer_for(call)
+    members = {}
+    for name, (status, receipt, report) in looks.items():
+        shown = render_receipt(receipt) if receipt else None
+        is_excused = steps.was_in_maintenance(name)
+        sighting = observer.sighting(name, status, shown, report, excuses_maintenance=is_excused)
+        members[name] = sighting.to_json()
     return {
-        "Members": {name: _render(call, sighting) for name, sighting in sightings.items()},
+        "Members": members,
         "Newer": winner and {"ID": winner.id, "Payload": winner.payload},
         "Place": place,
         "Gone": [name for name in steps.gone() if may_read(call, name)],
     }
-
-
-def _render(call: Call, sighting: Sighting) -> dict[str, Any]:
-    report = sighting.report
-    fields: dict[str, Any] = {
-        "Status": sighting.status,
-        "Receipt": sighting.receipt and render_receipt(sighting.receipt),
-        "Silent": report is NoReport.SILENT,
-    }
-    if isinstance(report, NoReport):
-        fields["Unhealthy"] = f"its checks are unknown, because {report.value}"
-    elif report is not None:
-        fields["HealthyFor"] = report.healthy_for
-        critical = (f"{_check_name(call, check)} is critical" for check in report.critical)
-        fields["Unhealthy"] = ", ".join(critical)
-        fields["Recovered"] = _check_name(call, report.recovered) if report.recovered else ""
-    return fields
-
-
-def _check_name(call: Call, check: CriticalCheck) -> str:
-    if (
-        check.service
-        and call.rights is not None
-        and not call.rights.reads("service", check.service)
-    ):
-        return "a check that the token may not read"
-    return f'check "{check.id}"'
 
 
 def _require_pool(call: Call) -> None:

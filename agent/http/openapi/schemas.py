@@ -112,9 +112,12 @@ SCHEMAS: dict[str, Schema] = {
             **_VERDICT,
             "Members": _by_name({"oneOf": [ref("LastRun"), ref("NoRun")]}),
             "Unknown": TEXTS,
-            "Unfinished": _nullable(_object({"ID": TEXT, "Payload": TEXT})),
+            "Unfinished": _nullable(
+                _object({"ID": TEXT, "Payload": TEXT}, Flags=TEXT, Reason=TEXT)
+            ),
             "Retained": array(ref("RetainedEvent")),
             "Behind": TEXTS,
+            "Ahead": TEXTS,
         },
         Warnings=TEXTS,
     ),
@@ -138,10 +141,13 @@ SCHEMAS: dict[str, Schema] = {
             "Payload": TEXT,
             "Size": COUNT,
             "At": _TIME,
+            "State": TEXT,
+            "Right": BOOLEAN,
         },
+        Problem=TEXT,
         **_RECEIPT_DETAILS,
     ),
-    "NoRun": _object({"State": TEXT, "Remark": TEXT}),
+    "NoRun": _object({"State": TEXT, "Right": BOOLEAN, "Remark": TEXT}, Problem=TEXT),
     "FeedPage": _object({"Entries": array(ref("Entry")), "Cursor": TEXT}),
     "Entry": {"oneOf": [ref("EventEntry"), ref("MissedEntry"), ref("GapEntry")]},
     "EventEntry": _object(
@@ -177,7 +183,16 @@ SCHEMAS: dict[str, Schema] = {
         }
     ),
     "Rollout": _object(
-        {"Name": TEXT, "ID": TEXT, "Payload": TEXT, "Start": _TIME, "Finished": BOOLEAN}, Token=TEXT
+        {
+            "Name": TEXT,
+            "ID": TEXT,
+            "Payload": TEXT,
+            "Start": _TIME,
+            "Finished": BOOLEAN,
+            "Flags": TEXT,
+            "Reason": TEXT,
+        },
+        Token=TEXT,
     ),
     "EventCount": _object({"Name": TEXT, "Time": _TIME, "Count": COUNT}, Tokens=TEXTS),
     "HistoryEntry": _object(

@@ -84,8 +84,10 @@ async def test_a_member_that_goes_down_in_its_turn_holds_the_rollout_until_it_re
     assert await receipts(pool, "-where=app=web", "new") == (2, [
         "v2 handled web-1",
         "- left web-2 it left after its turn in the rollout",
-        "- none web-3",
+        "- none web-3 it should have v2",
         "The rollout of v2 did not finish. Its ID is ID",
+        "It ended with 1 left, 1 not started.",
+        "Its options: -where=app=web -batch=1 -wait=1s",
     ])  # fmt: skip
     assert ran(pool) == ["v2", "v2", ""]
 
@@ -213,6 +215,7 @@ async def test_batches_follow_services_handlers_and_checks(pool):
         await pool.agents[name].call("PUT", "/v1/agent/check/pass/service:shop")
     status, output = await pool.run(f"{command} -wait={WITHIN}s deploy v2")
     assert (status, ran(pool)) == (0, [longest, f"{longest} v2", f"{longest} v2"]), output
+    assert "web-3 may have passed -healthy on an old result, because the TTL" in output
 
 
 async def test_a_rolling_reboot_includes_the_agent_that_the_command_uses(pool):
@@ -238,6 +241,48 @@ async def test_a_new_machine_gets_a_rollout_only_once_it_has_succeeded(pool):
     await eventually(lambda: pool.ran()["new"] == ["v1"], within=WITHIN)
     (pool.folder / "web-3.slow").unlink()
 
-    assert (await result(rolling))[0] == 0
-    await eventually(lambda: pool.ran()["new"] == ["v1", "v2"], within=WITHIN)
+    status, output = await result(rolling)
+    assert (status, "joined  new handled" in output) == (0, True), output
+    assert pool.ran()["new"] == ["v1", "v2"]
     assert ran(pool) == ["v1 bad v2", "v1 v2", "v1 v2"]
+
+
+async def test_a_colleague_finds_the_options_and_resumes_with_the_id_alone(pool):
+    ident = uuid4()
+    await pool.run("gossip maint -enable", "web-2")
+    (pool.folder / "web-3.broken").touch()
+    status, output = await pool.run(f"{ROLL} -retain -healthy=200ms -id={ident} deploy v2")
+    assert output.splitlines()[1].endswith("the handler from running: web-2")
+    assert (status, "2 handled, 1 failed.\nTo resume: " in output) == (2, True), output
+    options = f"-where=app=web -batch=1 -wait={WITHIN}s -healthy=200ms -retain"
+    assert f"ended with 1 failed ({options})" in (await pool.run("gossip history"))[1]
+    _, output = await pool.run(f"gossip event -batch=1 -node=. -dry-run -id={ident} deploy v2")
+    assert "was for -where=app=web, and is now for -node=." in output
+
+    (pool.folder / "web-3.broken").unlink()
+    await pool.run(f"gossip event -member=web-3 -handled -wait={WITHIN}s deploy v2")
+    status, output = await pool.run(f"gossip event -batch=1 -id={ident} deploy v2", "web-1")
+
+    assert (status, f"Resuming with {options}" in output) == (0, True), output
+    status, lines = await receipts(pool, at="web-1")
+    assert (status, lines[-1]) == (0, "Retained for -where=app=web: v2")
+
+
+async def test_a_retired_member_is_not_promised_the_event_and_an_overdue_one_counts(pool):
+    for name in ("late", "retired"):
+        await pool.add(name, flags=[pool.seed, "-expect-back=1s"])
+    await pool.join()
+    await shut_down(pool, "late")
+    await pool.run("gossip leave", "retired")
+
+    async def is_missing():
+        return "- missing late it was shut down, and is overdue" in (await receipts(pool))[1]
+
+    await eventually(is_missing, within=WITHIN)
+    status, output = await pool.run(f"{ROLL} -retain deploy v1")
+    assert (status, "3 handled, 1 missing, 1 away" in output) == (2, True), output
+    assert ("Retained: " in output, "retired" in output) == (True, False), output
+
+    await pool.run("gossip force-leave late")
+    status, output = await pool.run(f"{ROLL} -retain deploy v2")
+    assert (status, "on return" in output) == (0, False), output

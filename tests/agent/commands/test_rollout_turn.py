@@ -2,12 +2,12 @@
 
 import pytest
 
-from agent.commands.rollout.options import Options
-from agent.commands.rollout.remote import Sighting
 from agent.commands.rollout.turn import Turn
+from agent.events.verdict import Sighting
 from gossip.events import MemberStatus
+from gossip.wire.report import RolloutOptions
 
-OPTIONS = Options("", False, 1, False, 0, wait=600, healthy=30, selectors={})
+OPTIONS = RolloutOptions(1, wait=600, healthy=30)
 WELL = Sighting(MemberStatus.ALIVE, {"State": "handled"}, healthy_for=9999)
 
 

@@ -60,6 +60,46 @@ async def test_only_a_rival_at_one_of_its_members_ends_a_rollout(one, kind, quer
         assert bool((await step(one, "look", **started))["Newer"]) is wins
 
 
+@pytest.mark.parametrize("is_started", [False, True])
+async def test_a_finish_needs_a_start_with_its_payload(one, is_started):
+    await fire(one, "deploy", b"v1")
+    if is_started:
+        await step(one, "start", b"v2")
+    body = json.dumps({"Step": "finish", "ID": ID, "Age": 1, "Payload": "djk="}).encode()
+
+    answer = await one.put("/v1/internal/rollout/step/deploy?retain", body)
+
+    assert (answer.status, (await last_runs(one))["Retained"]) == (409, [])
+
+
+async def test_a_ttl_check_needs_an_update_after_the_handler(one):
+    async def look(patience):
+        gate = {"Healthy": 1e-9, "Patience": patience}
+        seen = await step(one, "look", Members=["one"], Wait=5, **gate, **started)
+        return [bool(seen["Members"]["one"][key]) for key in ("Unchecked", "Doubt")]
+
+    await one.put("/v1/agent/check/register", b'{"Name": "web", "TTL": "10m"}')
+    await one.put("/v1/agent/check/pass/web")
+    async with handling(one, "latest:deploy=true"):
+        started = await step(one, "start")
+        await step(one, "send", Members=["one"], **started)
+        assert await look(patience=600) == [True, False]
+        assert await look(patience=60) == [False, True]
+        await one.put("/v1/agent/check/pass/web")
+        assert await look(patience=600) == await look(patience=60) == [False, False]
+
+
+async def test_another_deployment_does_not_hide_that_a_rollback_is_not_retained(one):
+    async with handling(one, "latest:deploy=true"):
+        await fire(one, "deploy?retain&member=one&receipts=handled", b"v2")
+        await fire(one, "deploy?member=one&receipts=handled", b"v1")
+        await fire(one, "deploy?retain&where=app=api", b"api-1")
+        await fire(one, "deploy?service=db", b"db-1")
+        answer = await last_runs(one)
+
+    assert (answer["Complete"], answer["Ahead"]) == (True, ["one"])
+
+
 async def test_an_event_from_before_the_join_runs_or_names_the_winner():
     async with running("a") as a, handling(a, "latest:deploy=true"):
         await fire(a, "deploy?receipts=handled", b"v1")

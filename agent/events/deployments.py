@@ -1,0 +1,201 @@
+"""Decides what each member should have run, from the known events of one name. It does no I/O.
+
+A *deployment* is such an event, or a whole rollout. It *selects* the members that meet its conditions
+now, and has *addressed* those that it was sent to. The two differ for a new or retagged machine.
+
+1. A member must have run each deployment that selects and has addressed it, or a newer one. An equal
+   payload is no excuse, because two events ``restart`` have the same one.
+2. It must have the payload of the newest deployment that selects it, its *target*.
+3. The members that a target or a current retained event selects must agree on their payload. So a
+   canary is right when it is judged alone, but not beside the others.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from functools import cached_property
+from typing import TYPE_CHECKING, NamedTuple
+
+from agent.events.selectors import Selector, SelectorError
+from gossip.api.handlers.ids import part_id
+from gossip.wire.retained import EventSelector
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping
+
+    from gossip.events import Member
+    from gossip.wire.report import Report, Rollout, Run, Turn
+
+__all__ = ["MAX_COMPARED", "Deployment", "Standing", "Version", "dissenters", "version_of"]
+
+MAX_COMPARED = 512
+"""Bytes. Members keep no more of a payload, so longer ones never count as equal."""
+
+
+class Version(NamedTuple):
+    """The Lamport time and ID of an event or rollout, and its whole payload in base64, if known."""
+
+    age: int
+    id: str
+    payload: str | None
+
+    @property
+    def rank(self) -> tuple[int, str]:
+        """As `gossip.serf.event_log.latest.rank_of`."""
+        return self.age, self.id
+
+    def is_before(self, other: Version) -> bool:
+        """Whether the other is a newer event. A retry may have given one ID two times."""
+        return self.id != other.id and self.rank < other.rank
+
+    def has_payload_of(self, other: Version) -> bool:
+        """Whether the payloads are known to be equal."""
+        return self.id == other.id or (self.payload is not None and self.payload == other.payload)
+
+
+def version_of(run: Run) -> Version:
+    """Return what a handler has run."""
+    return Version(*run.rank, run.payload if run.size <= MAX_COMPARED else None)
+
+
+@dataclass(eq=False)
+class Deployment:
+    """One event or rollout, as one source knows it.
+
+    Attributes:
+        is_vague: the true selector may be narrower, because release 0.5.0 did not store it.
+        node_filter: that of a single event, which was fired `seconds_ago`. Otherwise None.
+        rollout: its record, if it is one, with the `turns`.
+        without_service: the members that say that they fail its service filter.
+    """
+
+    version: Version
+    selector: EventSelector
+    is_vague: bool = False
+    is_retained: bool = False
+    node_filter: str | None = None
+    seconds_ago: float = 0.0
+    rollout: Rollout | None = None
+    turns: Mapping[str, Turn] = field(default_factory=dict)
+    without_service: frozenset[str] = frozenset()
+
+    @property
+    def is_unfinished(self) -> bool:
+        """Whether it is a rollout that runs, has stopped or has had a failure."""
+        return self.rollout is not None and not self.rollout.is_finished
+
+    @property
+    def has_selector(self) -> bool:
+        """Whether somebody has chosen its members."""
+        return self.selector != EventSelector()
+
+    def selects(self, member: Member) -> bool:
+        """Whether it is meant for a member as that is now."""
+        selector = self._selector
+        if selector is None or member.name in self.without_service:
+            return False
+        is_named = member.name in self.turns or selector.may_select(member.name)
+        return is_named and selector.accepts_tags(member.tags)
+
+    def was_fired_at(self, name: str) -> bool:
+        """Whether it is a single event whose node filter lets a member through."""
+        return self._addressees is not None and self._addressees.may_select(name)
+
+    def is_unconfirmed(self, name: str) -> bool:
+        """Whether a member had its turn, and the rollout has not finished since."""
+        turn = self.turns.get(name)
+        return turn is not None and self.rollout is not None and turn.ltime > self.rollout.finish
+
+    def event_id(self, name: str) -> str:
+        """Return the ID of the event that a member gets."""
+        return part_id(self.version.id, name) if self.rollout else self.version.id
+
+    @cached_property
+    def _selector(self) -> Selector | None:
+        return _compiled(self.selector)
+
+    @cached_property
+    def _addressees(self) -> Selector | None:
+        return None if self.node_filter is None else _compiled(EventSelector(node=self.node_filter))
+
+
+def _compiled(selector: EventSelector) -> Selector | None:
+    try:
+        return Selector.of_stored(selector)
+    except SelectorError:  # members drop such an event
+        return None
+
+
+@dataclass
+class Standing:
+    """One member among the deployments.
+
+    Attributes:
+        report: None if it gave none.
+        selecting: the deployments that select it, newest first.
+    """
+
+    member: Member
+    report: Report | None
+    selecting: list[Deployment]
+
+    @cached_property
+    def last(self) -> Version | None:
+        """What it ran last."""
+        return version_of(self.report.last) if self.report and self.report.last else None
+
+    @property
+    def takes_no_part(self) -> bool:
+        """Whether it says that it has no handler, and never had a run."""
+        return self.report is not None and not self.report.has_handler and not self.last
+
+    @property
+    def targets(self) -> list[Deployment]:
+        """The newest deployment that selects it, once for each source that knows it."""
+        return [one for one in self.selecting if one.version.id == self.selecting[0].version.id]
+
+    @property
+    def retained(self) -> Deployment | None:
+        """The retained event that a new machine like this one would get."""
+        return next((one for one in self.selecting if one.is_retained), None)
+
+    def missed(self) -> Deployment | None:
+        """Return the newest deployment for which it breaks rule 1."""
+        newer = (one for one in self.selecting if not self.last or self.last.is_before(one.version))
+        return next(filter(self._owes, newer), None)
+
+    def lacked(self) -> Deployment | None:
+        """Return its target, if it breaks rule 2."""
+        if not self.selecting or self.report is None:
+            return None
+        target = self.selecting[0]
+        if self.last:
+            return None if self.last.has_payload_of(target.version) else target
+        # Only a `latest` handler keeps a state. A new machine owes no earlier ``reboot``.
+        return target if self.report.wants_latest and not target.is_vague else None
+
+    def _owes(self, deployment: Deployment) -> bool:
+        name = self.member.name
+        if deployment.is_retained or deployment.is_unfinished or name in deployment.turns:
+            return True
+        # Unless the filter lists names, a member without any run may have joined since.
+        lists_names = (deployment.node_filter or "").endswith("$")
+        return bool(self.last or lists_names) and deployment.was_fired_at(name)
+
+
+def dissenters(standings: Iterable[Standing]) -> set[str]:
+    """Return the members that break rule 3, by differing from the deployment of such a group."""
+    groups: dict[Deployment, dict[str, Version]] = {}
+    current: set[Deployment] = set()
+    for standing in standings:
+        if standing.last is not None:
+            current.update(standing.targets, filter(None, [standing.retained]))
+            for deployment in standing.selecting:
+                groups.setdefault(deployment, {})[standing.member.name] = standing.last
+    names = set()
+    for deployment in current:
+        group = groups[deployment]
+        first, *others = group.values()
+        if not all(map(first.has_payload_of, others)):
+            names |= {name for name in group if not group[name].has_payload_of(deployment.version)}
+    return names

@@ -1,0 +1,78 @@
+"""Turns a member's status and report into the `Sighting` that `agent.events.verdict` judges."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from agent.events.absence import AWAY
+from agent.events.verdict import Sighting
+from agent.model.definitions import is_maintenance
+from gossip.api.reports import NoReport
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from gossip.events import MemberStatus
+    from gossip.wire.report import CriticalCheck, Report
+
+__all__ = ["Observer", "is_in_maintenance"]
+
+OLD_MEMBER = "release 0.5.0 cannot tell when its checks ran"
+
+
+class Observer(NamedTuple):
+    """Describes members to one client, which may know the checks of the services that it `reads`."""
+
+    is_overdue: Callable[[str], bool]
+    reads: Callable[[str], bool]
+
+    def sighting(
+        self,
+        name: str,
+        status: MemberStatus,
+        receipt: dict[str, Any] | None,
+        report: Report | NoReport | None,
+        *,
+        excuses_maintenance: bool,
+    ) -> Sighting:
+        """Return what is known of a member. `report` is None if it was not asked."""
+        sighting = Sighting(status, receipt, is_silent=report is NoReport.SILENT)
+        if status in AWAY:
+            return sighting._replace(is_overdue=self.is_overdue(name))
+        if isinstance(report, NoReport):
+            return sighting._replace(unhealthy=f"its checks are unknown, because {report.value}")
+        if report is None:
+            return sighting
+        sighting = sighting._replace(in_maintenance=is_in_maintenance(report))
+        if excuses_maintenance and sighting.in_maintenance:  # 0.5.0 does not leave it out itself
+            others = tuple(check for check in report.critical if not is_maintenance(check.id))
+            report = report._replace(critical=others, healthy_for=report.uptime)
+        return self._with_health(sighting, report)
+
+    def _with_health(self, sighting: Sighting, report: Report) -> Sighting:
+        idle_for = report.idle_for
+        doubt = ""
+        if idle_for is None:
+            idle_for = report.healthy_for
+            doubt = OLD_MEMBER
+        elif report.too_slow:
+            doubt = f"the TTL of {self._named(report.too_slow)} does not fit within -wait"
+        return sighting._replace(
+            healthy_for=min(report.healthy_for, idle_for),
+            unhealthy=", ".join(f"{self._named(check)} is critical" for check in report.critical),
+            recovered=self._named(report.recovered) if report.healthy_for <= idle_for else "",
+            unchecked=self._named(report.unchecked),
+            doubt=doubt,
+        )
+
+    def _named(self, check: CriticalCheck | None) -> str:
+        if check is None:
+            return ""
+        if check.service and not self.reads(check.service):
+            return "a check that the token may not read"
+        return f'check "{check.id}"'
+
+
+def is_in_maintenance(report: Report) -> bool:
+    """Whether the member, or one of its services, is in maintenance mode."""
+    return any(is_maintenance(check.id) for check in report.critical)

@@ -1,0 +1,148 @@
+"""Judges one member of a deployment. The rollout, ``gossip receipts`` and the web UI all use this.
+
+A member is right if it has handled the event that it should have, and is still there and healthy as
+far as that is demanded. The callers differ only in what they demand: see
+`agent.commands.rollout.turn` and `agent.events.deployments`. This file does no I/O.
+"""
+
+from __future__ import annotations
+
+from typing import Any, NamedTuple
+
+from agent.durations import format_duration
+from gossip.events import MemberStatus
+from gossip.wire.receipt import ReceiptState
+
+__all__ = [
+    "IS_AWAY",
+    "MISSING",
+    "NEVER_RAN",
+    "NO_HANDLER",
+    "OUTCOMES",
+    "UNHEALTHY",
+    "Demand",
+    "Sighting",
+    "Verdict",
+    "judge",
+]
+
+# The states besides those of a receipt
+NEVER_RAN = "none"
+NO_HANDLER = "no handler"
+UNHEALTHY = "unhealthy"
+IS_AWAY = "away"
+MISSING = "missing"
+
+OUTCOMES = {state for state in ReceiptState if state.is_final} - {ReceiptState.DOWN}
+"""The states that say what became of an event."""
+_GOOD = {*(state for state in ReceiptState if state.is_good), NEVER_RAN}
+_JSON_KEYS = (
+    "Status", "Receipt", "Silent", "HealthyFor", "Unhealthy", "Recovered", "Unchecked", "Doubt",
+    "Maintenance", "Overdue",
+)  # fmt: skip
+
+
+class Sighting(NamedTuple):
+    """What an agent sees of one member.
+
+    Attributes:
+        receipt: as in the HTTP API. None if nothing shows that the member was sent an event.
+        is_silent: it was asked for its report, and gave none.
+        healthy_for: the seconds without a critical check since its handler ended.
+        unhealthy: why it is not known to be healthy now, or an empty string.
+        recovered: names the check that was critical last, if there was one.
+        unchecked: names a check that has no good result from the end of the demanded period.
+        doubt: why its health may rest on older results, or an empty string.
+        is_overdue: it has left, and is not back at the time that it announced.
+    """
+
+    status: int
+    receipt: dict[str, Any] | None
+    is_silent: bool = False
+    healthy_for: float = 0.0
+    unhealthy: str = ""
+    recovered: str = ""
+    unchecked: str = ""
+    doubt: str = ""
+    in_maintenance: bool = False
+    is_overdue: bool = False
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the JSON data for a rollout's command."""
+        return dict(zip(_JSON_KEYS, self, strict=True))
+
+    @classmethod
+    def of_json(cls, data: dict[str, Any]) -> Sighting:
+        """Undo `to_json`. An agent of 0.5.0 sends fewer keys."""
+        pairs = zip(cls._fields, _JSON_KEYS, strict=True)
+        return cls(**{field: data[key] for field, key in pairs if key in data})
+
+
+class Demand(NamedTuple):
+    """What is expected of a member.
+
+    Attributes:
+        needs_handler: a selector has chosen it, so it is a mistake if nothing runs there.
+        must_return: the event may be what stopped it, so having left is no excuse.
+        healthy: the seconds for which it must be healthy after its run, or 0.
+        shortfall: why its receipt is not for the event that it should have, or an empty string.
+    """
+
+    needs_handler: bool = False
+    must_return: bool = False
+    healthy: float = 0.0
+    shortfall: str = ""
+
+
+class Verdict(NamedTuple):
+    """A member's state, whether that allows status 0, and what the state alone does not say."""
+
+    state: str
+    is_right: bool
+    problem: str = ""
+
+
+def judge(sighting: Sighting, demand: Demand) -> Verdict:
+    """Return the verdict on a member."""
+    state = sighting.receipt["State"] if sighting.receipt else ReceiptState.PENDING
+    if state == ReceiptState.RECEIVED and demand.needs_handler:
+        return Verdict(NO_HANDLER, is_right=False, problem=demand.shortfall)
+    # A success holds only while the member stays well. Any other outcome is final.
+    is_success = state == ReceiptState.HANDLED
+    must_stay_well = is_success or (state == ReceiptState.UNSUPPORTED and demand.healthy)
+    if state in OUTCOMES and not must_stay_well:
+        return Verdict(state, state in _GOOD)
+    if absence := _absence(sighting, demand):
+        problem = "its handler succeeded, but it has not come back" if is_success else ""
+        return Verdict(absence, absence == IS_AWAY, problem)
+    if demand.shortfall:
+        return Verdict(state, is_right=False, problem=demand.shortfall)
+    if must_stay_well and (problem := _health_problem(sighting, demand.healthy)):
+        return Verdict(UNHEALTHY, is_right=False, problem=problem)
+    return Verdict(state, state in _GOOD)
+
+
+def _absence(sighting: Sighting, demand: Demand) -> str:
+    if sighting.status == MemberStatus.ALIVE:
+        return ReceiptState.SILENT if sighting.is_silent else ""
+    if sighting.status == MemberStatus.FAILED:
+        return ReceiptState.DOWN
+    if demand.must_return:
+        return ReceiptState.LEFT
+    return MISSING if sighting.is_overdue else IS_AWAY
+
+
+def _health_problem(sighting: Sighting, needed: float) -> str:
+    if not needed:
+        return ""
+    if sighting.unhealthy:
+        return sighting.unhealthy
+    if sighting.healthy_for < needed:
+        problem = f"healthy for only {int(sighting.healthy_for)}s of {format_duration(needed)}"
+        if sighting.recovered:
+            problem += f", after {sighting.recovered} was critical"
+        return problem
+    if sighting.unchecked:
+        period = format_duration(needed)
+        return f"{sighting.unchecked} has no good result from the end of the {period}"
+    return ""

@@ -979,7 +979,10 @@ class Cluster(PoolInsight):
             self._stats,
             max_channels=MAX_ASKED,
         )
-        return Reports(asking, answering, is_leaving=lambda: self._left is not None)
+        reports = Reports(asking, answering, is_leaving=lambda: self._left is not None)
+        # A member without handlers has been idle since its start.
+        reports.sources.append(lambda _question, report: report._replace(idle_for=report.uptime))
+        return reports
 
     def _new_keeper(self) -> Keeper:
         path = self._event_log_path and Path(f"{self._event_log_path}.retained")

@@ -108,7 +108,8 @@ class Watches:
         self._journal: RunJournal | None = None
         if cluster is not None:
             self._journal = RunJournal(cluster, folder and folder / "outcomes")
-            cluster.reports.sources.insert(0, self._report)  # the agent's source edits the runs
+            # After the cluster's own source, and before the agent's, which edits the runs.
+            cluster.reports.sources.insert(1, self._report)
         self._starting = True
         self._names = Names()
         self._dialer = Dialer(self._names)

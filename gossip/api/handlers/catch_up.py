@@ -103,7 +103,7 @@ def _taken(event: RetainedEvent, position: int) -> Taken:
         origin=event.origin,
         fired_at=event.fired_at,
     )
-    return Taken(position, as_fired(event), unlogged)
+    return Taken(position, as_fired(event), unlogged, event.selector)
 
 
 @lru_cache(maxsize=4)

@@ -249,9 +249,15 @@ class EventReader:
             runner.holdup.hold(self.wake.time_of(logged[0].position if logged else self.end + 1))
         self._run_state = RunState.STARTING
         self._to_repeat = []
-        begin = partial(self._begin, events, missed)
+
+        async def attempt() -> Receipt:
+            try:
+                return await handle(missed, partial(self._begin, events, missed))
+            finally:
+                self._journal.activity.end(self._reporter.key, asyncio.get_running_loop().time())
+
         try:
-            outcome = await runner.run(partial(handle, missed, begin))
+            outcome = await runner.run(attempt)
         except NotStartedError as error:
             await self._retry(events, error)
             return
@@ -305,6 +311,7 @@ class EventReader:
         """Save that the handler gets these events and this number of losses."""
         self._run_state = RunState.RUNNING
         self._reporter.note_begin(events)
+        self._journal.activity.begin(self._reporter.key, [taken.event.name for taken in events])
         logged = _logged(events)
         repeats = self._repeats
         if events and not logged:

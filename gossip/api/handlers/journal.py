@@ -9,11 +9,14 @@ interrupted.
 
 from __future__ import annotations
 
+import asyncio
 from base64 import b64encode
 from collections import OrderedDict
 from typing import TYPE_CHECKING, TypeAlias
 
+from gossip.api.handlers.activity import Activity
 from gossip.api.handlers.outcomes import RUNNING, worst
+from gossip.consul_events import meant_for
 from gossip.events import UserEvent
 from gossip.serf.event_log.latest import rank_of
 from gossip.system.machine import machine_of
@@ -53,11 +56,13 @@ class RunJournal:
 
     Attributes:
         catch_ups: those of the current handlers, for the report.
+        activity: the readers note their runs there, also for the report.
     """
 
     def __init__(self, cluster: PoolView, path: Path | None) -> None:
         self._cluster = cluster
         self.catch_ups: list[CatchUp] = []
+        self.activity = Activity()
         self._keys = 0
         self._file = RecordFile(path, Run, self._stored)
         self._recent: OrderedDict[tuple[str, str], _Runs] = OrderedDict()
@@ -99,6 +104,7 @@ class RunJournal:
                 handler=handler,
                 is_named=event.name in options.names or event.name in options.latest,
                 cursor="" if taken.is_retained else self._cluster.feed.cursor(taken.position - 1),
+                selector=taken.selector or meant_for(event),
             )
             runs.append(self._for_disk(self._keep(run)))
         self._file.add(runs)
@@ -125,12 +131,14 @@ class RunJournal:
     ) -> Report:
         """Add the runs to a report, and what the member's `handlers` take."""
         name = question.name
+        idle_for = self.activity.idle_for(name, asyncio.get_running_loop().time())
         return report._replace(
             has_handler=any(name in options.names or "" in options.names for options in handlers),
             wants_latest=any(name in options.latest for options in handlers),
             is_behind=any(catch_up.lacks(name) for catch_up in self.catch_ups),
             last=self._summary(self._last(name)),
             asked=self._summary(self._runs_of(name, question.event)),
+            idle_for=min(idle_for, report.uptime),
         )
 
     def _summary(self, runs: _Runs) -> Run | None:
@@ -202,4 +210,4 @@ def _ended(run: Run) -> Run:
 
 def _brief(run: Run) -> Run:
     """Drop what only the last event of a name needs."""
-    return run._replace(payload=None, node_filter="")
+    return run._replace(payload=None, node_filter="", selector=None)

@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from gossip.api.event_feed import EventFeed
     from gossip.api.handlers.cursors import ReaderState
     from gossip.consul_events import FiredEvent
+    from gossip.wire.retained import EventSelector
 
     Accepts: TypeAlias = Callable[[UserEvent], bool]
 
@@ -24,11 +25,15 @@ MAX_FORMER = 16
 
 
 class Taken(NamedTuple):
-    """An event for a handler. `position` counts the log's entries up to and including it."""
+    """An event for a handler. `position` counts the log's entries up to and including it.
+
+    Only a retained event has a `selector`, which says more than the event's own filters.
+    """
 
     position: int
     event: FiredEvent
     logged: UserEvent
+    selector: EventSelector | None = None
 
     @property
     def is_retained(self) -> bool:

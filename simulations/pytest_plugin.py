@@ -60,6 +60,23 @@ def pytest_configure(config: pytest.Config) -> None:
     )
 
 
+@pytest.hookimpl(tryfirst=True)
+def pytest_fixture_setup(request: pytest.FixtureRequest) -> None:
+    """Get ahead of a test's first fixture. Any test may still ask for the cluster by name."""
+    if request.scope == "function":
+        _after_fixtures(request.node)
+
+
+def _after_fixtures(item: pytest.Item) -> contextlib.ExitStack:
+    """Return a stack that closes after a test's function fixtures: the first finalizer runs last."""
+    key, attributes = "gossip_after_fixtures", vars(item)
+    if key not in attributes:
+        attributes[key] = contextlib.ExitStack()
+        item.addfinalizer(lambda: attributes.pop(key).close())
+    stack: contextlib.ExitStack = attributes[key]
+    return stack
+
+
 @pytest.fixture
 def gossip_cluster(request: pytest.FixtureRequest) -> Iterator[GossipCluster]:
     """A joined pool under test; ``docs/fixture-reference.md`` lists its actions."""
@@ -80,7 +97,7 @@ def gossip_cluster(request: pytest.FixtureRequest) -> Iterator[GossipCluster]:
         asyncio.Runner(loop_factory=_loop_factory(options)) as runner,
     ):
         loop = runner.get_loop()
-        cluster = _make(options, loop)
+        cluster = _make(options, loop, request.node)
         cluster.patches += seeding
         if run:
             run.cluster, cluster.drawn.only, cluster.drawn.may_be_empty = cluster, run.only, True
@@ -137,14 +154,17 @@ def _loop_factory(options: Options) -> Callable[[], Any]:
     return lambda: VirtualLoop(options.seed, limit=options.limit)
 
 
-def _make(options: Options, loop: Any) -> GossipCluster:
+def _make(options: Options, loop: Any, item: pytest.Item) -> GossipCluster:
     if options.kind == "processes":
         from simulations.fixture.processes import ProcessCluster  # noqa: PLC0415
 
         return ProcessCluster(options, loop)
     from simulations.fixture.virtual import VirtualCluster  # noqa: PLC0415
 
-    return VirtualCluster(options, loop)
+    cluster = VirtualCluster(options, loop)
+    # A fixture that ends after the cluster may compare the time with the test's timestamps.
+    cluster.keep_clocks_until(_after_fixtures(item))
+    return cluster
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -142,9 +142,13 @@ class TagSelector(NamedTuple):
         except PatternError:
             return False
 
-    def lacks_key(self, tags: Mapping[str, str]) -> bool:
-        """Whether a condition is about a tag that is not among these."""
-        return any(key not in tags for key, _ in _pairs((*self.where, *self.patterns)))
+    def may_select(self, known: Mapping[str, str]) -> bool:
+        """Whether these tags meet the conditions on their keys, whatever the other tags will be."""
+        where, patterns = (
+            tuple(text for text in texts if text.partition("=")[0] in known)
+            for texts in (self.where, self.patterns)
+        )
+        return TagSelector(where, patterns).selects(known)
 
 
 def _pairs(texts: Iterable[str]) -> Iterable[tuple[str, str]]:

@@ -37,7 +37,7 @@ PAGE = 256
 MAX_FORMER_TAGS = 64
 """Earlier tags of this member that are kept, for the events that arrived under them."""
 TAG_WAIT = 30.0
-"""Seconds from its start in which an application may still be about to set a tag that it lacks."""
+"""Seconds from its start in which an application may still be about to set its tags."""
 
 
 class EventFeed:
@@ -81,6 +81,7 @@ class EventFeed:
         self._awaiting = 0  # open `awaited` blocks
         self._closed = False
         self._tags: Mapping[str, str] = {}
+        self._settled_tags: dict[str, str] = {}  # see `wait_for_tags`
         self._tags_due_at = 0.0
         self._tag_waiters: Waiters[None] = Waiters()
         self._former_tags: deque[tuple[int, Mapping[str, str]]] = deque(maxlen=MAX_FORMER_TAGS)
@@ -164,15 +165,38 @@ class EventFeed:
         former = next((tags for until, tags in self._former_tags if until >= position), None)
         return former is not None and selector.selects(former)
 
-    async def wait_for_tags(self, event: FiredEvent) -> None:
+    async def wait_for_tags(
+        self,
+        event: FiredEvent,
+        position: int,
+        between: Callable[[str, int], Iterable[tuple[int, FiredEvent, UserEvent]]],
+    ) -> None:
         """Give an application time to set the tags that an event asks for, if it has just started.
 
-        It may call `set_tags` only after its join, which has already fetched the events.
+        It may call `set_tags` only after its join, which has already fetched the events. Until then
+        a tag may be missing, or a placeholder. The wait holds up the handler's later events, which
+        `between` yields, so it ends once a settled tag rules the event out. A tag is settled if the
+        application has changed it, or if one of those events asks for its present value.
         """
         selector = event.tag_selector
         left = self._tags_due_at - asyncio.get_running_loop().time()
-        if selector is not None and left > 0:
-            await self._tag_waiters.until(None, lambda: not selector.lacks_key(self._tags), left)
+        if selector is None or left <= 0:
+            return
+
+        def is_decided() -> bool:
+            return selector.selects(self._tags) or not selector.may_select(self._settled_tags)
+
+        def read_on() -> bool:
+            nonlocal position
+            for _, later, _ in between(self.cursor(position), self._until):
+                where = later.tag_selector.where if later.tag_selector else ()
+                self._settled_tags |= {
+                    key: value for key, value in self._tags.items() if f"{key}={value}" in where
+                }
+            position = self._until
+            return is_decided()
+
+        await self._tag_waiters.until(None, lambda: is_decided() or read_on(), left)
 
     def listen(self, listener: asyncio.Event) -> None:
         """Set an event whenever entries are released, until `unlisten`."""
@@ -264,6 +288,11 @@ class EventFeed:
         former = self._former_tags
         if not former or former[-1][0] < self.logged:  # or no event arrived under the old ones
             former.append((self.logged, self._tags))
+        self._settled_tags = {
+            key: value
+            for key, value in tags.items()
+            if key in self._settled_tags or value != self._tags.get(key)
+        }
         self._tags = tags
         self._tag_waiters.wake(None)
 
@@ -312,6 +341,7 @@ class EventFeed:
         # Followers run first, so that a caller of `stored` finds the entries in their copy too.
         self._followers.wake(None)
         self._waiters.wake(None)
+        self._tag_waiters.wake(None)
         for listener in self._listeners:
             listener.set()
 

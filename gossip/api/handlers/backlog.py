@@ -176,7 +176,7 @@ class Backlog:
 
     async def _gets_tags_for(self, taken: Taken) -> bool:
         """Wait for tags that this member may be about to set. Return whether they select it."""
-        await self._feed.wait_for_tags(taken.event)
+        await self._feed.wait_for_tags(taken.event, taken.position, self._selection.between)
         return self._feed.has_tags_for(taken.event)
 
     async def _prepare(self, taken: Taken) -> bool:

@@ -252,6 +252,32 @@ async def test_an_event_waits_for_a_tag_that_is_set_after_the_start(web, app, af
     assert ("former tags name=deploy" in caplog.text) == (state != "handled")
 
 
+async def hold_an_event_for_web(web, app):
+    web.new(tags={"app": app}).on_event("deploy", web.handle)
+    await web.start()
+    await web.over_http(b"for web", tag_selector=TagSelector(("app=web",)))
+    await web.fire(b"for all")
+
+
+@pytest.mark.parametrize(("app", "first"), [("web", [b"for web"]), ("db", []), ("starting", None)])
+async def test_an_event_waits_until_a_tag_of_the_start_is_replaced(web, app, first):
+    await hold_an_event_for_web(web, "starting")
+    await web.cluster.set_tags({"app": "starting", "other": "tag"})
+    await asyncio.sleep(1)
+
+    await web.cluster.set_tags({"app": app})
+    await asyncio.sleep(TAG_WAIT if first is None else 1)
+
+    assert web.seen == [*(first or []), b"for all"]
+
+
+async def test_an_event_for_the_present_tag_ends_the_wait_for_the_former(web):
+    await hold_an_event_for_web(web, "db")
+
+    assert await web.over_http(b"for db", tag_selector=TagSelector(("app=db",))) == "handled"
+    assert web.seen == [b"for all", b"for db"]
+
+
 async def test_a_changed_tag_does_not_cancel_the_events_that_wait(web):
     web.new(tags={"state": "old"}).on_event("deploy", web.handle)
     await web.start()

@@ -189,6 +189,10 @@ class Caller:
         finally:
             run.has_ended = True
 
+    def is_in_thread(self) -> bool:
+        """Whether a plain handler is running, which no cancellation can stop."""
+        return bool(self._in_threads)
+
     def close(self) -> None:
         """Leave the threads that still run to end by themselves. The exit waits for them."""
         for job in self._in_threads:

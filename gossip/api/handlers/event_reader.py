@@ -138,7 +138,8 @@ class EventReader:
         if (saved := self._file.state) is None:
             return
         if self._file.is_deleted:
-            lost = saved.running + saved.delayed + len(self._backlog.unread())
+            running = 0 if self._runner.has_left_thread else saved.running
+            lost = running + saved.delayed + len(self._backlog.unread())
             self._lose(lost, "stopped before the handler had dealt with them")
         elif self._cluster.event_log_errors and not self._backlog.unread():
             self._file.save(saved._replace(is_ahead=True), 0.0)
@@ -420,7 +421,10 @@ class EventReader:
         else:
             if saved.repeats:
                 self.missed -= saved.missed  # they were reported already
-            self._lose(saved.running, "the handler was interrupted")
+            reason = "the handler was interrupted"
+            if self._runner.is_in_thread is not None:
+                reason = "the member stopped during the run; a plain handler may have finished"
+            self._lose(saved.running, reason)
 
 
 def _logged(events: Sequence[Taken]) -> Sequence[Taken]:

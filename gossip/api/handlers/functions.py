@@ -131,6 +131,7 @@ class EventHandlers:
         feed = self._cluster.feed
         file = self._files.find(identity, ()) or self._files.create(identity)
         runner = handler.runner = Runner(handler.given.options, Counter(), (), self._is_leaving)
+        runner.is_in_thread = handler.is_in_thread
         first = feed.position(feed.start) or 0
         handler.reader = EventReader(
             self._cluster,
@@ -235,6 +236,7 @@ class _Handler:
         self._stats = stats
         # A thread of its own: it holds up no other handler, and may keep an SQLite connection.
         self._caller = Caller(1, "gossip-event", exit_wait)
+        self.is_in_thread = self._caller.is_in_thread
         self._damaged: UserEvent | None = None
 
     def replace(self, given: Registration, services: list[Service]) -> None:

@@ -73,6 +73,8 @@ class Runner:
     Attributes:
         task: makes the runs. The owner sets it, and `stop` cancels it.
         on_edit: each is called after an edit.
+        is_in_thread: whether the run is in a thread. The owner sets it, if it uses threads.
+        has_left_thread: a run outlasted `GRACE` after `stop`, and went on in its thread.
     """
 
     task: asyncio.Task[None]
@@ -87,6 +89,8 @@ class Runner:
         self.options = options
         self.holdup = Holdup(options.description)
         self.on_edit: list[Callable[[], None]] = []
+        self.is_in_thread: Callable[[], bool] | None = None
+        self.has_left_thread = False
         self.is_stopping = False
         self._counts = counts
         self._after = after
@@ -125,7 +129,12 @@ class Runner:
         except TimeoutError:
             if not deadline.expired():
                 raise
-            log.warning("handler was interrupted by a stop or reload watch=%s", Value(name))
+            if self.is_in_thread and self.is_in_thread():
+                self.has_left_thread = self.is_stopping
+                text = "handler goes on in its thread, but its outcome is not reported watch=%s"
+                log.warning(text, Value(name))
+            else:
+                log.warning("handler was interrupted by a stop or reload watch=%s", Value(name))
             return None
         else:
             ending, self._pause = "handled" if outcome.state.is_good else "failed", 0.0

@@ -117,6 +117,27 @@ def test_the_exit_waits_for_the_handlers_of_a_closed_cluster(kind, send):
     assert finish(text, kind) == ["finished"]
 
 
+@pytest.mark.parametrize("is_stored", [False, True])
+def test_a_handler_that_outlasts_close_is_not_logged_as_interrupted(tmp_path, is_stored):
+    text = f"""
+        from gossip.api.handlers import runner
+        runner.GRACE = 0
+        log = {str(tmp_path / "log") if is_stored else None!r}
+        busy(event_log=log).close()
+        with SyncCluster(CONFIG, event_log=log) as again:
+            again.on_event("job", print)
+        print("closed", flush=True)
+    """
+    with program(text) as process:
+        assert process.stdout.readline() == "closed\n"
+        output, errors = process.communicate("\n")
+
+    assert output == "finished\n"
+    assert "goes on in its thread" in errors
+    assert "interrupted" not in errors
+    assert ("missed events" in errors) == ("may have finished" in errors) == is_stored
+
+
 def test_the_exit_waits_for_the_thread_of_a_coroutine():
     text = """
         async def job(_):

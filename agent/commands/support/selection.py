@@ -89,10 +89,10 @@ def warn_of_empty(context: Context) -> None:
     """
     refuse_empty(context.flags, optional=_PATTERN_FLAGS)
     for key in _PATTERN_FLAGS:
-        if "" in context.flags.list(key):
-            context.note(
-                f"Warning: -{key} is empty, so it excludes no member. Is a shell variable unset?"
-            )
+        if "" in (values := context.flags.list(key)):
+            # Beside another value, an event refuses the empty one, and a query ignores it.
+            effect = "" if any(values) else ", so it excludes no member"
+            context.note(f"Warning: -{key} is empty{effect}. Is a shell variable unset?")
 
 
 def refuse_empty(flags: ParsedFlags, optional: Container[str] = ()) -> None:

@@ -26,6 +26,13 @@ def test_an_empty_optional_filter_only_gets_a_warning(fake, gossip, command):
     assert err.count("is empty, so it excludes no member") == command.count("=")
 
 
+def test_an_empty_filter_beside_another_is_not_said_to_select_everybody(fake, gossip):
+    code, _, err = gossip("event", "-node=", "-node=n0", "x")
+
+    assert (code, fake.requests) == (1, [])
+    assert "excludes no member" not in err
+
+
 @pytest.mark.parametrize("command", ["event -forget", "receipts"])
 def test_an_empty_filter_neither_forgets_nor_judges(fake, gossip, command):
     code, _, _ = gossip(*command.split(), "-node=", "deploy")

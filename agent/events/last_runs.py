@@ -98,6 +98,7 @@ class Survey:
         self._answers: dict[str, Report | NoReport] = {}
         self._dissenters: set[str] = set()
         self._targets: set[Deployment] = set()
+        self._replaced: set[Deployment] = set()  # at all of their members that have handlers
 
     async def run(self, selector: Selector) -> LastRuns:
         """Ask the selected members, and judge them."""
@@ -109,6 +110,8 @@ class Survey:
         for standing in standings.values():
             if not standing.takes_no_part and self._has_handlers(standing.member):
                 self._targets.update(standing.targets)
+                self._replaced.update(standing.selecting)
+        self._replaced -= self._targets
         judged = await asyncio.gather(*map(self._judge, standings.values()))
         members = dict(zip(standings, judged, strict=True))
         stopped = [one for one in known.deployments if one.is_unfinished and one in self._targets]
@@ -188,7 +191,9 @@ class Survey:
             if standing.last is None or not standing.last.has_payload_of(rollout.version):
                 break
             options = rollout.rollout and rollout.rollout.options
-            if options and options.healthy and rollout.is_unconfirmed(name):
+            turn = rollout.turns.get(name)
+            was_absent = turn is not None and not turn.ltime and rollout.is_unfinished
+            if options and options.healthy and (was_absent or rollout.is_unconfirmed(name)):
                 is_excused = rollout.turns[name].in_maintenance
                 question = self._question._replace(
                     healthy=options.healthy,
@@ -208,7 +213,7 @@ class Survey:
         """Servers often have no handler, so only a selector that is still in force demands one."""
         demand = Demand()
         for one in standing.selecting:
-            if one.has_selector and (one.is_retained or (one.rollout and one in self._targets)):
+            if one.has_selector and (one.is_retained or (one.rollout and one not in self._replaced)):
                 demand = Demand(needs_handler=True, shortfall=_shortfall(one, standing))
                 break
         verdict = judge(Sighting(MemberStatus.ALIVE, {"State": ReceiptState.RECEIVED}), demand)

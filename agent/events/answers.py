@@ -4,12 +4,20 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from gossip.serf.event_log.verdict import BAD_STATE, reason_for, reason_over
+from gossip.serf.event_log.verdict import BAD_STATE, NO_EVIDENCE, reason_for, reason_over
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-__all__ = ["NOT_JOINED", "UNKNOWN_MEMBER", "reason_of", "repeat_fields", "unknown_members"]
+__all__ = [
+    "NOT_JOINED",
+    "UNKNOWN_MEMBER",
+    "judge_everywhere",
+    "reason_of",
+    "repeat_fields",
+    "unknown_members",
+    "verdict_fields",
+]
 
 NO_RECEIPTS = "an older agent fired the event, and gives no receipts"
 NO_DATACENTER = "a datacenter reported an error or did not answer"
@@ -43,10 +51,30 @@ def reason_of(answer: Mapping[str, Any], *, handled: bool) -> str:
     return reason_over([reason_in(result) for result in results.values()])
 
 
+def judge_everywhere(body: dict[str, Any], *, handled: bool) -> None:
+    """Add the verdict over all datacenters. One without a match is complete if another confirms."""
+    results = [result for result in body["Datacenters"].values() if result["Receipts"]]
+    for result in results:
+        if result["Receipts"].get("Reason") == UNKNOWN_MEMBER:  # it may be in another datacenter
+            result["Receipts"] |= verdict_fields("")
+    reasons = [reason_of(body | {"Datacenters": {"": one}}, handled=handled) for one in results]
+    unknown = UNKNOWN_MEMBER if unknown_members(body) else ""
+    body["Receipts"] = verdict_fields(reason_of(body, handled=handled) or unknown)
+    for result, reason in zip(results, reasons, strict=True):
+        result["Receipts"] |= verdict_fields(
+            "" if "" in reasons and reason in NO_EVIDENCE else reason
+        )
+
+
 def repeat_fields(first: Mapping[str, Any], repeat: Mapping[str, Any]) -> dict[str, Any]:
     """Return the fields which say that a request fired nothing, given both rendered events."""
     differs = [key for key in ("Payload", *_FILTERS) if first.get(key) != repeat[key]]
     return {"AlreadyFired": True, "Differs": differs}
+
+
+def verdict_fields(reason: str) -> dict[str, Any]:
+    """Return the fields which say whether receipts are complete, given the reason why not."""
+    return {"Complete": not reason, "Reason": reason}
 
 
 def unknown_members(answer: Mapping[str, Any]) -> list[str]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import contextmanager
 from dataclasses import replace
+from enum import Enum, auto
 from itertools import count, takewhile
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -19,7 +20,7 @@ from gossip.consul_events import (
     fired_event,
     serf_event,
 )
-from gossip.errors import LimitError
+from gossip.errors import GossipError, LimitError
 from gossip.patterns import PatternError, compile_pattern, searches
 
 if TYPE_CHECKING:
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
     from gossip.api.handlers.ids import KnownIds
     from gossip.consul_events import FiredEvent, TagSelector
 
-__all__ = ["EventSender", "Fired"]
+__all__ = ["EventSender", "Fired", "Refusal", "RefusedError"]
 
 MAX_FIRING = 256
 """Limit on events waiting to be sent. Further clients get a `BusyError`."""
@@ -38,6 +39,23 @@ MAX_LARGE = 16
 """Limit on requests whose large event is being read or waits to be sent."""
 NAMES_PER_TURN = 32
 """Names that are matched against a node filter before other tasks run."""
+
+
+class Refusal(Enum):
+    """Why a request to fire is refused."""
+
+    IMPOSSIBLE = auto()
+    FORBIDDEN = auto()
+    ID_IN_USE = auto()
+    TOO_EARLY = auto()
+
+
+class RefusedError(GossipError):
+    """A request was refused before anything was fired."""
+
+    def __init__(self, kind: Refusal, text: str) -> None:
+        super().__init__(text)
+        self.kind = kind
 
 
 class Fired(NamedTuple):

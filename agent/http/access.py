@@ -26,6 +26,7 @@ __all__ = [
     "authorize",
     "in_path",
     "lists",
+    "may_read",
     "own_node",
     "reads",
     "run_authorized",
@@ -53,6 +54,11 @@ class Access:
 def own_node(call: Call) -> str:
     """Return this agent's node name, for `reads` and `writes`."""
     return call.agent.config.node_name
+
+
+def may_read(call: Call, member: str) -> bool:
+    """Whether the request's token may see a member."""
+    return call.rights is None or call.rights.reads("node", member)
 
 
 def in_path(call: Call) -> str:

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 from urllib.parse import urlencode
 
 from agent.durations import parse_duration
+from agent.events.firing import FireOptions
 from agent.events.recent import UserEvent, check_event
 from agent.events.selectors import (
     EXACT_GUARD,
@@ -45,21 +46,6 @@ WAIT = 10.0
 HANDLED = "handled"
 _GUARDS = frozenset({TAG_GUARD, EXACT_GUARD, RETAIN_GUARD})
 _UUID = re.compile("[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE | re.ASCII)
-
-
-class FireOptions(NamedTuple):
-    """How to fire an event. `wait` is 0 if the request waits for nobody."""
-
-    serf: bool = False
-    coalesce: bool = True
-    ident: str = ""
-    large: bool = False
-    receipts: bool = False
-    handled: bool = False
-    progress: bool = False
-    everywhere: bool = False
-    wait: float = 0.0
-    retain: bool = False
 
 
 def prepare_fire(call: Call) -> None:

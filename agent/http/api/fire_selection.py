@@ -1,243 +1,34 @@
-"""Turns ``?where=``, ``?member=`` and ``?member-tag=`` of ``/v1/event/fire`` into node filters.
-
-A selected member that has left or is leaving is *away*; the others are *present*. An away member may
-only be rebooting, so a filter names it too, and it fetches the event on its return. It may also be
-gone for good, so it never makes a request fail or wait for a receipt. It may return with other tags,
-so the event carries the conditions on them too.
-"""
+"""Applies a request's token to the members that it selects."""
 
 from __future__ import annotations
 
-import asyncio
-from dataclasses import replace
-from itertools import islice
-from typing import TYPE_CHECKING, Any, NamedTuple
+from functools import partial
+from typing import TYPE_CHECKING
 
-from agent.events.absence import AWAY, known_members, status_of
-from agent.events.parts import filter_for, filter_room, name_order, node_filters, why_unnameable
-from agent.events.recent import new_event
-from agent.events.sending import NAMES_PER_TURN
-from agent.http.api.fire_options import selector_of, tag_selector_of
+from agent.events import selection
+from agent.events.sending import RefusedError
+from agent.http.access import may_read
 from agent.http.error_responses import HttpError
-from gossip.api.handlers.ids import MAX_PARTS
-from gossip.errors import LimitError
-from gossip.patterns import compile_pattern, searches
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable
+    from collections.abc import Iterable
 
     from agent.events.selectors import Selector
-    from agent.events.sending import Fired
     from agent.http.endpoint import Call
-    from gossip.consul_events import TagSelector
     from gossip.events import Member
 
-__all__ = ["Selection", "matching", "may_read", "require_node_read", "select"]
-
-MAX_AWAY_PARTS = 16
-"""Further events for away members. A pool that replaces its machines often lists thousands of them."""
-TOO_MANY_AWAY = "too many selected members have left"
-IS_SERF = "it is a Serf agent, which knows no filters"
-NOT_IN_FIRST = "it was not selected when this ID was first fired"
-NO_ROOM_FOR_TAGS = (
-    "The event has no room for the selected tags, so a machine that returns with other tags "
-    "will run it too. Shorten the payload."
-)
-
-
-class Selection(NamedTuple):
-    """The selected members, and the filters that name them.
-
-    Attributes:
-        names: the present members.
-        filters: the node filter of each part.
-        awaited: how many parts need receipts. The parts after them name only away members.
-        unreachable: why no filter names a present member.
-        away: for each away member, why no filter names it, or an empty string.
-        unknown: the names in ``?member=`` that are not in the member list.
-        warnings: about plain words that match only a part of a value.
-        tag_selector: the conditions that the event carries.
-    """
-
-    names: list[str]
-    filters: list[str]
-    awaited: int
-    unreachable: dict[str, str]
-    away: dict[str, str]
-    unknown: list[str]
-    warnings: list[str]
-    tag_selector: TagSelector | None
-
-    def without(self, excluded: list[list[str]], owing: Collection[str]) -> Selection:
-        """Return the selection of a retry, given the members that each earlier part excluded.
-
-        A member that is `owing` a receipt for the first event is not excused by having left.
-        """
-        late = {*self.names, *self.away}.intersection(*excluded)
-        present = sorted(late.difference(self.away))
-        away = dict.fromkeys(self.away, "")
-        for name in late.intersection(away):
-            away[name] = self.away[name] or NOT_IN_FIRST
-        unconfirmed = sorted(set(away).intersection(owing) - late)
-        for name in unconfirmed:
-            del away[name]
-        return self._replace(
-            names=self.names + unconfirmed,
-            awaited=len(excluded),  # a member of any part may have returned
-            unreachable={name: self.unreachable.get(name, NOT_IN_FIRST) for name in present},
-            away=away,
-        )
-
-    def not_asked(self, excluded: list[list[str]]) -> list[list[str]]:
-        """Return for each awaited part the members that it excludes, and those that are away."""
-        return [[*names, *self.away] for names in excluded[: self.awaited]]
-
-    def render(self, fired: Fired) -> dict[str, Any]:
-        """Return the JSON data."""
-        away = sorted(self.away, key=name_order)
-        return {
-            "Members": len(self.names),
-            "Events": 1 + len(fired.parts),
-            "Unreachable": self.unreachable,
-            "Away": [name for name in away if not self.away[name]],
-            "AwayUnreachable": {name: self.away[name] for name in away if self.away[name]},
-            "Unknown": self.unknown,
-            "Warnings": self.warnings,
-        }
-
-
-async def select(call: Call, payload: bytes, *, large: bool) -> Selection | None:
-    """Select among all known members. Return None if only the receivers apply the request's filters.
-
-    Raises:
-        HttpError: the token may not read a named or present member, or too many parts are needed.
-        LimitError: the payload leaves no room for a filter.
-    """
-    if (selector := selector_of(call)) is None:
-        return None
-    cluster = call.agent.cluster
-    unknown = sorted(name for name in selector.members if not status_of(cluster, name))
-    members = await matching(call, selector)
-    warnings = selector.warnings_about([(one.name, one.tags) for one in members])
-    room, tag_selector = await _room(call, b"" if large else payload, members)
-    if tag_selector != tag_selector_of(call):
-        warnings.append(NO_ROOM_FOR_TAGS)
-    present = _obstacles(call, (one for one in members if one.status not in AWAY), room)
-    away = _obstacles(call, (one for one in members if one.status in AWAY), room)
-    if all(why_unnameable(name, room) for name in present or [""]):
-        raise LimitError("user event leaves no room for the name of a selected member")
-    patterns = await _present_filters(present, room)
-    awaited = len(patterns)
-    together = filter_for(_reachable(present | away)) if awaited == 1 else ""
-    if together and len(together.encode()) <= room:
-        patterns = [together]
-    else:
-        limit = min(MAX_AWAY_PARTS, MAX_PARTS - awaited)
-        further, omitted = await _away_filters(call, _reachable(away), room, limit)
-        patterns += further
-        away |= dict.fromkeys(omitted, TOO_MANY_AWAY)
-    unreachable = {name: reason for name, reason in present.items() if reason}
-    return Selection(
-        list(present), patterns, awaited, unreachable, away, unknown, warnings, tag_selector
-    )
-
-
-async def _room(
-    call: Call, payload: bytes, members: list[Member]
-) -> tuple[int, TagSelector | None]:
-    """Return the bytes for a node filter, and the conditions on tags if the event can carry them.
-
-    They are left out if they would cost a member its event: earlier releases fired such a request.
-    """
-    limit = call.agent.cluster.config.user_event_size_limit
-    event = new_event(call.rest, payload, service=call.get("service"), tag=call.get("tag"))
-    room = filter_room(event, limit)
-    if (tag_selector := tag_selector_of(call)) is None:
-        return room, None
-    smaller = filter_room(replace(event, tag_selector=tag_selector), limit)
-    names = [one.name for one in members if not why_unnameable(one.name, room)]
-    if any(why_unnameable(name, smaller) for name in names or [""]):
-        return room, None
-    if len(names) > MAX_PARTS:
-        for count, _ in enumerate(node_filters(sorted(names, key=name_order), smaller), 1):
-            if count > MAX_PARTS:
-                return room, None
-            await asyncio.sleep(0)
-    return smaller, tag_selector
+__all__ = ["matching", "may_read", "require_node_read"]
 
 
 async def matching(call: Call, selector: Selector) -> list[Member]:
-    """Return the selected members. The answer shows their names, so the token must read them."""
-    require_node_read(call, selector.members)  # also unknown ones, to hide which exist
-    members = []
-    for count, member in enumerate(known_members(call.agent.cluster), 1):
-        if selector.selects(member.name, member.tags):
-            if may_read(call, member.name):
-                members.append(member)
-            elif member.status not in AWAY:
-                require_node_read(call, [member.name])
-        if count % NAMES_PER_TURN == 0:
-            await asyncio.sleep(0)
-    return members
-
-
-def may_read(call: Call, member: str) -> bool:
-    """Whether the request's token may see a member."""
-    return call.rights is None or call.rights.reads("node", member)
+    """Return the selected members. Raise `HttpError` if the token may not read them."""
+    try:
+        return await selection.matching(call.agent.cluster, selector, partial(may_read, call))
+    except RefusedError as error:
+        raise HttpError(403, str(error)) from None
 
 
 def require_node_read(call: Call, members: Iterable[str]) -> None:
     """Raise `HttpError` unless the request's token may see all of these members."""
     if not all(may_read(call, member) for member in members):
-        raise HttpError(403, "Permission denied: selecting members needs node read on them")
-
-
-def _obstacles(call: Call, members: Iterable[Member], room: int) -> dict[str, str]:
-    """Return for each member why no filter can reach it, or an empty string."""
-    cluster = call.agent.cluster
-    reasons = {}
-    for member in members:
-        is_ours = cluster.is_our_kind(member.name) or cluster.departure(member.name)
-        is_serf = "vsn" not in member.tags and not is_ours
-        reasons[member.name] = IS_SERF if is_serf else why_unnameable(member.name, room)
-    return reasons
-
-
-def _reachable(obstacles: dict[str, str]) -> list[str]:
-    return sorted((name for name, reason in obstacles.items() if not reason), key=name_order)
-
-
-async def _present_filters(present: dict[str, str], room: int) -> list[str]:
-    patterns = []
-    for pattern in node_filters(_reachable(present), room):
-        patterns.append(pattern)
-        if len(patterns) > MAX_PARTS:
-            raise HttpError(
-                400,
-                f"The names of the {len(present)} selected members need more than {MAX_PARTS} "
-                "events. Shorten the payload, or use gossip event -batch",
-            )
-        await asyncio.sleep(0)
-    return patterns
-
-
-async def _away_filters(
-    call: Call, names: list[str], room: int, limit: int
-) -> tuple[list[str], list[str]]:
-    """Return at most `limit` filters, and the names that do not fit in them.
-
-    The members that left last come first, because they are the most likely to return.
-    """
-    if not names:
-        return [], []
-    changes = call.agent.cluster.last_changes()
-    names = sorted(names, key=lambda name: -changes[name].number if name in changes else 0)
-    patterns = []
-    covered = 0
-    for pattern in islice(node_filters(names, room), limit):
-        patterns.append(pattern)
-        compiled = compile_pattern(pattern)
-        while covered < len(names) and searches(compiled, names[covered]):
-            covered += 1
-        await asyncio.sleep(0)
-    return patterns, names[covered:]
+        raise HttpError(403, selection.NEEDS_NODE_READ)

@@ -1,0 +1,327 @@
+"""Carries out a client's request to fire an event in this datacenter.
+
+    wait for the join --> select members --> send --> retain --> collect receipts
+
+A plain event is only sent. Whatever can refuse a request comes before the sending, so that a
+refusal means that nothing was fired. A *repeat* is a request whose ID is in use. It sends nothing,
+and gets the receipts of the first event.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, Self
+
+from agent.events.absence import in_pool_since
+from agent.events.answers import NOT_JOINED, UNKNOWN_MEMBER, repeat_fields
+from agent.events.recent import new_event
+from agent.events.rendering import render_event
+from agent.events.retained import unretained_warning
+from agent.events.selection import select
+from agent.events.sending import Fired, Refusal, RefusedError
+from agent.overload import BusyError
+from gossip.errors import GossipError, LimitError
+from gossip.serf.event_log.receipts import Receipts
+from gossip.serf.event_log.verdict import reason_at
+from gossip.wire.receipt import Receipt, ReceiptState
+from gossip.wire.retained import RetainedEvent
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Sequence
+
+    from agent.events.rollouts.records import RolloutRecords
+    from agent.events.selection import Selection
+    from agent.events.selectors import Selector
+    from agent.events.sending import EventSender
+    from gossip.aio import Cluster
+    from gossip.api.firing import Collection
+    from gossip.consul_events import TagSelector
+    from gossip.wire.retained import EventSelector
+
+__all__ = ["FireOptions", "Firing", "JointCollection", "Outcome", "Request", "await_join"]
+
+JOIN_GRACE = 3.0
+"""Seconds from the agent's start in which an event without receipts waits for the first join."""
+JOIN_SHARE = 0.5
+"""The share of its wait for which an event with receipts waits for that join."""
+ID_OF_ROLLOUT = "A rollout has this ID. Resume it with -batch, or use a new ID"
+
+
+class FireOptions(NamedTuple):
+    """How to fire an event. `wait` is 0 if the request waits for nobody."""
+
+    serf: bool = False
+    coalesce: bool = True
+    ident: str = ""
+    large: bool = False
+    receipts: bool = False
+    handled: bool = False
+    progress: bool = False
+    everywhere: bool = False
+    wait: float = 0.0
+    retain: bool = False
+
+
+class Request(NamedTuple):
+    """A valid request.
+
+    Attributes:
+        filters: the `FILTERS`, which each receiver applies to itself.
+        selector: the conditions that this agent applies to its member list.
+        tag_selector: those of them that concern tags.
+        retain_for: all conditions, if the event is to be retained.
+    """
+
+    name: str
+    payload: bytes
+    options: FireOptions
+    filters: dict[str, str]
+    selector: Selector | None
+    tag_selector: TagSelector | None
+    retain_for: EventSelector | None
+
+
+@dataclass(slots=True)
+class Outcome:
+    """What became of a request.
+
+    Attributes:
+        notes: the answer's fields about a repeat, and about what new members will get.
+        collection: None if no receipts were asked for, or the first event of a repeat has none.
+    """
+
+    fired: Fired
+    notes: dict[str, Any]
+    selection: Selection | None
+    is_joining: bool
+    collection: JointCollection | None = None
+
+    def judge(self, receipts: Receipts) -> Receipts:
+        """Correct the collected receipts by what only the sender knows."""
+        members = dict(receipts.members)
+        reason = NOT_JOINED if self.is_joining else receipts.reason
+        if self.selection:
+            for name, obstacle in self.selection.away.items():
+                if not obstacle:
+                    members.pop(name, None)  # it was not asked, but it is not `filtered` either
+            if self.selection.unknown and not reason:
+                reason = UNKNOWN_MEMBER
+        return Receipts(not reason, members, reason)
+
+
+class FirstJoin(Protocol):
+    """The part of `agent.pools.seeds.Seeds` that an event waits for."""
+
+    created_at: float
+
+    async def joined(self, seconds: float) -> bool:
+        """Wait for the join. Return False if `seconds` pass first."""
+
+
+async def await_join(seeds: FirstJoin, options: FireOptions) -> FireOptions:
+    """Wait a while for the first join, and return the options with the time that is left."""
+    clock = asyncio.get_running_loop().time
+    if not options.receipts:
+        await seeds.joined(seeds.created_at + JOIN_GRACE - clock())
+        return options
+    deadline = clock() + options.wait
+    await seeds.joined(options.wait * JOIN_SHARE)
+    return options._replace(wait=max(deadline - clock(), options.wait * (1 - JOIN_SHARE)))
+
+
+@dataclass(slots=True, kw_only=True)
+class Firing:
+    """Fires for one client.
+
+    Attributes:
+        is_joining: the agent has not reached its pool, so its Lamport clock may be behind.
+        may_read: whether the client may see the member of this name.
+        on_fired: called with the ID of an event that was sent.
+        on_unlisted: called with the name of an event whose selection leaves this agent out.
+    """
+
+    cluster: Cluster
+    sender: EventSender
+    rollouts: RolloutRecords
+    is_joining: bool
+    may_read: Callable[[str], bool]
+    on_fired: Callable[[str], None]
+    on_unlisted: Callable[[str], None]
+
+    async def fire(self, request: Request) -> Outcome:
+        """Fire the event. Raise `RefusedError`, or an error of `EventSender`."""
+        options = request.options
+        if not (request.selector or options.retain or options.receipts):
+            return await self._fire_unretained(request, None)
+
+        selection = await self._select(request)
+        with ExitStack() as slots:
+            if options.receipts:
+                self._reserve_receipts(slots, selection.awaited if selection else 1)
+            # A client that stops waiting must not leave an event unretained, or some parts unsent.
+            if request.retain_for is not None:
+                retaining = self._fire_retained(request, selection, request.retain_for)
+                outcome = await asyncio.shield(retaining)
+            elif selection and len(selection.filters) > 1:
+                outcome = await asyncio.shield(self._fire_unretained(request, selection))
+            else:
+                outcome = await self._fire_unretained(request, selection)
+            owing = self._owing(outcome.fired)
+            if outcome.selection and owing is not None:
+                excluded = await self._excluded(outcome.fired)
+                outcome.selection = outcome.selection.without(excluded, owing)
+            if options.receipts and outcome.fired.series is not None:
+                outcome.collection = await self._collect(options, outcome, owing)
+        return outcome
+
+    async def _fire_unretained(self, request: Request, selection: Selection | None) -> Outcome:
+        fired = await self._send(request, selection)
+        notes = _repeat_notes(fired)
+        notes |= unretained_warning(self.cluster.keeper.note_unretained(request.name))
+        return Outcome(fired, notes, selection, self.is_joining)
+
+    async def _send(self, request: Request, selection: Selection | None) -> Fired:
+        options = request.options
+        if options.ident and self.rollouts.get(request.name, options.ident):
+            raise RefusedError(Refusal.ID_IN_USE, ID_OF_ROLLOUT)
+        node, *more_nodes = selection.filters if selection else [request.filters["node"]]
+        if options.serf:
+            fired = await self.sender.fire_serf(
+                request.name, request.payload, coalesce=options.coalesce, large=options.large
+            )
+        else:
+            fired = await self.sender.fire(
+                request.name,
+                request.payload,
+                ident=options.ident,
+                large=options.large,
+                more_nodes=more_nodes,
+                tag_selector=selection.tag_selector if selection else None,
+                **(request.filters | {"node": node}),
+            )
+        if not fired.repeat:
+            self.on_fired(fired.event.id)
+            if selection and self.cluster.config.name not in selection.names:
+                self.on_unlisted(request.name)  # the operator reads this agent's history
+        return fired
+
+    async def _select(self, request: Request) -> Selection | None:
+        if request.selector is None:
+            return None
+        gossiped = b"" if request.options.large else request.payload
+        event = new_event(
+            request.name, gossiped, tag_selector=request.tag_selector, **request.filters
+        )
+        return await select(self.cluster, request.selector, event, self.may_read)
+
+    # Retaining
+
+    async def _fire_retained(
+        self, request: Request, selection: Selection | None, selector: EventSelector
+    ) -> Outcome:
+        if self.is_joining:  # an older event would win
+            raise RefusedError(Refusal.TOO_EARLY, f"{NOT_JOINED}; nothing was fired")
+        keeper = self.cluster.keeper
+        await keeper.up_to_date()
+        with ExitStack() as room:
+            try:
+                room.enter_context(keeper.room_for(request.name, request.payload, selector))
+            except LimitError as error:
+                raise RefusedError(Refusal.IMPOSSIBLE, f"{error}; nothing was fired") from None
+            fired = await self._send(request, selection)
+            event = RetainedEvent(
+                request.name, request.payload, fired.event.id, fired.ltime, selector
+            )
+            is_same = fired.event.payload == request.payload
+            notes = _repeat_notes(fired) | {"Retained": is_same and await keeper.retain(event)}
+        return Outcome(fired, notes, selection, self.is_joining)
+
+    # Receipts
+
+    def _reserve_receipts(self, slots: ExitStack, count: int) -> None:
+        try:
+            for _ in range(count):
+                slots.enter_context(self.cluster.firing.receipt_slot())
+        except LimitError as error:
+            raise BusyError(str(error)) from None
+        except GossipError as error:
+            raise RefusedError(Refusal.IMPOSSIBLE, str(error)) from None
+
+    async def _excluded(self, fired: Fired) -> list[list[str]]:
+        """Return for each part the members that its node filter excludes."""
+        return [await self.sender.excluded(part.event) for part in (fired, *fired.parts)]
+
+    def _owing(self, fired: Fired) -> list[str] | None:
+        """Return the members that owe a receipt to a repeat, even if they have left since."""
+        if not fired.repeat:
+            return None
+        return in_pool_since(self.cluster, self.cluster.age_of(fired.series or b"", fired.seq or 0))
+
+    async def _collect(
+        self, options: FireOptions, outcome: Outcome, owing: list[str] | None
+    ) -> JointCollection:
+        fired = outcome.fired
+        selection = outcome.selection
+        excluded = await self._excluded(fired)
+        if selection:
+            excluded = selection.not_asked(excluded)
+        parts = []
+        for part, names in zip((fired, *fired.parts), excluded, strict=False):
+            subject = part.series or b"", part.seq or 0, options.handled
+            parts.append(self.cluster.firing.collect(subject, options.wait, names, owing))
+        return JointCollection(
+            parts,
+            selection.unreachable if selection else (),
+            origin=fired.origin or self.cluster.config.name,
+            handled=options.handled,
+        )
+
+
+def _repeat_notes(fired: Fired) -> dict[str, Any]:
+    if not fired.repeat:
+        return {}
+    return repeat_fields(render_event(fired.event), render_event(fired.repeat))
+
+
+class JointCollection:
+    """Like a `Collection`, for one or more `parts`. The members in `unreachable` are `missed`.
+
+    `origin` is the member that fired the event.
+    """
+
+    def __init__(
+        self, parts: Sequence[Collection], unreachable: Iterable[str], *, origin: str, handled: bool
+    ) -> None:
+        self._origin = origin
+        self._parts = parts
+        self._missed = dict.fromkeys(unreachable, Receipt(ReceiptState.MISSED))
+        self._handled = handled
+        self._open = ExitStack()
+
+    def __enter__(self) -> Self:
+        for part in self._parts:
+            self._open.enter_context(part)
+        return self
+
+    def __exit__(self, *_exception: object) -> None:
+        self._open.close()
+
+    async def wait(self, seconds: float | None = None) -> bool:
+        """Wait for the end of all parts. Return False if `seconds` pass first."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                for part in self._parts:
+                    await part.wait()
+                return True
+        return False
+
+    def receipts(self) -> Receipts:
+        """Return the states so far. A member has that of the part which names it."""
+        members = self._parts[0].receipts().members
+        for part in self._parts[1:]:
+            members |= part.not_excluded()
+        members = dict(sorted((members | self._missed).items()))
+        reason = reason_at(members, self._origin, handled=self._handled)
+        return Receipts(not reason, members, reason)

@@ -541,8 +541,13 @@ class Cluster(PoolInsight):
         """
         self._usable()
         if isinstance(event, RetainedEvent):
-            return bool(await self.keeper.forget(event.name, event.selector))
-        return bool(await self.keeper.forget(checked_text("event name", event), EventSelector()))
+            key = event.name, event.selector
+        else:
+            key = checked_text("event name", event), EventSelector()
+        if await self.keeper.forget(*key) is None:
+            return False
+        await self.keeper.confirm_stored(*key)
+        return True
 
     async def deliver(
         self,
@@ -877,6 +882,7 @@ class Cluster(PoolInsight):
             sent = await self.firing.begin(name, payload, coalesce=coalesce, large=large)
             ident = serf_event(name, payload, sent.ltime).id
             await self.keeper.retain(RetainedEvent(name, payload, ident, sent.ltime))
+        await self.keeper.confirm_stored(name, EventSelector())
         await self.firing.stored()
         return sent
 

@@ -10,7 +10,7 @@ import asyncio
 import logging
 import os
 from functools import partial
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from gossip.system.files import make_private_folder, remove_unfinished, write_private
 from gossip.system.log_values import Value
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     from gossip.system.worker import Worker
 
-__all__ = ["RecordFile"]
+__all__ = ["RecordFile", "WholeFile"]
 
 log = logging.getLogger(__name__)
 
@@ -43,6 +43,9 @@ class RecordFile(Generic[T]):
     """The records of one `kind`, a named tuple. Without a `path`, nothing is stored.
 
     `current` returns the records that a rewritten file must have, oldest first.
+
+    Attributes:
+        error: why the file could not be read, or why the last write failed.
     """
 
     def __init__(self, path: Path | None, kind: type[T], current: Callable[[], list[T]]) -> None:
@@ -55,7 +58,7 @@ class RecordFile(Generic[T]):
         self._idle = asyncio.Event()
         self._idle.set()
         self._retry: asyncio.TimerHandle | None = None
-        self._is_failing = False
+        self.error: OSError | None = None
 
     async def load(self, take: Callable[[T], object]) -> None:
         """Pass each intact record to `take`. A file that cannot be used is left as it is."""
@@ -63,10 +66,11 @@ class RecordFile(Generic[T]):
             return
         file = Value(self._path)
         try:
-            records, damaged = await asyncio.to_thread(_read, self._path, self._kind)
+            records, damaged = await asyncio.to_thread(self._read, self._path)
         except OSError as error:
             log.warning("keeping new records in memory only file=%s error=%s", file, Value(error))
             self._path = None
+            self.error = error
             return
         for record in records:
             take(record)
@@ -108,6 +112,15 @@ class RecordFile(Generic[T]):
                 self._worker.end(lambda: None)
                 self._worker = None
 
+    def _read(self, path: Path) -> tuple[list[T], int]:
+        """Return the intact records and the number of damaged lines. Blocks."""
+        _, records, damaged = _parse(_content(path), self._kind)
+        return records, damaged
+
+    def _replacement(self, path: Path, records: list[T]) -> Callable[[], None]:
+        """Return the blocking work of a rewrite."""
+        return partial(_replace, path, records)
+
     def _write(self) -> None:
         """Start a write. If one is in flight, its end starts the next."""
         if self._idle.is_set() and self._retry is None:
@@ -120,7 +133,7 @@ class RecordFile(Generic[T]):
         if self._room < 0:
             records = self._current()
             self._room = SLACK + len(records)
-            work = partial(_replace, self._path, records)
+            work = self._replacement(self._path, records)
         else:
             work = partial(_append, self._path, self._pending)
         self._pending = []
@@ -131,13 +144,13 @@ class RecordFile(Generic[T]):
 
     def _written(self, error: OSError | None) -> None:
         if error is None:
-            self._is_failing = False
+            self.error = None
             self._submit()
             return
-        if not self._is_failing:
+        if self.error is None:
             file = Value(self._path)
             log.warning("cannot store records, trying again file=%s error=%s", file, Value(error))
-        self._is_failing = True
+        self.error = error
         self._room = -1  # the file may end in a partial line
         self._idle.set()
         self._retry = asyncio.get_running_loop().call_later(RETRY_INTERVAL, self._try_again)
@@ -149,26 +162,103 @@ class RecordFile(Generic[T]):
         self._write()
 
 
+class WholeFile(RecordFile[T]):
+    """A file that is only rewritten, for records whose loss the user must hear of.
+
+    Its header counts the records, which reveals a lost end. A damaged file is copied to
+    ``NAME.damaged`` before it is replaced. The header then says ``incomplete`` until `end_loss`, so
+    that a restart does not hide the loss.
+
+    Attributes:
+        stored: the records that the disk is known to have.
+        keeps_copy: False if the old content must leave the disk.
+    """
+
+    def __init__(self, path: Path | None, kind: type[T], current: Callable[[], list[T]]) -> None:
+        super().__init__(path, kind, current)
+        self.stored: list[T] = []
+        self.keeps_copy = True
+        self._writing: list[T] = []
+        self._is_incomplete = False
+        self._to_set_aside: bytes | None = None
+
+    def loss(self) -> str:
+        """Say why records may be missing. Empty after `end_loss`, or if the user deleted the copy."""
+        if not self._is_incomplete:
+            return ""
+        if self._path is None:
+            return "its file could not be read"
+        copy = _aside(self._path)
+        if self._to_set_aside is None and not os.path.lexists(copy):
+            return ""
+        return f"its file was damaged, and is set aside as {copy.name}"
+
+    def end_loss(self) -> None:
+        """Note that the current records are complete again."""
+        if self._is_incomplete:
+            self._is_incomplete = False
+            self.rewrite()
+
+    def _read(self, path: Path) -> tuple[list[T], int]:
+        self._is_incomplete = True  # in case the next lines raise
+        content = _content(path)
+        header, records, damaged = _parse(content, self._kind)
+        missing = header.get("records", 0) - len(records) if header else 1  # 0.5.0 wrote no count
+        damaged = max(damaged, missing)
+        if damaged and self.keeps_copy:
+            self._to_set_aside = content
+        self._is_incomplete = bool(damaged or header.get("incomplete"))
+        self.stored = records
+        return records, damaged
+
+    def _replacement(self, path: Path, records: list[T]) -> Callable[[], None]:
+        self._writing = records
+        header = {"version": VERSION, "records": len(records), "incomplete": self._is_incomplete}
+        damaged = self._to_set_aside
+
+        def replace() -> None:
+            if damaged is not None:
+                write_private(_aside(path), damaged)
+            write_private(path, checked_line(header) + _lines(records))
+
+        return replace
+
+    def _written(self, error: OSError | None) -> None:
+        if error is None:
+            self.stored = self._writing
+            self._to_set_aside = None
+        super()._written(error)
+
+
+def _aside(path: Path) -> Path:
+    return path.with_name(f"{path.name}.damaged")
+
+
 # These functions block
 
 
-def _read(path: Path, kind: type[T]) -> tuple[list[T], int]:
-    """Return the intact records and the number of damaged lines."""
+def _content(path: Path) -> bytes:
     remove_unfinished(path.parent, path.name)
-    *lines, unfinished = path.read_bytes().split(b"\n")
+    return path.read_bytes()
+
+
+def _parse(content: bytes, kind: type[T]) -> tuple[dict[str, Any], list[T], int]:
+    """Return the header, the intact records and the number of damaged lines."""
+    *lines, unfinished = content.split(b"\n")
+    header: dict[str, Any] = {}
     records = []
     damaged = 1 if unfinished else 0
     for line in lines:
         try:
             match read_line(line):
-                case {"version": version}:
+                case {"version": version} as header:
                     if version != VERSION:
                         raise OSError("a later release wrote it")
                 case data:
                     records.append(from_data(kind, data))
         except ValueError:
             damaged += 1
-    return records, damaged
+    return header, records, damaged
 
 
 def _lines(records: Sequence[object]) -> bytes:

@@ -27,11 +27,12 @@ from gossip.errors import GossipError, LimitError, WireError
 from gossip.events import MemberStatus
 from gossip.serf.retained import Summary
 from gossip.system.log_values import Value
-from gossip.system.record_file import RecordFile
+from gossip.system.record_file import WholeFile
 from gossip.system.tasks import Tasks
 from gossip.wire.report import Question, Report
 from gossip.wire.retained import (
     RETAINED_QUERY,
+    STORED_QUERY,
     Comparison,
     RetainedEvent,
     decode_comparison,
@@ -80,6 +81,10 @@ class _Line(NamedTuple):
     event: RetainedEvent | None = None
 
 
+def _checksum_bytes(entry: RetainedEvent) -> bytes:
+    return checksum_of(entry).to_bytes(8)
+
+
 class Keeper:
     """The retained events of one cluster. Without a `path`, they are kept in memory only.
 
@@ -101,7 +106,8 @@ class Keeper:
         self._cluster = cluster
         self._reports = reports
         self._stats = stats
-        self._file = RecordFile(path, _Line, self._lines)
+        self._file = WholeFile(path, _Line, self._lines)
+        self._has_file = path is not None
         self._home = Home()
         self._restored: list[RetainedEvent] = []
         self._doubt: Doubt | None = None
@@ -117,11 +123,13 @@ class Keeper:
         self._context: Context | None = None  # set while the cluster runs
         self._spreader: Spreading | None = None
         reports.answer(RETAINED_QUERY, self._answer)
+        reports.answer(STORED_QUERY, self._answer_stored)
 
     # Called by the cluster
 
     async def open(self) -> None:
         """Load the events of the previous start."""
+        self._file.keeps_copy = bool(self._cluster.config.event_retention)
         await self._file.load(self._take_line)
         self.table.merge(self._restored)
         if self._restored and not self._cluster.config.event_retention:
@@ -166,6 +174,8 @@ class Keeper:
         """Act on what another member's push/pull said."""
         if self._doubt is not None:
             self._doubt.note(summary)
+            if summary.digest == self.table.digest:
+                self._file.end_loss()  # we have shared nothing yet, so the damage cost no entry
             if self._doubt.is_vouched_for:
                 self._end_doubt(self._doubt)
             else:
@@ -224,9 +234,40 @@ class Keeper:
             await self._change(tombstone(event, max(self._cluster.event_time, previous + 1)))
         return event
 
+    async def confirm_stored(self, name: str, selector: EventSelector) -> str:
+        """Look for a disk that has the result of `retain` or `forget`.
+
+        Return an empty string if there is one. Otherwise log a warning, and say why ours lacks it.
+        """
+        entry = self.table.entry((name, selector))
+        if entry is None or self._has_stored(entry):
+            return ""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(MAX_WAIT):
+                if await self._spreading().find_disk(self._capable(), _checksum_bytes(entry)):
+                    return ""
+                await self._file.written()  # a concurrent change may have replaced the caller's
+        if self._has_stored(entry):
+            return ""
+        cause = self._why_unstored()
+        text = "no disk is known to have the change of a retained event name=%s cause=%s"
+        log.warning(text, Value(name), Value(cause))
+        return cause
+
+    def _has_stored(self, entry: RetainedEvent) -> bool:
+        return _Line(event=entry) in self._file.stored
+
+    def _why_unstored(self) -> str:
+        if error := self._file.error:
+            return f"this member cannot write its file ({error.strerror or error})"
+        if self._has_file and self._cluster.config.event_retention:
+            return "this member's disk is slow"
+        return "this member keeps events in memory only"
+
     async def _change(self, entry: RetainedEvent) -> None:
         """Merge an entry of our own. The caller may end the process next, so wait for its copies."""
         self._merge(self._home.pool or self._new_pool_id(), [entry])
+        self._file.end_loss()  # the user has acted
         with suppress(TimeoutError):
             async with asyncio.timeout(MAX_WAIT):
                 await self._file.written()
@@ -272,6 +313,10 @@ class Keeper:
             return False
         differing = self._cluster.member(self._differing)  # the fetch may have given up
         return differing is None or differing.status is not MemberStatus.ALIVE
+
+    def loss(self) -> str:
+        """Say why stored events may be missing, until the pool supplies some or the user acts."""
+        return self._file.loss()
 
     def newest(self, name: str, services: Iterable[Service]) -> RetainedEvent | None:
         """Return the newest event of a name that selects this member."""
@@ -336,6 +381,11 @@ class Keeper:
             self._stats[f"messages_refused_{error.layer}"] += 1
             return None
 
+    async def _answer_stored(self, query: QueryReceived) -> bytes:
+        await self._file.written()
+        stored = (_checksum_bytes(line.event) for line in self._file.stored if line.event)
+        return query.payload if query.payload in stored else b""
+
     def _respond(self, sender: str, theirs: Comparison) -> Comparison:
         if self._doubt is not None:
             self.see(Summary(sender, theirs.pool, theirs.digest))
@@ -343,6 +393,8 @@ class Keeper:
             return self._opening()
         if theirs.digest:
             self._merge(theirs.pool, theirs.entries)
+        if theirs.entries:  # equal digests prove nothing: a newcomer has only what we gave it
+            self._file.end_loss()
         if theirs.digest == self.table.digest:
             return self._opening()
         entries = () if theirs.known is None else self.table.missing_from(set(theirs.known))

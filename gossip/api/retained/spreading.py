@@ -13,7 +13,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 from gossip.errors import AskUnsupportedError, GossipError, NoHandlerError
-from gossip.wire.retained import RETAINED_QUERY, Comparison, decode_comparison
+from gossip.wire.retained import RETAINED_QUERY, STORED_QUERY, Comparison, decode_comparison
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
@@ -30,6 +30,8 @@ MAX_PASSED_OVER = 16
 """Members of earlier releases that are tried in the search for each successor."""
 MAX_FAILED = 2
 """The same for members that do not answer, since each costs a timeout."""
+MAX_DISKS = 8
+"""Members that are asked whether they have stored a change, if this one has not."""
 
 
 class Spreading:
@@ -67,6 +69,27 @@ class Spreading:
         """Return a member's entries without giving it ours. Raise `GossipError`."""
         request = Comparison(0, 0, known=()).encode()
         return decode_comparison(await self._reports.call(member, RETAINED_QUERY, request)).entries
+
+    async def find_disk(self, others: list[str], checksum: bytes) -> bool:
+        """Return True as soon as one of some random members has an entry on its disk."""
+        chosen = self._dice.sample(others, min(MAX_DISKS, len(others)))
+        questions = [asyncio.create_task(self._has_stored(name, checksum)) for name in chosen]
+        try:
+            for answer in asyncio.as_completed(questions):
+                if await answer:
+                    return True
+            return False
+        finally:
+            for question in questions:
+                question.cancel()
+
+    async def _has_stored(self, member: str, checksum: bytes) -> bool:
+        if not await self.compare_with(member):  # the entry may not have reached it yet
+            return False
+        try:
+            return await self._reports.call(member, STORED_QUERY, checksum) == checksum
+        except GossipError:
+            return False
 
     async def _compare_with_first(self, candidates: Iterator[str]) -> None:
         failed = 0

@@ -66,6 +66,10 @@ class Table:
         entry = self._entries.get(key)
         return None if entry is None or entry.forgotten else entry
 
+    def entry(self, key: Key) -> RetainedEvent | None:
+        """Return the event of a name and selector, or its tombstone."""
+        return self._entries.get(key)
+
     def checksums(self) -> tuple[int, ...]:
         """Return a number for each entry."""
         return tuple(self._checksums.values())

@@ -32,9 +32,7 @@ WAIT = "10s"
 INCOMPLETE = 2
 """The exit status if the event was fired, but not everything that was asked for is confirmed."""
 RETAINED = "Retained: new machines will get this event."
-NOT_RETAINED = (
-    "Not retained: a newer event is, or this ID was forgotten or used for another payload."
-)
+NOT_RETAINED = "Not retained: a newer event is, or this ID was forgotten or used for another event."
 TOO_OLD_FOR_TAGS = "nothing was fired: only a gossip-agent from 0.4.0 on selects members by tag"
 TOO_OLD_FOR_EXACT = (
     "nothing was fired: -where and -member need gossip-agent 0.5.0, "
@@ -116,11 +114,11 @@ def _note_retention(context: Context, query: dict[str, object], event: dict[str,
     """Say what new machines will get. Return False if the event should be retained, and is not."""
     is_good = True
     for datacenter, result in (event.get("Datacenters") or {"": event}).items():
-        note = result.get("Warning", "")
+        notes = [result.get("Warning", "")]
         if "retain" in query and not result.get("Error"):
             is_good &= bool(result.get("Retained"))
-            note = RETAINED if result.get("Retained") else NOT_RETAINED
-        if note:
+            notes.insert(0, RETAINED if result.get("Retained") else NOT_RETAINED)
+        for note in filter(None, notes):
             context.note(printable(f"{datacenter}: {note}" if datacenter else note))
     return is_good
 

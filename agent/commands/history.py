@@ -46,7 +46,7 @@ def run(context: Context) -> int:
         lines += map(_rollout_line, found.get("Rollouts", ()))  # from release 0.5.0 on
         for mark in found.get("Events", ()):
             for token in mark.get("Tokens", ()) if "member" not in query else ():
-                text = f"{mark['Name']}: fired with the token {token} in this minute"
+                text = f"{mark['Name']}: fired or changed with the token {token} in this minute"
                 lines.append((mark["Time"], "-", "event", text))
         lines.sort(key=lambda line: str(line[0]))
         rows = [*begins, *((local_moment(start), *rest) for start, *rest in lines)]

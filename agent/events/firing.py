@@ -11,17 +11,18 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, Self
 
 from agent.events.absence import in_pool_since
 from agent.events.answers import NOT_JOINED, UNKNOWN_MEMBER, repeat_fields
 from agent.events.recent import new_event
 from agent.events.rendering import render_event
-from agent.events.retained import unretained_warning
+from agent.events.retained import retain, unretained_warning
 from agent.events.selection import select
 from agent.events.sending import Fired, Refusal, RefusedError
 from agent.overload import BusyError
+from gossip.api.retained.table import as_fired
 from gossip.errors import GossipError, LimitError
 from gossip.serf.event_log.receipts import Receipts
 from gossip.serf.event_log.verdict import reason_at
@@ -138,7 +139,7 @@ class Firing:
     Attributes:
         is_joining: the agent has not reached its pool, so its Lamport clock may be behind.
         may_read: whether the client may see the member of this name.
-        on_fired: called with the ID of an event that was sent.
+        record: notes what the client has done, given that text and the event's ID.
         on_unlisted: called with the name of an event whose selection leaves this agent out.
     """
 
@@ -147,7 +148,7 @@ class Firing:
     rollouts: RolloutRecords
     is_joining: bool
     may_read: Callable[[str], bool]
-    on_fired: Callable[[str], None]
+    record: Callable[[str, str], None]
     on_unlisted: Callable[[str], None]
 
     async def fire(self, request: Request) -> Outcome:
@@ -202,7 +203,7 @@ class Firing:
                 **(request.filters | {"node": node}),
             )
         if not fired.repeat:
-            self.on_fired(fired.event.id)
+            self.record("event fired", fired.event.id)
             if selection and self.cluster.config.name not in selection.names:
                 self.on_unlisted(request.name)  # the operator reads this agent's history
         return fired
@@ -225,18 +226,73 @@ class Firing:
             raise RefusedError(Refusal.TOO_EARLY, f"{NOT_JOINED}; nothing was fired")
         keeper = self.cluster.keeper
         await keeper.up_to_date()
+        if outcome := self._unlogged_repeat(request):
+            return outcome
         with ExitStack() as room:
             try:
                 room.enter_context(keeper.room_for(request.name, request.payload, selector))
             except LimitError as error:
                 raise RefusedError(Refusal.IMPOSSIBLE, f"{error}; nothing was fired") from None
             fired = await self._send(request, selection)
-            event = RetainedEvent(
-                request.name, request.payload, fired.event.id, fired.ltime, selector
-            )
-            is_same = fired.event.payload == request.payload
-            notes = _repeat_notes(fired) | {"Retained": is_same and await keeper.retain(event)}
+            notes = _repeat_notes(fired)
+            if fired.repeat:
+                notes["Differs"] = self._differences(request, fired, selection)
+            if notes.get("Differs"):
+                notes["Retained"] = False
+            else:
+                event = RetainedEvent(
+                    request.name, request.payload, fired.event.id, fired.ltime, selector
+                )
+                notes |= await retain(keeper, event)
+                if fired.repeat:  # "not retained" may mean that it was, and was replaced at once
+                    self.record(
+                        "event retained" if notes["Retained"] else "event repeated", event.id
+                    )
         return Outcome(fired, notes, selection, self.is_joining)
+
+    def _retained_with_id(self, request: Request) -> RetainedEvent | None:
+        """Return the entry with the request's name and ID. Prefer one with its selector too."""
+        key = request.name, request.options.ident
+        entries = (one for one in self.cluster.keeper.table.entries() if (one.name, one.id) == key)
+        return max(entries, key=lambda one: one.selector == request.retain_for, default=None)
+
+    def _unlogged_repeat(self, request: Request) -> Outcome | None:
+        """Answer a repeat that differs from a retained event which the log no longer has."""
+        held = self._retained_with_id(request)
+        if not held or held.forgotten or held.is_rollout or self.sender.logged(held.name, held.id):
+            return None
+        differs = []
+        if held.payload != request.payload:
+            differs.append("Payload")
+        if held.selector != request.retain_for:
+            differs.append("Selector")
+        if not differs:
+            return None
+        fired = Fired(replace(as_fired(held), ltime=0), series=None, seq=None)
+        notes = {"AlreadyFired": True, "Differs": differs, "Retained": False}
+        return Outcome(fired, notes, None, self.is_joining)
+
+    def _differences(
+        self, request: Request, fired: Fired, selection: Selection | None
+    ) -> list[str]:
+        """Return how a repeat that wants to retain differs from the first request.
+
+        A selection's node filter cannot decide that. It changes when a member joins, and two
+        selectors that name the same members today may select different machines tomorrow.
+        """
+        differs: list[str] = _repeat_notes(fired)["Differs"]
+        tags = fired.event.tag_selector
+        if held := self._retained_with_id(request):
+            if held.selector == request.retain_for:
+                return [key for key in differs if key == "Payload"]
+            return differs or ["Selector"]
+        if tags != request.tag_selector:
+            return differs or ["Selector"]
+        if tags and not tags.is_narrowed:  # the tags alone made the node filter
+            return [key for key in differs if key != "NodeFilter"]
+        if selection and selection.filters[1:] != [one.event.node_filter for one in fired.parts]:
+            return differs or ["NodeFilter"]
+        return differs
 
     # Receipts
 
@@ -282,7 +338,11 @@ class Firing:
 def _repeat_notes(fired: Fired) -> dict[str, Any]:
     if not fired.repeat:
         return {}
-    return repeat_fields(render_event(fired.event), render_event(fired.repeat))
+    notes = repeat_fields(render_event(fired.event), render_event(fired.repeat))
+    tags = fired.event.tag_selector  # an event of 0.5.0 has none, whatever it was fired with
+    if tags and tags != fired.repeat.tag_selector:
+        notes["Differs"].append("Selector")
+    return notes
 
 
 class JointCollection:

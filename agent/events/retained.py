@@ -1,21 +1,50 @@
-"""Retained events as the HTTP API and the commands show them."""
+"""Retains events for the HTTP API, and words what its answers say about them."""
 
 from __future__ import annotations
 
 import shlex
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from gossip.api.retained.keeper import Keeper
     from gossip.wire.retained import EventSelector, RetainedEvent
 
-__all__ = ["flags_of", "unretained_warning"]
+__all__ = ["flags_of", "retain", "storage_warning", "unretained_warning"]
 
 MAX_SHOWN = 3
 """Events that one warning names."""
 MAX_PAYLOAD = 40
 """Bytes of each payload that it shows."""
+
+
+async def retain(keeper: Keeper, event: RetainedEvent) -> dict[str, Any]:
+    """Retain a fired event. Return the answer's ``Retained``, and ``Warning`` if there is one."""
+    if not await keeper.retain(event):
+        return {"Retained": False}
+    warnings = await storage_warning(keeper, event), _payload_warning(event)
+    if warning := " ".join(filter(None, warnings)):
+        return {"Retained": True, "Warning": warning}
+    return {"Retained": True}
+
+
+async def storage_warning(keeper: Keeper, event: RetainedEvent) -> str:
+    """Return a warning unless some disk knows that this event was retained, or forgotten."""
+    if cause := await keeper.confirm_stored(event.name, event.selector):
+        return f"No disk is known to have this change, so a restart may undo it: {cause}."
+    return ""
+
+
+def _payload_warning(event: RetainedEvent) -> str:
+    """In MQTT an empty payload clears the topic, so users expect that here."""
+    if event.payload:
+        return ""
+    arguments = f"{flags_of(event.selector)} {shlex.quote(event.name)}".lstrip()
+    return (
+        "The payload is empty, so handlers run with empty input. "
+        f"To remove the retained event, use: gossip event -forget {arguments}"
+    )
 
 
 def flags_of(selector: EventSelector) -> str:

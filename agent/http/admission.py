@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from agent.http.endpoint import Call, Route
     from agent.http.guard import Caller
 
-__all__ = ["NOT_FORWARDED", "admit", "record_firing"]
+__all__ = ["NOT_FORWARDED", "admit", "record_firing", "record_token"]
 
 log = logging.getLogger(__name__)
 
@@ -70,9 +70,13 @@ async def _read_body(lease: Lease, read: Callable[[int], Awaitable[bytes]], limi
 
 def record_firing(call: Call, ident: str, step: str = "") -> None:
     """Name the token that has fired the event in the path, in the log and the history."""
+    record_token(call, f"rollout step taken step={step}" if step else "event fired", ident)
+
+
+def record_token(call: Call, what: str, ident: str) -> None:
+    """Like `record_firing`, for any action on that event. `what` begins the line in the log."""
     if call.own_token is None:
         return
     name = call.own_token.definition.name
-    what = f"rollout step taken step={step}" if step else "event fired"
     log.info("%s name=%s id=%s token_name=%s", what, Value(call.rest), ident, name)
     call.monitor.incidents.ledger.mark(call.rest, token=name)

@@ -38,6 +38,7 @@ _PARTS = {
     "NodeFilter": "node filter",
     "ServiceFilter": "service filter",
     "TagFilter": "tag filter",
+    "Selector": "selector",
 }
 _PROGRESS = '{"Progress":'
 

@@ -62,6 +62,8 @@ def forget(context: Context, name: str, args: list[str], query: dict[str, object
         context.print_json(event)
     else:
         context.print(printable(f"Forgotten: {name} {payload_text(event.get('Payload'))}".rstrip()))
+    if warning := event.get("Warning"):
+        context.note(printable(warning))
     return 0
 
 

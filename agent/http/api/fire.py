@@ -15,7 +15,7 @@ from agent.events.rendering import render_event, render_receipt
 from agent.events.selectors import FILTERS, MEMBER_SELECTORS
 from agent.events.sending import Refusal, RefusedError
 from agent.http.access import in_path, may_read, writes
-from agent.http.admission import record_firing
+from agent.http.admission import record_token
 from agent.http.answers import to_json
 from agent.http.api.fire_options import (
     event_selector,
@@ -113,7 +113,7 @@ async def _fire_here(call: Call, options: FireOptions) -> Outcome:
         rollouts=agent.rollouts,
         is_joining=agent.seeds.is_joining,
         may_read=partial(may_read, call),
-        on_fired=partial(record_firing, call),
+        record=partial(record_token, call),
         on_unlisted=agent.events.on_event,
     )
     with firing.sender.large_slot() if options.large else nullcontext():  # before the body is read

@@ -99,7 +99,7 @@ def _result_of(answer: Answer, asked: dict[str, Any]) -> dict[str, Any]:
     except (ValueError, TypeError, KeyError, AttributeError):
         return _result("the answer is not an event")
     result |= {key: fired[key] for key in ("Retained", "Warning") if key in fired}
-    if "Selection" in fired:  # its node filter is made from ours, so only it can compare them
+    if "Selection" in fired or "Retained" in fired:  # only it can compare the selectors
         return result | {key: fired[key] for key in _SELECTED if key in fired}
     return result | repeat_fields(fired, asked) if fired.get("AlreadyFired") else result
 

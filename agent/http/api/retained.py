@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from base64 import b64encode
 from typing import TYPE_CHECKING, Any
 
 from agent.events.answers import NOT_JOINED
-from agent.events.retained import flags_of
+from agent.events.retained import flags_of, storage_warning
 from agent.events.selectors import FILTERS, MEMBER_SELECTORS
 from agent.http.access import in_path, lists, writes
+from agent.http.admission import record_token
 from agent.http.api.event import moment
 from agent.http.api.fire_options import event_selector, read_selection
 from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
@@ -26,6 +28,7 @@ log = logging.getLogger(__name__)
 JOIN_WAIT = 3.0
 """Seconds that a request waits for the agent's first join."""
 NOT_FETCHED = "the agent has yet to fetch the pool's retained events"
+MAY_HAVE_LOST = "the agent may have lost retained events"
 
 
 def routes() -> tuple[Route, ...]:
@@ -52,6 +55,8 @@ def routes() -> tuple[Route, ...]:
 async def retained(call: Call) -> Reply:
     """List the [retained events](retained-events.md), or with ``?name=`` those of one name."""
     reason = await doubt_about_pool(call)
+    if not reason and call.agent.cluster.keeper.loss():
+        reason = MAY_HAVE_LOST
     events = call.agent.cluster.keeper.table.events(call.get("name") or None)
     shown = [render_retained(one) for one in events if call.shows is None or call.shows(one)]
     warnings = dropped_warnings(call, call.get("name"))
@@ -63,6 +68,10 @@ async def forget(call: Call) -> Reply:
     read_selection(call)
     if reason := await doubt_about_pool(call):
         raise HttpError(503, reason)
+    return await asyncio.shield(_forget(call))  # its token is named even if the client hangs up
+
+
+async def _forget(call: Call) -> Reply:
     keeper = call.agent.cluster.keeper
     event = await keeper.forget(call.rest, event_selector(call))
     if event is None:
@@ -70,9 +79,12 @@ async def forget(call: Call) -> Reply:
         if others := [flags_of(one.selector) or "none" for one in keeper.table.events(call.rest)]:
             text += f". The selectors of this name are: {'; '.join(others)}"
         raise HttpError(404, text)
-    token = f" token_name={call.own_token.definition.name}" if call.own_token else ""
-    log.info("retained event forgotten name=%s id=%s%s", Value(event.name), event.id, token)
-    return Reply(render_retained(event))
+    if call.own_token:
+        record_token(call, "retained event forgotten", event.id)
+    else:
+        log.info("retained event forgotten name=%s id=%s", Value(event.name), event.id)
+    warning = await storage_warning(keeper, event)
+    return Reply(render_retained(event) | ({"Warning": warning} if warning else {}))
 
 
 async def doubt_about_pool(call: Call) -> str:
@@ -83,7 +95,7 @@ async def doubt_about_pool(call: Call) -> str:
 
 
 def dropped_warnings(call: Call, only: str) -> dict[str, list[str]]:
-    """Return the field that names what this agent has dropped, until that name is retained again."""
+    """Return the field that names what this agent has dropped or lost, until it is retained again."""
     keeper = call.agent.cluster.keeper
     warnings = [
         f'This agent has dropped the retained event "{name}": {reason}.'
@@ -91,6 +103,8 @@ def dropped_warnings(call: Call, only: str) -> dict[str, list[str]]:
         if only in {"", name} and not keeper.table.events(name)
         if call.rights is None or call.rights.reads("event", name)
     ]
+    if loss := keeper.loss():
+        warnings.append(f"This agent may have lost retained events: {loss}. Retain them again.")
     return {"Warnings": warnings} if warnings else {}
 
 

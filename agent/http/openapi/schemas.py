@@ -127,7 +127,8 @@ SCHEMAS: dict[str, Schema] = {
             "Rollout": BOOLEAN,
             "Origin": TEXT,
             "FiredAt": _TIME,
-        }
+        },
+        Warning=TEXT | {"description": "After forgetting, if no disk is known to have the change."},
     ),
     "LastRun": _object(
         {

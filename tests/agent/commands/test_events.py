@@ -354,6 +354,16 @@ def test_receipts_are_counted_and_decide_the_exit_status(fake, gossip, *, flags,
     assert gossip("event", *flags, "x")[:2] == (code, out)
 
 
+@pytest.mark.parametrize(("flag", "route"), [("-retain", "fire"), ("-forget", "retained")])
+def test_a_warning_about_retention_is_shown_and_keeps_the_status(fake, gossip, flag, route):
+    answer = event(1) | {"Retained": True, "Warning": "No disk has it."}
+    fake.answer(f"/v1/event/{route}/x", Answer(200, json.dumps(answer).encode()))
+
+    code, _, err = gossip("event", flag, "x")
+
+    assert (code, err.splitlines()[-1:]) == (0, ["No disk has it."])
+
+
 def test_a_known_id_says_that_nothing_was_fired(fake, gossip):
     known = event(1) | {"AlreadyFired": True, "Differs": ["Payload"]}
     fake.answer("/v1/event/fire/x", Answer(200, json.dumps(known).encode()))

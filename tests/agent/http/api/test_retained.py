@@ -1,0 +1,203 @@
+"""What the answers about retained events admit: used IDs, failing disks and damaged files."""
+
+import errno
+import logging
+
+import pytest
+
+from agent.events.sending import EventSender
+from gossip.api.retained import keeper
+from gossip.system import record_file
+from tests.agent.acl.test_own_tokens import CI, STRONG, TOKENS
+from tests.agent.http.api.test_fire import ID, fire
+from tests.support.agents import eventually, running
+
+FORGET = "/v1/event/retained/deploy"
+
+
+@pytest.fixture(autouse=True)
+def no_waits(monkeypatch):
+    monkeypatch.setattr(keeper, "SETTLE", 0)
+    monkeypatch.setattr(keeper, "HEARING", 0)
+
+
+async def listed(agent):
+    return (await agent.get("/v1/event/retained")).json
+
+
+async def join(newcomer, agent):
+    await newcomer.agent.join(agent.gossip)
+    await eventually(lambda: len(agent.agent.cluster.members()) == 2)
+
+
+# Used IDs
+
+
+@pytest.mark.parametrize(
+    ("first", "repeat"),
+    [
+        ("retain&member=one", ""),
+        ("retain&member=one", "where=dc=dc1"),
+        ("retain&member=one", "member=one&member=later"),
+        ("retain&where=app=web", "where=app=db"),
+        ("retain&service=web", "service=db"),
+        ("member=one", ""),
+        ("member=one", "where=dc=dc1"),
+        ("where=app=web", "where=app=db"),
+    ],
+)
+async def test_a_repeat_with_other_selectors_changes_nothing(one, first, repeat):
+    await fire(one, f"deploy?id={ID}&{first}", b"v1")
+    before = await listed(one)
+    answer = await fire(one, f"deploy?id={ID}&retain&{repeat}", b"v1")
+    assert (answer["Retained"], bool(answer["Differs"])) == (False, True)
+    assert await listed(one) == before
+
+
+async def test_a_plain_repeat_with_other_tags_says_so(one):
+    await fire(one, f"deploy?id={ID}&where=app=web")
+    assert (await fire(one, f"deploy?id={ID}&where=app=db"))["Differs"] == ["Selector"]
+
+
+@pytest.mark.parametrize(
+    ("repeat", "payload", "differs"), [("", b"v1", "Selector"), ("member=one", b"v2", "Payload")]
+)
+async def test_a_retained_id_is_known_after_the_log_has_lost_it(
+    one, monkeypatch, repeat, payload, differs
+):
+    await fire(one, f"deploy?id={ID}&retain&member=one", b"v1")
+    before = await listed(one), one.agent.cluster.event_time
+    monkeypatch.setattr(EventSender, "logged", lambda *_: None)
+    answer = await fire(one, f"deploy?id={ID}&retain&receipts&{repeat}", payload)
+    assert (answer["Retained"], answer["Differs"]) == (False, [differs])
+    assert (await listed(one), one.agent.cluster.event_time) == before
+
+
+@pytest.mark.parametrize("first", ["retain", ""])
+async def test_an_identical_retry_is_retained_although_a_member_has_joined(one, first):
+    await fire(one, f"deploy?id={ID}&where=dc=dc1&{first}", b"v1")
+    async with running("two") as two:
+        await join(two, one)
+        retry = await fire(one, f"deploy?id={ID}&where=dc=dc1&retain", b"v1")
+    assert (retry["Retained"], retry["Differs"]) == (True, [])
+
+
+async def test_tokens_that_retain_by_a_repeat_or_forget_are_named(caplog):
+    caplog.set_level(logging.INFO)
+    async with running(http_tokens=TOKENS) as one:
+        await one.monitor.incidents.start()
+        await fire(one, f"deploy?id={ID}", b"v1")
+        await fire(one, f"deploy?id={ID}&retain&token={CI.secret}", b"v1")
+        await one.ask("DELETE", f"{FORGET}?token={STRONG.secret}")
+        marks = (await one.get("/v1/agent/history")).json["Events"]
+    assert {token for mark in marks for token in mark.get("Tokens", ())} == {"ci", "strong"}
+    assert f"event retained name=deploy id={ID} token_name=ci" in caplog.text
+    assert f"event forgotten name=deploy id={ID} token_name=strong" in caplog.text
+
+
+# Disks
+
+
+def fill_disk(monkeypatch, folder):
+    write = record_file.write_private
+
+    def write_elsewhere(path, data):
+        if path.is_relative_to(folder):
+            raise OSError(errno.ENOSPC, "No space left on device")
+        write(path, data)
+
+    monkeypatch.setattr(record_file, "write_private", write_elsewhere)
+
+
+async def test_a_change_that_no_disk_has_gets_a_warning(tmp_path, monkeypatch):
+    async with running(data_dir=str(tmp_path)) as one:
+        assert "Warning" not in await fire(one, "deploy?retain", b"v1")
+        fill_disk(monkeypatch, tmp_path)
+        for _ in range(2):
+            answer = await fire(one, f"deploy?retain&id={ID}", b"v2")
+            assert answer["Retained"]
+            assert "No space left" in answer["Warning"]
+        assert "No space left" in (await one.ask("DELETE", FORGET)).json["Warning"]
+
+
+async def test_the_disk_of_another_member_counts_if_it_works(tmp_path, monkeypatch):
+    async with running() as one, running("two", data_dir=str(tmp_path)) as two:
+        await join(two, one)
+        assert "Warning" not in await fire(one, "deploy?retain", b"v1")
+        assert "Warning" not in (await one.ask("DELETE", FORGET)).json
+        fill_disk(monkeypatch, tmp_path)
+        assert "No disk" in (await fire(one, "deploy?retain", b"v2"))["Warning"]
+
+
+async def test_the_library_logs_that_no_disk_has_the_change(caplog):
+    async with running() as one:
+        await one.agent.cluster.fire("deploy", b"v1", retain=True)
+        assert await one.agent.cluster.forget("deploy")
+    assert caplog.text.count("no disk is known") == 2
+
+
+async def test_an_empty_payload_is_retained_with_a_warning(one):
+    answer = await fire(one, "deploy?retain&where=app=web")
+    assert answer["Retained"]
+    assert "gossip event -forget -where=app=web deploy" in answer["Warning"]
+
+
+# Damage
+
+DAMAGE = {
+    "emptied": lambda _data: b"",
+    "garbled": lambda data: data.replace(b"deploy", b"dep1oy"),
+    "cut in a line": lambda data: data[:-9],
+    "cut after a line": lambda data: b"".join(data.splitlines(keepends=True)[:-1]),
+}
+
+
+async def damaged_file(folder, damage, peer=None):
+    async with running("a", data_dir=str(folder)) as agent:
+        if peer:
+            await join(agent, peer)
+        await fire(agent, "other?retain", b"v1")
+        await fire(agent, "deploy?retain", b"v1")
+        if peer:
+            await agent.agent.cluster.leave()  # it returns at another port
+    path = folder / "events" / "log.retained"
+    path.write_bytes(DAMAGE[damage](path.read_bytes()))
+    return path
+
+
+@pytest.mark.parametrize("damage", DAMAGE)
+async def test_a_damaged_file_is_set_aside_and_reported_until_the_user_acts(tmp_path, damage):
+    path = await damaged_file(tmp_path, damage)
+    content = path.read_bytes()
+    for _ in range(2):
+        async with running("a", data_dir=str(tmp_path)) as agent:
+            assert not (await listed(agent))["Complete"]
+            for route in ("retained", "receipts/deploy"):
+                (warning,) = (await agent.get(f"/v1/event/{route}")).json["Warnings"]
+                assert "log.retained.damaged" in warning
+    async with running("a", data_dir=str(tmp_path)) as agent:
+        await fire(agent, "deploy?retain", b"v1")
+    async with running("a", data_dir=str(tmp_path)) as agent:
+        assert (await listed(agent))["Complete"]
+    assert path.with_name("log.retained.damaged").read_bytes() == content
+
+
+@pytest.mark.parametrize("damage", ["emptied", "garbled"])
+async def test_the_pool_supplies_what_a_damaged_file_has_lost(one, tmp_path, damage):
+    await damaged_file(tmp_path, damage, peer=one)
+    async with running("a", data_dir=str(tmp_path)) as agent:
+        await join(agent, one)
+        await eventually(lambda: agent.agent.cluster.keeper.table.events("deploy"))
+        assert "Warnings" not in await listed(agent)
+
+
+async def test_a_new_machine_does_not_end_the_warning_but_deleting_the_copy_does(tmp_path):
+    path = await damaged_file(tmp_path, "garbled")
+    async with running("a", data_dir=str(tmp_path)) as agent, running("new") as new:
+        await join(new, agent)
+        await eventually(new.agent.cluster.keeper.table.events)
+        assert "Warnings" in await listed(agent)
+        await eventually(lambda: b"dep1oy" not in path.read_bytes())
+        path.with_name("log.retained.damaged").unlink()
+        await eventually(lambda: not agent.agent.cluster.keeper.loss())
+        assert (await listed(agent))["Complete"]

@@ -99,10 +99,12 @@ async def test_a_token_sees_the_verdict_but_only_its_own_members_and_names(page)
 async def test_an_answer_of_a_thousand_members_is_capped_and_moves_nothing(page, theme, width):
     axe = require_npm_package("axe-core") / "axe.min.js"
     run = {"State": "handled", "ID": ROLLOUT, "LTime": 99, "Payload": "djI=", "At": ago(90_000)}
+    run["Right"] = True
     members = {f"web-{number}": run for number in range(1000)}
     members |= {f"web-{age}": run | {"ID": f"id-{age}", "LTime": age} for age in range(20)}
     members["web-0"] |= {"State": "failed", "Exit": -9, "Stderr": "W" * 100, "Payload": "V1dX" * 40}
-    members["web-20"] = {"State": "left", "Remark": "it left after its turn"}
+    members["web-0"]["Right"] = False
+    members["web-20"] = {"State": "left", "Right": False, "Remark": "it left after its turn"}
     unfinished = {"ID": ROLLOUT, "Payload": None}
     answer = {"Complete": False, "Reason": "bad", "Members": members, "Unfinished": unfinished}
     requests = asyncio.Queue()
@@ -134,3 +136,34 @@ async def test_an_answer_of_a_thousand_members_is_capped_and_moves_nothing(page,
         await activate(page, "#runs-result > button")
         await counts(page, "#runs .group li", 1000)
         await counts(page, f"{CARDS}:focus", 1)
+
+
+async def test_retained_events_warnings_and_problems_are_shown_as_the_agent_gives_them(page):
+    run = {"State": "handled", "ID": ROLLOUT, "LTime": 9, "Payload": "djI=", "At": ago(60)}
+    answer = {
+        "Complete": False,
+        "Reason": "bad",
+        "Members": {
+            "web-1": run | {"Right": True},
+            "web-2": run | {"Right": False, "Problem": "it lacks <b>v3</b>"},
+            "web-3": run | {"Right": False, "State": "unhealthy"},
+            "web-4": {"Right": False, "State": "missing"},
+        },
+        "Unfinished": {"ID": ROLLOUT, "Payload": "djM=", "Flags": "-batch=2", "Reason": "too slow"},
+        "Retained": [{"Payload": "djE=", "Flags": ""}, {"Payload": "djI=", "Flags": "-where=a=b"}],
+        "Warnings": ["A file was damaged."],
+    }
+    async with staged(2) as pool:
+        pool.mark("deploy", 900)
+        await page.route("**/event/receipts/*", lambda route: route.fulfill(json=answer))
+        await page.goto(pool.url)
+        await shows(page, "#runs-gist", "1 unhealthy, 1 missing, 1 handled with a problem.")
+        await activate(page, "#runs summary")
+        for text in (
+            f"It stopped: too slow. Its ID is {ROLLOUT}, and its options are -batch=2",
+            "Warning. A file was damaged.",
+            "Retained for all members: v1",
+            "Retained for -where=a=b: v2",
+        ):
+            await shows(page, "#runs-result", text)
+        await shows(page, "#runs .group", ["web-3", "web-2It lacks <b>v3</b>.", "web-1", "web-4"])

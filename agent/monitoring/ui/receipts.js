@@ -10,6 +10,8 @@ const FIRST_SHOWN = 50; // members per state, until the reader asks for all
 
 const STATES = { // the worst first: [tone, explanation]
   failed: ["failed", "A handler failed or was interrupted."],
+  unhealthy: ["failed", "Ran the event, but failed the health check of its rollout."], // only among the last runs
+  missing: ["failed", "Has not run an event that selects it."], // likewise
   missed: ["failed", "Never got the event, and can no longer fetch it."],
   down: ["failed", "Listed as failed, so it could not be asked."],
   left: ["failed", "Left before it confirmed the event."],
@@ -27,20 +29,21 @@ const STATES = { // the worst first: [tone, explanation]
   away: ["left", "Has left, so it could not be asked."],
 };
 export const isBad = (name) => ["failed", "suspect"].includes(STATES[name][0]);
-const counted = (name, count) => status(STATES[name][0], `${number(count)} ${name}`);
+const counted = (name, count, tone = STATES[name][0]) => status(tone, `${number(count)} ${name}`);
 
 const BAD_STATE = "the event failed or is unconfirmed at some members"; // a `Reason` of the agent
 const LARGE = "Large event: it is not in the list of events, and unsupported members do not get it.";
 const JOINING = " This agent has not joined its pool yet.";
 const waiting = new Set(); // the AbortControllers of open requests, oldest first
 
-function member([name, { State, Exit, Stderr, Remark, Newer }]) {
+function member([name, { State, Exit, Stderr, Remark, Newer, Problem }]) {
   const ending = Exit > 0 ? `exit ${Exit}` : Exit < 0 ? `signal ${-Exit}` : "no exit status";
   const label = view.wan ? bdi(short(name)) : memberButton(name); // receipts are from the LAN
   const lines = Stderr?.replaceAll("\t", "    ").split("\n").map((line) => html("div", {}, line || " "));
   const output = lines && html("div", { class: "output" }, lines);
   const remark = State === "failed" ? ending : Remark || (Newer && `by ${Newer}`);
-  return html("li", {}, label, remark && muted(` ${remark}`), output);
+  const problem = Problem && Problem !== remark && html("div", { class: "problem" }, sentence(Problem));
+  return html("li", {}, label, remark && muted(` ${remark}`), output, problem);
 }
 
 /** Group [name, receipt] pairs into [state, pairs], the worst state first. */
@@ -49,8 +52,8 @@ export function byState(members) {
   return Object.keys(STATES).filter((name) => groups.has(name)).map((name) => [name, groups.get(name)]);
 }
 
-/** The members in one state. A `note` replaces the state's explanation. */
-export function group(name, members, note) {
+/** The members in one state. A `note` replaces the state's explanation, and a `tone` its color. */
+export function group(name, members, note, tone) {
   members.sort(([a], [b]) => compare(a, b));
   const names = html("ul", {}, members.slice(0, FIRST_SHOWN).map(member));
   const more = html("button", {}, `Show all ${number(members.length)}`);
@@ -59,7 +62,7 @@ export function group(name, members, note) {
     names.children[FIRST_SHOWN].querySelector("button")?.focus();
     more.remove();
   };
-  const title = html("p", {}, counted(name, members.length), " ", muted(note || STATES[name][1]));
+  const title = html("p", {}, counted(name, members.length, tone), " ", muted(note || STATES[name][1]));
   return html("div", { class: "group" }, title, names, members.length > FIRST_SHOWN && more);
 }
 

@@ -2,6 +2,7 @@
 //
 // A request makes the agent ask every member over TCP, so the page sends only the first one unasked.
 // The summary and the result have fixed heights, so that an answer moves nothing.
+// The agent judges: `Complete` and each member's `Right` are only shown here.
 
 import { request } from "./api.js";
 import { $, bdi, fill, html, list, muted, status, wordsIn } from "./dom.js";
@@ -24,7 +25,8 @@ let asked = null; // the latest request: {name, tags, at, controller, gist}
 let drawn = []; // what the summary and the suggestions were last drawn from
 
 const version = (event) => short(payload(event).trim(), PAYLOAD_LIMIT);
-const hasBad = (members) => members.some(([, { State }]) => isBad(State));
+const isWrong = ([, { Right }]) => !Right;
+const hasBad = (members) => members.some(isWrong);
 
 function period(members) {
   const times = members.map(([, { At }]) => Date.parse(At)).sort((a, b) => a - b);
@@ -37,12 +39,15 @@ function card(members) {
   const [, run] = members.find(([, { Payload }]) => Payload) ?? members[0];
   const name = run.ID ? version(run) || (run.Size ? "Payload not kept" : "No payload") : "No known run";
   const id = run.ID && muted(run.Rollout ? " rollout " : " event ", run.ID);
-  const groups = byState(members).map(([word, same]) => group(word, same, run.ID && period(same)));
+  const groups = (chosen, tone) =>
+    byState(chosen).map(([word, same]) => group(word, same, run.ID && period(same), tone));
+  const wrong = groups(members.filter(isWrong), "failed");
+  const right = groups(members.filter((one) => !isWrong(one)));
   const title = html("p", {}, html("b", {}, bdi(name)), id);
-  return html("li", { tabindex: -1 }, title, groups);
+  return html("li", { tabindex: -1 }, title, wrong, right);
 }
 
-/** Events with a bad state come first, so that the limit hides them last. Then the newest. */
+/** Events with a wrong member come first, so that the limit hides them last. Then the newest. */
 function cards(members) {
   const age = ([[, { LTime }]]) => LTime ?? -1;
   const events = [...Map.groupBy(members, ([, { ID }]) => ID).values()];
@@ -59,30 +64,50 @@ function cards(members) {
 
 /** The agent's verdict covers all members, including those that the token may not read. */
 function explanation({ Complete, Reason }, members) {
-  const events = new Set(members.map(([, { ID }]) => ID).filter(Boolean));
-  if (Complete) return "All members that ran it have handled the same event.";
-  const isHidden = Reason === BAD_STATE ? !hasBad(members) : Reason === DIFFERENT && events.size < 2;
+  if (Complete) return "Each member has handled the newest event that selects it.";
+  const isHidden = [BAD_STATE, DIFFERENT].includes(Reason) && !hasBad(members);
   return sentence(Reason) + (isHidden ? " The token may not read all members." : "");
 }
 
+/** Count the wrong members by state. A good state would explain nothing, as in "Incomplete: 1 handled". */
+function problems(members) {
+  return byState(members.filter(isWrong)).map(([word, same]) =>
+    `${number(same.length)} ${word}${isBad(word) ? "" : " with a problem"}`);
+}
+
+function retained(event) {
+  const whom = event.Flags ? html("code", {}, bdi(event.Flags)) : "all members";
+  return html("p", {}, "Retained for ", whom, ": ", html("b", {}, bdi(version(event) || "no payload")));
+}
+
+function rolloutDetails({ ID, Flags, Reason }) {
+  return [
+    Reason && ` It stopped: ${Reason}.`,
+    " Its ID is ", html("code", {}, ID),
+    ...(Flags ? [", and its options are ", html("code", {}, bdi(Flags))] : []),
+  ];
+}
+
 function result(answer) {
-  const { Complete, Reason, Members, Unfinished } = answer;
+  const { Complete, Reason, Members, Unfinished, Retained = [], Warnings = [] } = answer;
   const members = Object.entries(Members);
   const counts = byState(members).map(([word, same]) => [word, same.length]);
   const reason = explanation(answer, members);
   const rollout = Unfinished;
   const subject = rollout?.Payload ? `The rollout of ${version(rollout)}` : "The last rollout";
   const unfinished = rollout && `${subject} has not finished.`;
-  const bad = counts.filter(([word]) => isBad(word)).map(([word, count]) => `${number(count)} ${word}`);
+  const bad = problems(members);
 
   let verdict = ["failed", bad.length ? `Incomplete: ${bad.join(", ")}.` : "Incomplete."];
   if (Complete) verdict = ["alive", "Complete."];
   else if (Reason === NEVER_RAN && !rollout) verdict = ["left", "No runs."]; // many have no handler
   return {
-    gist: [...verdict, unfinished || reason],
+    gist: [...verdict, unfinished || (Complete && Warnings[0]) || reason],
     content: [
       html("p", {}, reason),
-      rollout && html("p", {}, unfinished, " Its ID is ", html("code", {}, rollout.ID)),
+      rollout && html("p", {}, unfinished, rolloutDetails(rollout)),
+      ...Warnings.map((text) => html("p", {}, status("suspect", "Warning."), " ", text)),
+      ...Retained.map(retained),
       members.length > 0 && tally("In all:", Object.fromEntries(counts)),
       ...cards(members),
     ],

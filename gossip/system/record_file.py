@@ -92,6 +92,13 @@ class RecordFile(Generic[T]):
         self._room = -1
         self._write()
 
+    def try_again(self) -> None:
+        """Repeat a failed write now."""
+        if self._retry is not None:
+            self._retry.cancel()
+            self._retry = None
+        self._write()
+
     async def written(self) -> None:
         """Wait until the writes that have begun have succeeded or failed."""
         await self._idle.wait()
@@ -99,7 +106,7 @@ class RecordFile(Generic[T]):
     async def close(self) -> None:
         """Write what is left, and then no more. Idempotent."""
         if self._retry is not None:
-            self._try_again()
+            self.try_again()
         try:
             async with asyncio.timeout(CLOSE_TIMEOUT):
                 await self._idle.wait()
@@ -153,13 +160,7 @@ class RecordFile(Generic[T]):
         self.error = error
         self._room = -1  # the file may end in a partial line
         self._idle.set()
-        self._retry = asyncio.get_running_loop().call_later(RETRY_INTERVAL, self._try_again)
-
-    def _try_again(self) -> None:
-        if self._retry is not None:
-            self._retry.cancel()
-            self._retry = None
-        self._write()
+        self._retry = asyncio.get_running_loop().call_later(RETRY_INTERVAL, self.try_again)
 
 
 class WholeFile(RecordFile[T]):

@@ -242,11 +242,12 @@ class Keeper:
         entry = self.table.entry((name, selector))
         if entry is None or self._has_stored(entry):
             return ""
+        self._file.try_again()  # the user may have just freed the disk
         with suppress(TimeoutError):
             async with asyncio.timeout(MAX_WAIT):
                 if await self._spreading().find_disk(self._capable(), _checksum_bytes(entry)):
                     return ""
-                await self._file.written()  # a concurrent change may have replaced the caller's
+                await self._file.written()
         if self._has_stored(entry):
             return ""
         cause = self._why_unstored()

@@ -118,10 +118,12 @@ async def test_a_change_that_no_disk_has_gets_a_warning(tmp_path, monkeypatch):
             assert answer["Retained"]
             assert "No space left" in answer["Warning"]
         assert "No space left" in (await one.ask("DELETE", FORGET)).json["Warning"]
+        monkeypatch.undo()
+        assert "Warning" not in await fire(one, "deploy?retain", b"v3")
 
 
 async def test_the_disk_of_another_member_counts_if_it_works(tmp_path, monkeypatch):
-    async with running() as one, running("two", data_dir=str(tmp_path)) as two:
+    async with running(dev=True) as one, running("two", data_dir=str(tmp_path)) as two:
         await join(two, one)
         assert "Warning" not in await fire(one, "deploy?retain", b"v1")
         assert "Warning" not in (await one.ask("DELETE", FORGET)).json
@@ -130,7 +132,7 @@ async def test_the_disk_of_another_member_counts_if_it_works(tmp_path, monkeypat
 
 
 async def test_the_library_logs_that_no_disk_has_the_change(caplog):
-    async with running() as one:
+    async with running(dev=True) as one:
         await one.agent.cluster.fire("deploy", b"v1", retain=True)
         assert await one.agent.cluster.forget("deploy")
     assert caplog.text.count("no disk is known") == 2

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from agent.commands.support.base import Context
     from agent.flags import ParsedFlags
 
-__all__ = ["COMMAND"]
+__all__ = ["COMMAND", "query_of"]
 
 WAIT = "10s"
 INCOMPLETE = 2
@@ -56,7 +56,7 @@ def run(context: Context) -> int:
         refuse_empty(flags)  # or it would forget another event
     else:
         warn_of_empty(context)
-    query = _delivery(flags) | _query(flags)
+    query = query_of(flags)
     if flags.on("forget"):
         from agent.commands.support.retained import forget  # noqa: PLC0415 - rarely needed
 
@@ -169,6 +169,11 @@ def _fire(context: Context, name: str, query: dict[str, object], payload: bytes)
     return event
 
 
+def query_of(flags: ParsedFlags) -> dict[str, object]:
+    """Return the query parameters for a command line, without a guard."""
+    return _delivery(flags) | _query(flags)
+
+
 def _delivery(flags: ParsedFlags) -> dict[str, object]:
     """Build the query parameters for receipts, retries and size."""
     query: dict[str, object] = {}
@@ -249,14 +254,15 @@ COMMAND = Command(
         Flag(
             "healthy",
             "With -batch, continue only when each member of the batch has been alive, without a "
-            "critical check, for this long. The default -wait is then 10s more than this.",
+            "critical check, for this long after its handler. The checks run at both ends of that "
+            "time. The default -wait is then 10s more than this. With `off`, a resume drops it.",
             value="duration",
         ),
         Flag("dry-run", "With -batch, print the batches and fire nothing."),
         Flag(
             "retain",
             "Keep the event for the `latest` handlers of members that come later. It replaces the "
-            "one of the same name and selectors. A rollout is retained once it has succeeded.",
+            "one of the same name and selectors. A rollout is retained at its end, unless a turn failed.",
         ),
         Flag("forget", "Fire nothing, and forget the retained event of this name and selectors."),
         Flag("serf", "Fire a plain Serf event; -serf=false fires a Consul event."),
@@ -279,7 +285,7 @@ COMMAND = Command(
         Flag(
             "id",
             "The event's ID. With it, a retry does not deliver the event again, and a rollout in "
-            "batches resumes where it stopped.",
+            "batches resumes where it stopped, with its stored options.",
             value="uuid",
         ),
         Flag("large", "Permit a payload of up to 1 MiB, which Serf and Consul agents do not get."),

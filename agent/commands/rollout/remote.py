@@ -3,21 +3,24 @@
 from __future__ import annotations
 
 import json
-import time
 from base64 import b64encode
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any
 
+from agent.commands.rollout.effects import Pause, Request
+from agent.commands.rollout.options import batch_seconds, query_for
 from agent.commands.rollout.plan import in_groups
 from agent.commands.support.client import ApiError, segment
+from agent.events.verdict import Sighting
+from gossip.consul_events import FiredEvent
+from gossip.system.records import to_data
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Container
 
-    from agent.commands.rollout.options import Options
-    from agent.commands.support.client import Client
-    from gossip.consul_events import FiredEvent
+    from agent.commands.rollout.effects import Clock, Waiting
+    from gossip.wire.report import RolloutOptions
 
-__all__ = ["MAX_MEMBERS", "SHORT_WAIT", "AgentLostError", "Remote", "Sighting"]
+__all__ = ["MAX_MEMBERS", "SHORT_WAIT", "AgentLostError", "Remote"]
 
 MAX_MEMBERS = 32
 """Members in one request; the agent refuses more."""
@@ -33,116 +36,115 @@ class AgentLostError(ApiError):
     """The agent did not take a step before the deadline."""
 
 
-class Sighting(NamedTuple):
-    """What the agent sees of one member.
-
-    Attributes:
-        receipt: as in the HTTP API. None if nothing shows that the member was sent its event.
-        is_silent: it was asked for its report, and gave none.
-        unhealthy: why it is not known to be healthy now, or an empty string.
-        recovered: names the check that was critical last, if there was one.
-    """
-
-    status: int
-    receipt: dict[str, Any] | None
-    is_silent: bool = False
-    healthy_for: float = 0.0
-    unhealthy: str = ""
-    recovered: str = ""
-
-
 class Remote:
     """One rollout at one agent.
 
     Attributes:
-        deadline: until this time of ``time.monotonic``, a step that gets no answer is repeated.
+        deadline: until this time, a step that gets no answer is repeated.
         newer: the ``ID`` and ``Payload`` of an event that has overtaken the rollout.
         gone: the members that have had their turns, and were not alive at the last look.
     """
 
-    def __init__(self, client: Client, event: FiredEvent, options: Options) -> None:
-        self.deadline = time.monotonic() + options.wait
+    def __init__(
+        self, clock: Clock, ident: str, name: str, payload: bytes, options: RolloutOptions
+    ) -> None:
+        self.clock = clock
+        self.deadline = clock.now + batch_seconds(options)
+        self.ident = ident
         self.newer: dict[str, Any] | None = None
         self.gone: list[str] = []
-        self._client = client
-        self._event = event
-        self._options = options
-        self._filters = {k: v for k, v in options.selectors.items() if k in {"service", "tag"}}
-        self._tags = {k: v for k, v in options.selectors.items() if k in {"where", "member-tag"}}
+        self.options = options
+        self._name = name
+        self._payload = payload
         self._has_answered = False  # before that, a missing agent is a wrong address
-        self._state: dict[str, Any] = {"ID": event.id, "Payload": b64encode(event.payload).decode()}
+        self._state: dict[str, Any] = {"ID": ident, "Payload": b64encode(payload).decode()}
 
-    def plan(self) -> Any:
-        """Return the agent's list of the rollout's members."""
-        query = self._selectors()
-        if self._options.may_exist:
-            query["id"] = self._event.id
-        return self._request("GET", f"/v1/internal/rollout/plan/{segment(self._event.name)}", query)
+    @property
+    def event(self) -> FiredEvent:
+        """The event, as each member gets it but for its ID and node filter."""
+        selector = self.options.selector
+        return FiredEvent(self.ident, self._name, self._payload, "", selector.service, selector.tag)
 
-    def start(self) -> None:
-        """Give the rollout its age, or find the one that it has."""
-        self._state["Age"] = self._step("start")["Age"]
+    def plan(self, **more: str) -> Waiting[Any]:
+        """Return the agent's list of the rollout's members. `more` has further query parameters."""
+        query = self._selectors() | more
+        path = f"/v1/internal/rollout/plan/{segment(self._name)}"
+        return (yield from self._request(Request("GET", path, query)))
 
-    def look(self, names: list[str], wait: float = 0.0) -> dict[str, Sighting]:
+    def start(self) -> Waiting[str]:
+        """Give the rollout its age, or find the one that it has. Return a warning, if there is one."""
+        answer = yield from self._step("start", Options=json.dumps(to_data(self.options)))
+        self._state["Age"] = answer["Age"]
+        return str(answer.get("Warning", ""))
+
+    def look(self, names: list[str], wait: float = 0.0) -> Waiting[dict[str, Sighting]]:
         """Look at some members, and for a newer event. With `wait`, their handlers get time to end."""
         if len(names) > MAX_MEMBERS:  # the groups of a large batch take turns
             wait = min(wait, SHORT_WAIT)
+        gate = {}
+        if self.options.healthy:
+            gate = {"Healthy": self.options.healthy, "Patience": self.options.patience}
         sightings = {}
         for group in in_groups(names, MAX_MEMBERS) or [[]]:
-            answer = self._step("look", Members=group, Wait=wait)
+            answer = yield from self._step("look", Members=group, Wait=wait, **gate)
             self._state |= answer["Place"]
             self.newer = self.newer or answer["Newer"]
             self.gone = answer["Gone"]
             for name, seen in answer["Members"].items():
-                health = (
-                    seen.get("HealthyFor", 0.0),
-                    seen.get("Unhealthy", ""),
-                    seen.get("Recovered", ""),
-                )
-                sightings[name] = Sighting(seen["Status"], seen["Receipt"], seen["Silent"], *health)
+                sightings[name] = Sighting.of_json(seen)
         return sightings
 
-    def send(self, names: list[str], *, absent: bool) -> list[str]:
+    def send(
+        self, names: list[str], *, absent: bool, in_maintenance: Container[str] = ()
+    ) -> Waiting[list[str]]:
         """Fire the events of some members. Return those that had one, although the plan said no."""
-        return [
-            name
-            for group in in_groups(names, MAX_MEMBERS)
-            for name in self._step("send", Members=group, Absent=absent)["Repeats"]
-        ]
+        repeats = []
+        for group in in_groups(names, MAX_MEMBERS):
+            excused = [name for name in group if name in in_maintenance]
+            answer = yield from self._step(
+                "send", Members=group, Absent=absent, Maintenance=excused
+            )
+            repeats += answer["Repeats"]
+        return repeats
 
-    def stop(self, failures: int) -> None:
-        """Tell the pool at how many final failures the rollout has stopped."""
-        self._step("stop", Failures=failures)
+    def stop(self, failures: int, reason: str) -> Waiting[None]:
+        """Tell the pool why the rollout has ended, and at how many final failures it has stopped."""
+        yield from self._step("stop", Failures=failures, Reason=reason)
 
-    def finish(self) -> bool:
-        """Tell the pool that the rollout has succeeded. Return whether it is the retained event now."""
-        return bool(self._step("finish").get("Retained"))
+    def finish(self) -> Waiting[Any]:
+        """Tell the pool that all turns have gone well. The answer says whether it is ``Retained``."""
+        return (yield from self._step("finish"))
 
     def _selectors(self) -> dict[str, Any]:
-        return self._options.selectors | ({"retain": "true"} if self._options.retains else {})
+        retain = {"retain": "true"} if self.options.retains else {}
+        return query_for(self.options.selector) | retain
 
-    def _step(self, step: str, **fields: object) -> Any:
+    def _step(self, step: str, **fields: object) -> Waiting[Any]:
         body = json.dumps(self._state | fields | {"Step": step}).encode()
-        path = f"/v1/internal/rollout/step/{segment(self._event.name)}"
-        query = self._selectors() if step == "finish" else self._filters
+        path = f"/v1/internal/rollout/step/{segment(self._name)}"
+        query = self._selectors() if step == "finish" else self._only("service", "tag")
         if step == "send":
-            query = query | self._tags
-        return self._request("PUT", path, query, body)
+            query |= self._only("where", "member-tag")
+        return (yield from self._request(Request("PUT", path, query, body)))
 
-    def _request(
-        self, method: str, path: str, query: Mapping[str, object], body: bytes | None = None
-    ) -> Any:
-        """Return the JSON answer. The agent may be a member of the batch, and be restarting."""
+    def _only(self, *keys: str) -> dict[str, Any]:
+        return {key: value for key, value in self._selectors().items() if key in keys}
+
+    def _request(self, request: Request) -> Waiting[Any]:
+        (answer,) = yield from self._request_all([request])
+        return answer
+
+    def _request_all(self, requests: list[Request]) -> Waiting[list[Any]]:
+        """Return the JSON answers. The agent may be a member of the batch, and be restarting."""
         while True:
-            try:
-                response = self._client.request(method, path, query, body=body)
-            except ApiError as error:
-                is_gone = self._has_answered and error.status in _NOT_THERE
-                if not is_gone and error.status not in _TRY_LATER:
-                    raise
-                if time.monotonic() >= self.deadline:
-                    raise AgentLostError(str(error), status=error.status, sent=error.sent) from None
-                time.sleep(RETRY_PAUSE)
-            else:
+            answers = yield requests
+            error = next((answer for answer in answers if isinstance(answer, ApiError)), None)
+            if error is None:
                 self._has_answered = True
-                return response.json()
+                return list(answers)
+            is_gone = self._has_answered and error.status in _NOT_THERE
+            if not is_gone and error.status not in _TRY_LATER:
+                raise error
+            if self.clock.now >= self.deadline:
+                raise AgentLostError(str(error), status=error.status, sent=error.sent)
+            yield Pause(self.clock.now + RETRY_PAUSE)

@@ -1,0 +1,218 @@
+"""One run of ``gossip event -batch``, as a state machine without I/O.
+
+    PLANNING --> ROLLING --> ENDED
+        `-- a dry run, an error --^
+
+Feed it, then drain it, as with `gossip.serf.node.Node`. The command drives it with blocking requests,
+and the fleet simulation in virtual time. Its place among the batches is kept by generators, so that
+`agent.commands.rollout.batches` reads in the order in which things happen.
+"""
+
+from __future__ import annotations
+
+from enum import Enum, auto
+from typing import TYPE_CHECKING, Any
+
+from agent.commands.rollout.batches import Batches
+from agent.commands.rollout.effects import Clock, Line, LineKind, Pause
+from agent.commands.rollout.older_agent import OlderAgent
+from agent.commands.rollout.options import read_options, resumed, resuming_command
+from agent.commands.rollout.plan import make_plan
+from agent.commands.rollout.remote import Remote
+from agent.commands.rollout.report import Report
+from agent.commands.support.base import CommandError
+from agent.commands.support.client import ApiError
+from agent.commands.support.requests import heading
+from agent.events.retained import flags_of
+from agent.events.rollouts.options import flags_for
+from gossip.system.records import from_data
+from gossip.wire.report import RolloutOptions
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from agent.commands.rollout.effects import Request, Waiting
+    from agent.flags import ParsedFlags
+
+__all__ = ["Phase", "RolloutMachine"]
+
+ERROR, INCOMPLETE, INTERRUPTED = 1, 2, 130
+OLDER_AGENT = (
+    "This agent is older than 0.5.0, so the rollout cannot notice a rollback, and would undo it. "
+    "Name a newer agent with -http-addr."
+)
+AGENT_OF_0_5 = (
+    "This agent is of 0.5.0, so -healthy may pass on results from before the deployment, and "
+    "counts maintenance. Name a newer agent with -http-addr."
+)
+NO_OPTIONS = "The earlier options of this rollout are not known, so only the given ones count."
+
+
+class Phase(Enum):
+    """How far the command has come."""
+
+    PLANNING = auto()  # nothing was fired
+    ROLLING = auto()
+    ENDED = auto()
+
+
+class RolloutMachine:
+    """A rollout that waits either for the answers to its requests, or for its next timeout.
+
+    Args:
+        flags: the command line. A combination that cannot work raises `UsageError`.
+        query: what `agent.commands.event.query_of` makes of it.
+        name: of the event, like `payload`.
+        new_id: the rollout's ID, unless the flags have one.
+
+    Attributes:
+        status: the exit status, once it has ended.
+        document: the result for ``-format=json``, once it has ended with one.
+    """
+
+    def __init__(
+        self,
+        flags: ParsedFlags,
+        query: Mapping[str, Any],
+        name: str,
+        payload: bytes,
+        *,
+        new_id: str,
+        now: float,
+    ) -> None:
+        self.phase = Phase.PLANNING
+        self.status = ERROR
+        self.document: dict[str, Any] | None = None
+        self._flags = flags
+        self._ident, self._options = read_options(flags, query, new_id)
+        self._clock = Clock(now)
+        self._lines: list[Line] = []
+        self._work = self._run(name, payload)
+        self._awaited = next(self._work)
+
+    # Inputs. While planning, they raise `CommandError` if the rollout cannot begin.
+
+    def receive_answers(self, answers: Sequence[Any], now: float) -> None:
+        """Take the JSON data or the `ApiError` for each of the last requests."""
+        self._clock.now = now
+        self._awaited = []
+        try:
+            self._awaited = self._work.send(answers)
+        except StopIteration:
+            self.phase = Phase.ENDED
+        except CommandError:
+            self.phase = Phase.ENDED
+            raise
+
+    def handle_timeout(self, now: float) -> None:
+        """Go on after `next_timeout`."""
+        if isinstance(self._awaited, Pause):
+            self.receive_answers((), now)
+
+    def interrupt(self) -> None:
+        """End at once, as after Ctrl-C."""
+        self._work.close()
+        if self.phase is Phase.ROLLING:
+            self._report.error = "Interrupted. Handlers that have started keep running."
+            self._conclude(INTERRUPTED)
+        elif self.phase is Phase.PLANNING:
+            self.status = INTERRUPTED
+        self.phase = Phase.ENDED
+
+    # Outputs
+
+    def take_requests(self) -> list[Request]:
+        """Return the requests to send side by side."""
+        if isinstance(self._awaited, Pause):
+            return []
+        requests = self._awaited
+        self._awaited = []
+        return requests
+
+    def next_timeout(self) -> float | None:
+        """Return when to call `handle_timeout`, if no answer is awaited."""
+        return self._awaited.until if isinstance(self._awaited, Pause) else None
+
+    def take_lines(self) -> list[Line]:
+        """Return the new output. Show it before the next request."""
+        lines = self._lines.copy()
+        self._lines.clear()
+        return lines
+
+    # The phases
+
+    def _run(self, name: str, payload: bytes) -> Waiting[None]:
+        with heading("Error planning the rollout"):
+            remote, answer = yield from self._ask_for_plan(name, payload)
+            self._follow_earlier_command(answer)
+            remote.options = self._options
+            plan = make_plan(answer, remote.event, self._options)
+        if "Warning" in answer and not self._options.retains:
+            self._note(answer["Warning"])
+        if "Maintenance" not in answer and self._options.healthy:
+            self._note(AGENT_OF_0_5)
+        if "Earlier" not in answer and any(one.was_sent for one in plan.members.values()):
+            self._note(NO_OPTIONS)
+        self._report = Report(self._lines.append, self._ident, plan, self._options)
+        if self._flags.on("dry-run"):
+            self.document = self._report.print_plan()
+            self.status = 0 if plan.batches and not plan.unknown else INCOMPLETE
+            return
+        self.phase = Phase.ROLLING
+        self._report.begin()
+        try:
+            with heading("Error firing event"):
+                yield from Batches(remote, plan, self._options, self._report).run()
+        except CommandError as error:
+            self._report.error = str(error)
+            self._report.is_id_refused = error.details.get("Status") == 409
+            self._conclude(ERROR)
+        else:
+            self._conclude(INCOMPLETE)
+
+    def _ask_for_plan(self, name: str, payload: bytes) -> Waiting[tuple[Remote, Any]]:
+        options = self._options
+        is_thorough = options.healthy or self._flags.on("dry-run")
+        query = {"maintenance": "all" if is_thorough else "first"}
+        if "id" in self._flags.values:
+            query["id"] = self._ident
+        remote = Remote(self._clock, self._ident, name, payload, options)
+        try:
+            return remote, (yield from remote.plan(**query))
+        except ApiError as error:
+            if error.status != 404:
+                raise
+        if options.healthy or options.retains:
+            flag = "-healthy" if options.healthy else "-retain"
+            raise CommandError(f"Nothing was fired: {flag} needs an agent of 0.5.0.")
+        self._note(OLDER_AGENT)
+        remote = OlderAgent(self._clock, self._ident, name, payload, options)
+        return remote, (yield from remote.plan())
+
+    def _follow_earlier_command(self, answer: Any) -> None:
+        """Take over the options of an unfinished rollout, and name any change of its selectors."""
+        if not isinstance(answer, dict) or "Earlier" not in answer:
+            return
+        try:
+            stored = from_data(RolloutOptions, answer["Earlier"]["Options"])
+        except ValueError:
+            self._note(NO_OPTIONS)
+            return
+        if not answer["Earlier"]["Finished"]:
+            self._options = resumed(self._options, stored, self._flags)
+            self._note(f"Resuming with {flags_for(self._options)}")
+        if self._options.selector != stored.selector:
+            before = flags_of(stored.selector) or "all members"
+            now = flags_of(self._options.selector) or "all members"
+            self._note(f"Warning: this rollout was for {before}, and is now for {now}.")
+            if stored.retains and not self._options.retains:
+                self._note("To retain it for these members, add -retain.")
+
+    def _conclude(self, status_if_incomplete: int) -> None:
+        failures = self._report.lasting_failures()
+        resuming = resuming_command(self._flags, self._ident, self._options, failures)
+        self.document = self._report.end(resuming)
+        self.status = 0 if self.document["Complete"] else status_if_incomplete
+
+    def _note(self, text: str) -> None:
+        self._lines.append(Line(LineKind.NOTE, text))

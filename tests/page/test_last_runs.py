@@ -45,14 +45,15 @@ async def test_a_failed_rollout_is_shown_without_typing_and_asked_for_once(page)
         assert await deploy(agent, "v1") == 0
         assert await deploy(agent, f"-id={ROLLOUT}", "v2") == 2
         await page.goto(url_of(agent))
-        await shows(page, "#runs-gist", "Incomplete: 1 failed. The rollout of v2 has not finished.")
+        gist = "Incomplete: 1 failed, 1 handled with a problem. The rollout of v2 has not finished."
+        await shows(page, "#runs-gist", gist)
         await expect(page.locator("#runs-gist")).to_be_in_viewport()
         await shows(page, "#runs-time", re.compile(r"asked .*\d:\d\d"))
         await page.keyboard.press("r")
-        await shows(page, "#runs code", ROLLOUT)
+        await shows(page, "#runs code", [ROLLOUT, "-batch=1"])
         cards = (
             r"v2.*1 failed .*:\d\dweb-2 exit 3<b>no</b> space left.*1 handled.*web-1",
-            "v1.*1 handled.*web-3",
+            "v1.*1 handled.*web-3It should have v2",
             "No known run.*1 no handler.*one",
         )
         await shows(page, CARDS, [re.compile(card) for card in cards])
@@ -60,11 +61,14 @@ async def test_a_failed_rollout_is_shown_without_typing_and_asked_for_once(page)
         for _ in range(2):
             await page.keyboard.press("Tab")
         await page.keyboard.type("zone=b\n")
-        await shows(page, "#runs-gist", "Complete.")
+        await shows(page, "#runs-gist", "Incomplete: 1 handled with a problem.")
         await counts(page, CARDS, 1)
-        await agent.put("/v1/event/fire/deploy", b"v1")
+        await agent.put("/v1/event/fire/deploy?retain&receipts=handled", b"v1")
         await shows(page, "#runs-gist", "Fired again since.")
         assert len(asked) == 2
+        await enter(page, "#runs-name", "deploy")
+        await shows(page, "#runs-gist", "Complete.")
+        await shows(page, "#runs-result", "Retained for all members: v1")
         await enter(page, "#runs-name", "a/b?c")
         await shows(page, "#runs-gist", "No runs. No member has run this event.")
         await enter(page, "#runs-tags", "zone")
@@ -151,6 +155,7 @@ async def test_retained_events_warnings_and_problems_are_shown_as_the_agent_give
         },
         "Unfinished": {"ID": ROLLOUT, "Payload": "djM=", "Flags": "-batch=2", "Reason": "too slow"},
         "Retained": [{"Payload": "djE=", "Flags": ""}, {"Payload": "djI=", "Flags": "-where=a=b"}],
+        "Ahead": ["web-1"],
         "Warnings": ["A file was damaged."],
     }
     async with staged(2) as pool:
@@ -164,6 +169,7 @@ async def test_retained_events_warnings_and_problems_are_shown_as_the_agent_give
             "Warning. A file was damaged.",
             "Retained for all members: v1",
             "Retained for -where=a=b: v2",
+            "The newest event is not retained",
         ):
             await shows(page, "#runs-result", text)
         await shows(page, "#runs .group", ["web-3", "web-2It lacks <b>v3</b>.", "web-1", "web-4"])

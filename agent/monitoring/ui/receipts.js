@@ -11,7 +11,7 @@ const FIRST_SHOWN = 50; // members per state, until the reader asks for all
 const STATES = { // the worst first: [tone, explanation]
   failed: ["failed", "A handler failed or was interrupted."],
   unhealthy: ["failed", "Ran the event, but failed the health check of its rollout."], // only among the last runs
-  missing: ["failed", "Has not run an event that selects it."], // likewise
+  missing: ["failed", "Has left, and is not back at the time that it announced."], // likewise
   missed: ["failed", "Never got the event, and can no longer fetch it."],
   down: ["failed", "Listed as failed, so it could not be asked."],
   left: ["failed", "Left before it confirmed the event."],

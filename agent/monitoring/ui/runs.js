@@ -17,9 +17,10 @@ const FIRST_SHOWN = 10; // events, until the reader asks for all
 const PAYLOAD_LIMIT = 48; // characters; a commit's hash has 40
 
 // `Reason`s of the agent
-const BAD_STATE = "some members have failed, or cannot confirm what they ran";
-const DIFFERENT = "the members last ran different events";
+const BLAMES_MEMBERS = /^(some members|the members|the last rollout) /;
 const NEVER_RAN = "no member has run this event";
+
+const NOT_RETAINED = "The newest event is not retained, so new machines will get an older one.";
 
 let asked = null; // the latest request: {name, tags, at, controller, gist}
 let drawn = []; // what the summary and the suggestions were last drawn from
@@ -65,7 +66,7 @@ function cards(members) {
 /** The agent's verdict covers all members, including those that the token may not read. */
 function explanation({ Complete, Reason }, members) {
   if (Complete) return "Each member has handled the newest event that selects it.";
-  const isHidden = [BAD_STATE, DIFFERENT].includes(Reason) && !hasBad(members);
+  const isHidden = BLAMES_MEMBERS.test(Reason) && !hasBad(members);
   return sentence(Reason) + (isHidden ? " The token may not read all members." : "");
 }
 
@@ -89,7 +90,7 @@ function rolloutDetails({ ID, Flags, Reason }) {
 }
 
 function result(answer) {
-  const { Complete, Reason, Members, Unfinished, Retained = [], Warnings = [] } = answer;
+  const { Complete, Reason, Members, Unfinished, Retained = [], Ahead = [], Warnings = [] } = answer;
   const members = Object.entries(Members);
   const counts = byState(members).map(([word, same]) => [word, same.length]);
   const reason = explanation(answer, members);
@@ -108,6 +109,7 @@ function result(answer) {
       rollout && html("p", {}, unfinished, rolloutDetails(rollout)),
       ...Warnings.map((text) => html("p", {}, status("suspect", "Warning."), " ", text)),
       ...Retained.map(retained),
+      Ahead.length > 0 && html("p", {}, NOT_RETAINED),
       members.length > 0 && tally("In all:", Object.fromEntries(counts)),
       ...cards(members),
     ],

@@ -44,13 +44,18 @@ class Version(NamedTuple):
         """As `gossip.serf.event_log.latest.rank_of`."""
         return self.age, self.id
 
+    def is_same(self, other: Version) -> bool:
+        """Whether both are one event. A retry may give it two times, and an expired ID may be reused."""
+        are_known = self.payload is not None and other.payload is not None
+        return self.id == other.id and not (are_known and self.payload != other.payload)
+
     def is_before(self, other: Version) -> bool:
-        """Whether the other is a newer event. A retry may have given one ID two times."""
-        return self.id != other.id and self.rank < other.rank
+        """Whether the other is a newer event."""
+        return self.rank < other.rank and not self.is_same(other)
 
     def has_payload_of(self, other: Version) -> bool:
         """Whether the payloads are known to be equal."""
-        return self.id == other.id or (self.payload is not None and self.payload == other.payload)
+        return self.is_same(other) or (self.payload is not None and self.payload == other.payload)
 
 
 def version_of(run: Run) -> Version:
@@ -152,7 +157,7 @@ class Standing:
     @property
     def targets(self) -> list[Deployment]:
         """The newest deployment that selects it, once for each source that knows it."""
-        return [one for one in self.selecting if one.version.id == self.selecting[0].version.id]
+        return [one for one in self.selecting if one.version.is_same(self.selecting[0].version)]
 
     @property
     def retained(self) -> Deployment | None:

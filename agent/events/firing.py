@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, Self
 
 from agent.events.absence import in_pool_since
@@ -22,7 +22,6 @@ from agent.events.retained import retain, unretained_warning
 from agent.events.selection import select
 from agent.events.sending import Fired, Refusal, RefusedError
 from agent.overload import BusyError
-from gossip.api.retained.table import as_fired
 from gossip.errors import GossipError, LimitError
 from gossip.serf.event_log.receipts import Receipts
 from gossip.serf.event_log.verdict import reason_at
@@ -226,8 +225,6 @@ class Firing:
             raise RefusedError(Refusal.TOO_EARLY, f"{NOT_JOINED}; nothing was fired")
         keeper = self.cluster.keeper
         await keeper.up_to_date()
-        if outcome := self._unlogged_repeat(request):
-            return outcome
         with ExitStack() as room:
             try:
                 room.enter_context(keeper.room_for(request.name, request.payload, selector))
@@ -255,22 +252,6 @@ class Firing:
         key = request.name, request.options.ident
         entries = (one for one in self.cluster.keeper.table.entries() if (one.name, one.id) == key)
         return max(entries, key=lambda one: one.selector == request.retain_for, default=None)
-
-    def _unlogged_repeat(self, request: Request) -> Outcome | None:
-        """Answer a repeat that differs from a retained event which the log no longer has."""
-        held = self._retained_with_id(request)
-        if not held or held.forgotten or held.is_rollout or self.sender.logged(held.name, held.id):
-            return None
-        differs = []
-        if held.payload != request.payload:
-            differs.append("Payload")
-        if held.selector != request.retain_for:
-            differs.append("Selector")
-        if not differs:
-            return None
-        fired = Fired(replace(as_fired(held), ltime=0), series=None, seq=None)
-        notes = {"AlreadyFired": True, "Differs": differs, "Retained": False}
-        return Outcome(fired, notes, None, self.is_joining)
 
     def _differences(
         self, request: Request, fired: Fired, selection: Selection | None

@@ -213,7 +213,9 @@ class Survey:
         """Servers often have no handler, so only a selector that is still in force demands one."""
         demand = Demand()
         for one in standing.selecting:
-            if one.has_selector and (one.is_retained or (one.rollout and one not in self._replaced)):
+            if one.has_selector and (
+                one.is_retained or (one.rollout and one not in self._replaced)
+            ):
                 demand = Demand(needs_handler=True, shortfall=_shortfall(one, standing))
                 break
         verdict = judge(Sighting(MemberStatus.ALIVE, {"State": ReceiptState.RECEIVED}), demand)

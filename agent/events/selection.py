@@ -39,7 +39,7 @@ IS_SERF = "it is a Serf agent, which knows no filters"
 NOT_IN_FIRST = "it was not selected when this ID was first fired"
 NO_ROOM_FOR_TAGS = (
     "The event has no room for the selected tags, so a machine that returns with other tags "
-    "will run it too. Shorten the payload."
+    "will run it too. Shorten the payload, or use -large."
 )
 
 

@@ -186,6 +186,12 @@ async def test_members_of_0_5_0_take_part_and_take_steps(tmp_path, ports, releas
 
         assert pool.ran() == {name: ["web-1", "web-1", "web-2", "web-2"] for name in pool.agents}
 
+        await pool.run("gossip maint -enable", "web-2")
+        status, output = await pool.run(
+            f"gossip event -batch=1 -healthy=1s -wait={WITHIN}s deploy v"
+        )
+        assert (status, "web-2 may have passed -healthy on an old" in output) == (0, True), output
+
 
 async def test_an_earlier_release_refuses_to_retain_and_gets_an_ordinary_event(pool):
     for flags in ("-retain", "-retain -serf", "-retain -batch=1", "-forget"):

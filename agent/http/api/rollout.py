@@ -14,7 +14,7 @@ from agent.events.answers import NOT_JOINED
 from agent.events.parts import name_order
 from agent.events.recent import SIZE_LIMIT, new_event
 from agent.events.rendering import render_receipt
-from agent.events.retained import unretained_warning
+from agent.events.retained import retain, unretained_warning
 from agent.events.rollouts.records import can_store
 from agent.events.rollouts.steps import Steps, UsedIdError, recall
 from agent.events.selectors import FILTERS, MEMBER_SELECTORS, Selector, SelectorError
@@ -276,7 +276,7 @@ async def _finish(call: Call, steps: Steps, event: FiredEvent) -> dict[str, Any]
         retained = RetainedEvent(
             event.name, event.payload, event.id, known.age, selector, is_rollout=True
         )
-        answer = {"Retained": await cluster.keeper.retain(retained)}
+        answer = await retain(cluster.keeper, retained)
     await steps.finish()
     return answer
 

@@ -59,18 +59,11 @@ async def test_a_plain_repeat_with_other_tags_says_so(one):
     assert (await fire(one, f"deploy?id={ID}&where=app=db"))["Differs"] == ["Selector"]
 
 
-@pytest.mark.parametrize(
-    ("repeat", "payload", "differs"), [("", b"v1", "Selector"), ("member=one", b"v2", "Payload")]
-)
-async def test_a_retained_id_is_known_after_the_log_has_lost_it(
-    one, monkeypatch, repeat, payload, differs
-):
-    await fire(one, f"deploy?id={ID}&retain&member=one", b"v1")
-    before = await listed(one), one.agent.cluster.event_time
+async def test_an_id_is_free_again_once_its_event_has_expired(one, monkeypatch):
+    await fire(one, f"deploy?id={ID}&retain", b"v1")
     monkeypatch.setattr(EventSender, "logged", lambda *_: None)
-    answer = await fire(one, f"deploy?id={ID}&retain&receipts&{repeat}", payload)
-    assert (answer["Retained"], answer["Differs"]) == (False, [differs])
-    assert (await listed(one), one.agent.cluster.event_time) == before
+    answer = await fire(one, f"deploy?id={ID}&retain", b"v2")
+    assert (answer["Retained"], "AlreadyFired" in answer) == (True, False)
 
 
 @pytest.mark.parametrize("first", ["retain", ""])

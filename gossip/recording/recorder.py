@@ -79,6 +79,7 @@ _OTHER_INPUTS: dict[str, _Arguments] = {
     "set_tags": lambda tags, now: (now, dict(tags)),
     # The digest could confirm a guessed payload, and the core only passes it on.
     "set_retained": lambda pool, _digest, ltime, now: (now, pool, 0, ltime),
+    "witness_event_time": lambda ltime, now: (now, ltime),
     "set_reconnect_timeout": lambda seconds, now: (now, seconds),
     **dict.fromkeys(ADDRESS_INPUTS, lambda addr, now: (now, addr)),
 }  # fmt: skip

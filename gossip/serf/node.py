@@ -435,6 +435,10 @@ class Node:
         self.retained = Summary(self.config.name, pool, digest)
         self.witness(self.event_clock, ltime)
 
+    def witness_event_time(self, ltime: int, _now: float) -> None:
+        """Make later events newer than one that a handler has run, but the snapshot has lost."""
+        self.witness(self.event_clock, ltime)
+
     def move(self, addr: bytes, now: float) -> bool:
         """Change the advertised address. Return False if other members know the old one.
 

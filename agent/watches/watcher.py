@@ -29,7 +29,6 @@ from agent.watches.query_handler import QueryHandlers
 from agent.watches.script import run_handler
 from agent.watches.serf_handlers import ID_VARIABLE
 from agent.watches.webhook import call_handler
-from gossip.api.handlers.catch_up import CatchUp
 from gossip.api.handlers.cursors import UNKNOWN, ProgressFiles
 from gossip.api.handlers.event_reader import EventReader, warn_missed
 from gossip.api.handlers.holdup import BUSY, NOT_STARTED, REFUSED
@@ -107,7 +106,7 @@ class Watches:
         self._pool = PoolEvents(cluster) if cluster else None
         self._journal: RunJournal | None = None
         if cluster is not None:
-            self._journal = RunJournal(cluster, folder and folder / "outcomes")
+            self._journal = RunJournal(cluster, folder)
             # After the cluster's own source, and before the agent's, which edits the runs.
             cluster.reports.sources.insert(1, self._report)
         self._starting = True
@@ -123,8 +122,10 @@ class Watches:
     async def open(self) -> None:
         """Load the progress files of the previous start."""
         await self._files.open()
-        if self._journal is not None:
+        if self._journal is not None and self._cluster is not None:
             await self._journal.open()
+            has_retained = bool(self._cluster.keeper.table.digest)
+            self._journal.reconcile(self._files.others(()), has_retained=has_retained)
 
     def follow(self, plans: Iterable[Plan]) -> None:
         """Run exactly these plans. Those already running continue undisturbed.
@@ -276,9 +277,15 @@ class Watches:
             assert self._cluster and self._journal  # noqa: S101, PT018 - such plans require the pool
             feed = self._cluster.feed
             first = feed.position(feed.start if self._starting else feed.end) or 0
-            catch_up = CatchUp(self._cluster.keeper, runner, self._cluster.keeper.services)
+            keeper = self._cluster.keeper
             reader = EventReader(
-                self._cluster, file, runner, first, journal=self._journal, catch_up=catch_up
+                self._cluster,
+                file,
+                runner,
+                first,
+                journal=self._journal,
+                keeper=keeper,
+                services=keeper.services,
             )
         one = _Running(runner, file, reader)
         runner.task = self._tasks.spawn(self._run(runner, reader))

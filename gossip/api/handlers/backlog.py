@@ -1,7 +1,7 @@
 """The events that wait for one watch or event handler, and which of them comes next.
 
-They are the log's entries after a position, and the delayed events before it. The backlog knows
-nothing of runs, outcomes or files: `gossip.api.handlers.event_reader` records those.
+They are the log's entries after a position, and the delayed events before it. The backlog only
+reads the handler's record of runs: `gossip.api.handlers.event_reader` keeps it, and the files.
 """
 
 from __future__ import annotations
@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from gossip.api.handlers.arrivals import Arrivals
 from gossip.api.handlers.cursors import ReaderState
-from gossip.api.handlers.high_water import count_above, is_covered
 from gossip.api.handlers.lookahead import Lookahead
 from gossip.api.handlers.selection import Selection
 from gossip.events import EventsMissed, Gap, UserEvent
@@ -20,6 +19,7 @@ from gossip.events import EventsMissed, Gap, UserEvent
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
+    from gossip.api.handlers.record import RunRecord
     from gossip.api.handlers.runner import Runner
     from gossip.api.handlers.selection import Accepts, Taken
     from gossip.api.view import PoolView
@@ -72,6 +72,7 @@ class Backlog:
         saved: ReaderState | None,
         first: int,
         *,
+        record: RunRecord,
         accepts: Accepts | None,
         on_loss: Callable[[int, str], None],
     ) -> None:
@@ -80,7 +81,11 @@ class Backlog:
         self._on_loss = on_loss
         self._selection = Selection(self._feed, runner.options.names, accepts)
         self._ahead = Lookahead(cluster, runner, saved, first)
-        self._had_before_start = dict(saved.high_water_marks) if saved else {}
+        for name in runner.options.latest:  # the progress file may be behind the record
+            rank = record.last_rank(name)
+            if 0 < rank[0] < cluster.event_time:
+                self._ahead.latest.note_rank(name, rank)
+        self._record = record
         self._harmless_gap: int | None = None  # its position; see `ReaderState.is_ahead`
         self._stop_position: int | None = None
         self.position = first
@@ -102,7 +107,13 @@ class Backlog:
         if until is None:
             until = self.end if self._stop_position is None else self._stop_position
         found = self._selection.between(self._feed.cursor(self.position), until)
-        return [taken for taken in found if not is_covered(self._had_before_start, taken.logged)]
+        return [taken for taken in found if not self._record.had_before_start(taken.logged)]
+
+    def taken_since(self, position: int) -> list[Taken]:
+        """Return the handler's events after a position that have been taken, and are still logged."""
+        if position >= self.position:
+            return []
+        return list(self._selection.between(self._feed.cursor(position), self.position))
 
     def was_wanted(self, position: int, name: str) -> bool:
         """Whether an event was for the handler when it was logged."""
@@ -158,7 +169,7 @@ class Backlog:
         return None
 
     def _reason_to_skip(self, taken: Taken, *, may_skip: bool) -> Skip | None:
-        if self._had_before_start and is_covered(self._had_before_start, taken.logged):
+        if self._record.had_before_start(taken.logged):
             return Skip.DUPLICATE
         if may_skip and self._ahead.skips(taken):
             return Skip.SUPERSEDED
@@ -189,7 +200,7 @@ class Backlog:
     def _pass_loss(self, entry: EventsMissed | Gap) -> None:
         self.position = self._feed.position(entry.cursor or "") or 0
         if isinstance(entry, EventsMissed):
-            self._on_loss(count_above(self._had_before_start, entry), "this member never got them")
+            self._on_loss(self._record.count_missed(entry), "this member never got them")
         elif entry.missed:
             self._on_loss(entry.missed, "they expired before the handler got them")
         elif self.position != self._harmless_gap:

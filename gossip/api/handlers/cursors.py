@@ -74,7 +74,7 @@ class ReaderState(NamedTuple):
             the log now ends too early, the handler has lost nothing by that.
         latest: the latest events of the names for which the handler wants no older one.
         key: names the handler in the journal of runs. An edit does not change it.
-        ran: like `latest`, but only events that the handler has run; see `catch_up`.
+        ran: like `latest`, but the last events that the handler has run; see `record`.
         catch_ups: the interrupted runs of a retained event.
     """
 
@@ -106,11 +106,15 @@ class ProgressFile:
     """The state of one reader, and its file. Without a `path`, it is kept in memory only.
 
     Attributes:
+        name: ``IDENTITY-NUMBER``, also without a file.
         state: None for a new reader. Change it with `save` or `save_now`.
         is_deleted: no reader will resume from it.
     """
 
-    def __init__(self, path: Path | None, worker: Worker | None, state: ReaderState | None) -> None:
+    def __init__(
+        self, name: str, path: Path | None, worker: Worker | None, state: ReaderState | None
+    ) -> None:
+        self.name = name
         self.state = state
         self._submitted = state
         self.is_deleted = False
@@ -161,8 +165,9 @@ class ProgressFile:
         if path is not None and self._worker is not None:
             self._worker.submit(partial(path.unlink, missing_ok=True), _report_not_removed)
 
-    def move(self, path: Path | None) -> None:
+    def move(self, name: str, path: Path | None) -> None:
         """Give the file another name."""
+        self.name = name
         if self._path is not None and path is not None and self._worker is not None:
             self._worker.submit(partial(_move, self._path, path), _report_not_removed)
             self._path, self._submitted = path, None
@@ -228,11 +233,10 @@ class ProgressFiles:
 
     def rename(self, file: ProgressFile, identity: str) -> None:
         """Give a file to another identity."""
-        old = next(name for name, known in self._files.items() if known is file)
-        if not old.startswith(f"{identity}-"):
+        if not file.name.startswith(f"{identity}-"):
             name = self._free_name(identity)
-            self._files[name] = self._files.pop(old)
-            file.move(self._folder and self._folder / name)
+            self._files[name] = self._files.pop(file.name)
+            file.move(name, self._folder and self._folder / name)
 
     def keep(self, wanted: Collection[ProgressFile | None]) -> None:
         """Delete all other files."""
@@ -267,7 +271,8 @@ class ProgressFiles:
     def _add(self, name: str, state: ReaderState | None) -> ProgressFile:
         if self._folder is not None and self._worker is None:
             self._worker = machine_of().worker("cursors")
-        self._files[name] = ProgressFile(self._folder and self._folder / name, self._worker, state)
+        path = self._folder and self._folder / name
+        self._files[name] = ProgressFile(name, path, self._worker, state)
         return self._files[name]
 
 

@@ -30,24 +30,25 @@ from math import inf
 from typing import TYPE_CHECKING, TypeAlias
 
 from gossip.api.handlers.backlog import Backlog, Skip
-from gossip.api.handlers.high_water import raised
-from gossip.api.handlers.outcomes import failure
+from gossip.api.handlers.catch_up import CatchUp
+from gossip.api.handlers.outcomes import INTERRUPTED, NEVER_STARTED, failure
 from gossip.api.handlers.reporter import Reporter
 from gossip.api.handlers.runner import NotStartedError
 from gossip.serf.coalesce import MAX_USER_EVENTS
 from gossip.system.log_values import Value
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Sequence
+    from collections.abc import Awaitable, Callable, Iterable, Sequence
 
-    from gossip.api.handlers.catch_up import CatchUp
     from gossip.api.handlers.cursors import ProgressFile, ReaderState
-    from gossip.api.handlers.high_water import HighWaterMarks
     from gossip.api.handlers.journal import RunJournal
     from gossip.api.handlers.runner import Runner
     from gossip.api.handlers.selection import Accepts, Taken
+    from gossip.api.retained.keeper import Keeper
     from gossip.api.view import PoolView
+    from gossip.consul_events import Service
     from gossip.events import UserEvent
+    from gossip.serf.event_log.latest import Rank
     from gossip.wire.receipt import Receipt
 
     Begin: TypeAlias = Callable[[], Awaitable[None]]
@@ -79,7 +80,7 @@ class EventReader:
     """The events of one runner's handler, until `close`.
 
     A new reader starts at position `first`. One with a saved state resumes there.
-    `accepts` is as for `Selection`.
+    `accepts` is as for `Selection`, and `keeper` and `services` are as for `CatchUp`.
 
     Attributes:
         wake: set when the log has new entries, and after an edit.
@@ -94,7 +95,8 @@ class EventReader:
         first: int,
         *,
         journal: RunJournal,
-        catch_up: CatchUp,
+        keeper: Keeper,
+        services: Callable[[], Iterable[Service]],
         accepts: Accepts | None = None,
     ) -> None:
         saved = file.state
@@ -102,15 +104,17 @@ class EventReader:
         self._feed = cluster.feed
         self._file = file
         self._runner = runner
-        self._backlog = Backlog(cluster, runner, saved, first, accepts=accepts, on_loss=self._lose)
-        key = saved.key if saved and saved.key else journal.new_key()
-        self._reporter = Reporter(self._backlog, runner, journal, key)
-        self._high_water_marks: HighWaterMarks = saved.high_water_marks if saved else ()
+        self._record = journal.record_for(file)
+        self._record.resume(runner.options)
+        self._backlog = Backlog(
+            cluster, runner, saved, first, record=self._record, accepts=accepts, on_loss=self._lose
+        )
+        self._reporter = Reporter(self._backlog, runner, journal, self._record)
         self._run_state = RunState.IDLE
         self._to_repeat: list[Taken] = []
         self._repeats = 0  # how often the current run has been repeated
         self._journal = journal
-        self._catch_up = catch_up
+        self._catch_up = CatchUp(cluster, keeper, runner, self._record, services)
         self._catch_ups = saved.catch_ups if saved else 0
         self.wake = self._backlog.arrivals
         self.missed = 0
@@ -119,8 +123,8 @@ class EventReader:
         if self._run_state is RunState.IDLE:
             self._save(0.0)
         self._feed.listen(self.wake)
-        catch_up.keeper.listeners.append(self.wake)
-        journal.catch_ups.append(catch_up)
+        keeper.listeners.append(self.wake)
+        journal.readers.append(self)
         runner.on_edit.append(self._follow_edit)
 
     def stop_at_end(self) -> None:
@@ -130,8 +134,8 @@ class EventReader:
     def close(self) -> None:
         """End after the last run. Without a progress file, what is unfinished is missed."""
         self._feed.unlisten(self.wake)
-        if self._catch_up in self._journal.catch_ups:
-            self._journal.catch_ups.remove(self._catch_up)
+        if self in self._journal.readers:
+            self._journal.readers.remove(self)
             self._catch_up.keeper.listeners.remove(self.wake)
         self._reporter.close()
         self.stop_at_end()
@@ -173,6 +177,18 @@ class EventReader:
         is_taken = (self._feed.position(logged.cursor or "") or 0) <= self._backlog.position
         return is_taken and self._run_state in {RunState.RUNNING, RunState.INTERRUPTED}
 
+    def is_behind(self, name: str) -> bool:
+        """Whether the handler has yet to finish the retained event of a name."""
+        return self._catch_up.lacks(name) is not None
+
+    def last_rank(self, name: str) -> Rank:
+        """Return the rank of the handler's last run of a name."""
+        return self._record.last_rank(name)
+
+    def has_waiting(self, name: str) -> bool:
+        """Whether a logged event of this name waits for the handler, or may be about to run."""
+        return self._run_state is RunState.STARTING or self._backlog.has_waiting(name)
+
     # Between runs
 
     async def take(
@@ -193,22 +209,31 @@ class EventReader:
             elif self._backlog.coalesces(taken.logged):
                 self._backlog.delay(taken)
                 self._reporter.note_delay(taken)
-                self._high_water_marks = self._marks_with([taken])  # it may never get a run
+                self._record.note_had([taken])  # it may never get a run
                 if self.must_flush:
                     return None
             elif not self._passes_copy(taken):
                 return taken
-        return self._take_retained() if may_skip and past_losses else None
+        return await self._take_retained() if may_skip and past_losses else None
 
-    def _take_retained(self) -> Taken | None:
+    async def _take_retained(self) -> Taken | None:
+        if self._runner.options.latest and self._catch_up.keeper.table.digest:
+            await self._runner.wait_for_predecessors()  # their last runs may leave nothing to do
         due = self._catch_up.due(self._backlog.position)
         return next((one for one in due if not self._backlog.has_waiting(one.event.name)), None)
 
     def _passes_copy(self, taken: Taken) -> bool:
-        """Pass over an event that has run as the retained one before it reached the log."""
-        if original := self._catch_up.original_of(taken.event):
-            self._reporter.note_copy(taken, original)
-        return bool(original)
+        """Pass over an event that has run in an earlier start, or as the retained one."""
+        if earlier := self._record.earlier_run(taken):
+            self._record.note_had([taken])
+            self._reporter.note_repeat(taken, earlier.receipt)
+            if earlier.stderr == INTERRUPTED:
+                self._lose(1, "the handler was interrupted")
+            return True
+        outcome = self._catch_up.outcome_of_copy(taken.event)
+        if outcome is not None:
+            self._reporter.note_outcome([taken], outcome)
+        return outcome is not None
 
     async def take_delayed(self) -> Taken | None:
         """Remove and return the oldest delayed event that is not superseded."""
@@ -254,7 +279,7 @@ class EventReader:
             try:
                 return await handle(missed, partial(self._begin, events, missed))
             finally:
-                self._journal.activity.end(self._reporter.key, asyncio.get_running_loop().time())
+                self._journal.activity.end(self._record.key, asyncio.get_running_loop().time())
 
         try:
             outcome = await runner.run(attempt)
@@ -265,7 +290,7 @@ class EventReader:
             if self._run_state is RunState.STARTING:
                 self._put_back(events)
             else:
-                self._run_state = RunState.INTERRUPTED
+                self._interrupt(events)
             raise
         if outcome is not None:
             self._finish(events, outcome, missed)
@@ -277,7 +302,7 @@ class EventReader:
         if self._run_state is RunState.STARTING:
             self._put_back(events)
         elif self._runner.is_stopping:
-            self._run_state = RunState.INTERRUPTED
+            self._interrupt(events)
             await asyncio.Event().wait()  # until cancelled
         elif self._runner.options.idempotent and self._repeats < MAX_REPEATS:
             self._repeats += 1
@@ -296,10 +321,11 @@ class EventReader:
         ]
         expired = sum(seconds <= 0 for seconds in left)
         self._lose(expired, "they expired while the handler could not be started or reached")
-        self._high_water_marks = self._marks_with(events[:expired])
+        self._record.note_had(events[:expired])
         self._reporter.note_not_started(events[expired:], error.reason)
         self._put_back(events[expired:])
-        self._reporter.note_outcome(events[:expired], failure(f"never started: {error.reason}"))
+        self._reporter.note_outcome(events[:expired], failure(f"{NEVER_STARTED}: {error.reason}"))
+        self._catch_up.keeper.recheck()  # other handlers may have taken the attempt for a run
         if expired < len(events):
             await self._runner.pause(left[expired])
         elif self._runner.options.idempotent and self.missed:  # it runs for a loss alone
@@ -311,7 +337,7 @@ class EventReader:
         """Save that the handler gets these events and this number of losses."""
         self._run_state = RunState.RUNNING
         self._reporter.note_begin(events)
-        self._journal.activity.begin(self._reporter.key, [taken.event.name for taken in events])
+        self._journal.activity.begin(self._record.key, [taken.event.name for taken in events])
         logged = _logged(events)
         repeats = self._repeats
         if events and not logged:
@@ -325,14 +351,17 @@ class EventReader:
             catch_ups=self._catch_ups + len(events) - len(logged),
         )
         if not self._runner.options.idempotent or repeats >= MAX_REPEATS:
-            state = state._replace(ran=self._catch_up.stored(events), catch_ups=0)
+            state = state._replace(
+                ran=self._record.ran_with(events, self._runner.options), catch_ups=0
+            )
         if not self._runner.options.idempotent:  # it gets neither again after a kill
-            marks = self._marks_with(events)
+            marks = self._record.marks_with(events)
             state = state._replace(missed=self.missed - missed, high_water_marks=marks)
         try:
             await self._file.save_now(state)
         except asyncio.CancelledError:
             self._run_state = RunState.STARTING
+            self._reporter.note_not_started(events, "a stop or reload came first")
             raise
 
     def _finish(self, events: Sequence[Taken], outcome: Receipt, missed: int) -> None:
@@ -341,13 +370,17 @@ class EventReader:
         log.debug("run ended at=%d events=%d outcome=%s", position, len(events), outcome.state)
         self._run_state = RunState.IDLE
         self._reporter.note_outcome(events, outcome)
-        self._high_water_marks = self._marks_with(events)
         if events:
-            self._catch_up.note_run(events)
+            self._record.note_run(events, self._runner.options)
             self._catch_ups = 0
         self.missed -= missed
         self._repeats = 0
         self._save(END_DELAY)
+
+    def _interrupt(self, events: Sequence[Taken]) -> None:
+        """End a run that a stop has cut short. The saved state keeps naming it."""
+        self._run_state = RunState.INTERRUPTED
+        self._reporter.note_interruption(events)
 
     def _put_back(self, events: Sequence[Taken]) -> None:
         """Let the events of a run be taken again, and save that they have had no run."""
@@ -362,6 +395,7 @@ class EventReader:
     # Edits
 
     def _follow_edit(self) -> None:
+        self._journal.keys.assign(self._file)
         if self._run_state is RunState.REPEAT_DUE:
             self._put_back(self._to_repeat)
         excluded = self._backlog.follow_edit(self.end)
@@ -395,29 +429,35 @@ class EventReader:
         return self._backlog.state()._replace(
             missed=self.missed,
             fingerprints=self._runner.options.fingerprints,
-            high_water_marks=self._high_water_marks,
-            key=self._reporter.key,
-            ran=self._catch_up.stored(),
+            high_water_marks=self._record.marks,
+            key=self._record.key,
+            ran=self._record.ran,
             catch_ups=self._catch_ups,
         )
-
-    def _marks_with(self, events: Sequence[Taken]) -> HighWaterMarks:
-        return raised(self._high_water_marks, (taken.logged for taken in _logged(events)))
 
     def _resume(self, saved: ReaderState) -> None:
         backlog = self._backlog
         start = self._feed.position(self._feed.start) or 0
         self.missed = saved.missed
-        self._catch_up.resume(saved.ran, self._cluster.event_time)
         if backlog.resume(saved, start):
+            self._recover_last_runs()
             self._exclude(backlog.follow_edit(start))
             if saved.running_after and (saved.running or saved.missed):
                 self._resume_interrupted(saved)
         self._reporter.note_resume(self.to_repeat)
         backlog.coalesce_restored()
 
+    def _recover_last_runs(self) -> None:
+        """Search the log for runs that the outcomes file lacks. Delayed events have had none."""
+        if self._record.needs_log():
+            delayed = {taken.position for taken in self._backlog.delayed}
+            events = self._backlog.taken_since(self._record.stored_until())
+            self._reporter.recover([taken for taken in events if taken.position not in delayed])
+
     def _resume_interrupted(self, saved: ReaderState) -> None:
         """Repeat the run that the previous start did not end, or count its events as missed."""
+        if self._record.has_ended_saved_run():
+            return
         if self._runner.options.idempotent and saved.repeats < MAX_REPEATS:
             self._run_state = RunState.REPEAT_DUE
             self._repeats = saved.repeats + 1

@@ -15,7 +15,6 @@ from hashlib import blake2b
 from traceback import format_exception_only
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from gossip.api.handlers.catch_up import CatchUp
 from gossip.api.handlers.cursors import ProgressFiles
 from gossip.api.handlers.event_reader import EventReader
 from gossip.api.handlers.ids import KnownIds
@@ -92,7 +91,8 @@ class EventHandlers:
         self._keeper = keeper
         self._is_leaving = is_leaving
         self._files = ProgressFiles(folder.parent, folder.name) if folder else ProgressFiles(None)
-        self._journal = RunJournal(cluster, folder and folder / "outcomes")
+        self._journal = RunJournal(cluster, folder)
+        self._is_reconciled = False
         self._ids = KnownIds(cluster.feed)
         self._handlers: dict[str, _Handler] = {}
         self._tasks = Tasks(log)
@@ -123,6 +123,10 @@ class EventHandlers:
 
     def start(self, context: Context) -> None:
         """Start the new handlers in the cluster's context, so that simulated faults reach them."""
+        if not self._is_reconciled:
+            self._is_reconciled = True
+            has_retained = bool(self._keeper.table.digest)
+            self._journal.reconcile(self._files.others(()), has_retained=has_retained)
         for name, handler in self._handlers.items():
             if handler.reader is None:
                 context.copy().run(self._start, handler, _identity(name))
@@ -138,7 +142,8 @@ class EventHandlers:
             runner,
             first,
             journal=self._journal,
-            catch_up=CatchUp(self._keeper, runner, lambda: handler.services),
+            keeper=self._keeper,
+            services=lambda: handler.services,
             accepts=handler.accepts,
         )
         runner.task = self._tasks.spawn(handler.follow(runner, handler.reader))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
 from itertools import islice
 from typing import TYPE_CHECKING
 from uuid import UUID, uuid5
@@ -14,7 +15,7 @@ if TYPE_CHECKING:
 
     from gossip.api.event_feed import EventFeed
 
-__all__ = ["MAX_PARTS", "KnownIds", "part_id"]
+__all__ = ["MAX_PARTS", "KnownIds", "part_id", "part_ids"]
 
 MIN_GENERATION = 1024
 """Hashes that a generation holds at least."""
@@ -25,6 +26,12 @@ MAX_PARTS = 256
 def part_id(ident: str, part: str) -> str:
     """Derive the ID of a part. A retry, also by a later release, must get the same one."""
     return str(uuid5(UUID(ident), part))
+
+
+@lru_cache(maxsize=16)
+def part_ids(ident: str) -> frozenset[str]:
+    """Return the IDs of all further events that one selection of members may have needed."""
+    return frozenset(part_id(ident, str(number)) for number in range(1, MAX_PARTS))
 
 
 class KnownIds:

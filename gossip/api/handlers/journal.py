@@ -1,7 +1,6 @@
-"""Stores how a member's recent runs ended, and the last event of each name that it ran.
+"""Loads and stores the runs of one member, gives each handler its record, and makes the reports.
 
-`gossip.api.handlers.outcomes` answers for the runs of this process, by their positions in the log.
-The journal knows events by name and ID instead, so it outlives both the process and the log.
+The rules are in `gossip.api.handlers.record`. This module has the files and the clocks.
 
 A run is noted as `running` before its handler starts. One that the next start finds so was
 interrupted.
@@ -11,13 +10,19 @@ from __future__ import annotations
 
 import asyncio
 from base64 import b64encode
-from collections import OrderedDict
-from typing import TYPE_CHECKING, TypeAlias
+from contextlib import suppress
+from typing import TYPE_CHECKING, Protocol
 
 from gossip.api.handlers.activity import Activity
-from gossip.api.handlers.outcomes import RUNNING, worst
-from gossip.consul_events import meant_for
+from gossip.api.handlers.cursors import UNKNOWN
+from gossip.api.handlers.handler_keys import HandlerKeys
+from gossip.api.handlers.outcomes import FORGOTTEN, INTERRUPTED, NO_RUN, RUNNING, worst
+from gossip.api.handlers.record import RunRecord
+from gossip.api.handlers.run_table import RunTable
+from gossip.consul_events import fired_event, meant_for
+from gossip.errors import WireError
 from gossip.events import UserEvent
+from gossip.serf.event_log.entries import check_cursor
 from gossip.serf.event_log.latest import rank_of
 from gossip.system.machine import machine_of
 from gossip.system.record_file import RecordFile
@@ -28,71 +33,135 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
     from pathlib import Path
 
-    from gossip.api.handlers.catch_up import CatchUp
+    from gossip.api.handlers.cursors import ProgressFile, ReaderState
+    from gossip.api.handlers.run_table import Runs
     from gossip.api.handlers.runner import HandlerOptions
     from gossip.api.handlers.selection import Taken
     from gossip.api.view import PoolView
     from gossip.consul_events import FiredEvent
+    from gossip.serf.event_log.latest import Rank, StoredLatest
     from gossip.wire.receipt import Receipt
     from gossip.wire.report import Question, Report
 
 __all__ = ["RunJournal"]
 
-MAX_EVENTS = 4096
-"""Recent events whose outcomes are kept."""
-MAX_NAMES = 256
-"""Names whose last event is kept. Those that a handler names have this many places of their own,
-so that a handler for all events cannot push ``deploy`` out."""
 MAX_PAYLOAD = 512
-"""Bytes that are kept of such an event's payload."""
-INTERRUPTED = "interrupted by a stop, restart or reload"
+"""Bytes that are kept of the payload of a name's last event."""
 
-_Runs: TypeAlias = dict[str, Run]
-"""The runs of one event, by handler."""
+
+class Reader(Protocol):
+    """What a report asks a current handler about an event name."""
+
+    def is_behind(self, name: str) -> bool:
+        """Whether it has yet to finish the retained event."""
+
+    def last_rank(self, name: str) -> Rank:
+        """Return the rank of its last run."""
+
+    def has_waiting(self, name: str) -> bool:
+        """Whether an event waits for it."""
 
 
 class RunJournal:
-    """The runs of all handlers of one member. Without a `path`, they are kept in memory only.
+    """The runs of all handlers of one member. Without a `folder`, they are kept in memory only.
+
+    Call `open`, and once the cluster has its node, `reconcile`.
 
     Attributes:
-        catch_ups: those of the current handlers, for the report.
+        readers: those of the current handlers, for the report.
         activity: the readers note their runs there, also for the report.
+        keys: name the handlers in the stored runs.
     """
 
-    def __init__(self, cluster: PoolView, path: Path | None) -> None:
-        self._cluster = cluster
-        self.catch_ups: list[CatchUp] = []
+    def __init__(self, cluster: PoolView, folder: Path | None) -> None:
+        self.readers: list[Reader] = []
         self.activity = Activity()
-        self._keys = 0
-        self._file = RecordFile(path, Run, self._stored)
-        self._recent: OrderedDict[tuple[str, str], _Runs] = OrderedDict()
-        self._last_named: OrderedDict[str, _Runs] = OrderedDict()
-        self._last_unnamed: OrderedDict[str, _Runs] = OrderedDict()
+        self.keys = HandlerKeys(folder and folder / "handlers")
+        self._cluster = cluster
+        self._table = RunTable()
+        self._file = RecordFile(folder and folder / "outcomes", Run, self._stored)
 
     async def open(self) -> None:
         """Load the runs of earlier starts."""
-        await self._file.load(lambda run: self._keep(_ended(run)))
-        if self._recent and not self._cluster.config.event_retention:
+        await self.keys.open()
+        await self._file.load(self._table.add)
+        if any(self._table) and not self._cluster.config.event_retention:
             self._file.rewrite()  # an earlier start may have been allowed to store payloads
 
     async def close(self) -> None:
         """Write what is left. Idempotent."""
-        await self._file.close()
+        await asyncio.gather(self._file.close(), self.keys.close())
+
+    def reconcile(self, files: Collection[ProgressFile], *, has_retained: bool) -> None:
+        """Complete the runs from all progress files, also those of handlers that are gone."""
+        # Files with a key come first, so that no other is given the same.
+        ordered = sorted(files, key=lambda file: not (file.state and file.state.key))
+        changes = [self.record_for(file).complete_table() for file in ordered]
+        changes.append(self._table.end_open_runs())
+        if any(changes):
+            self._file.rewrite()
+        states = [file.state for file in files if file.state]
+        if has_retained or self._has_log_of(states):
+            self._raise_clock(states)
+
+    def _has_log_of(self, states: Iterable[ReaderState]) -> bool:
+        """Whether anything is left of the log that the handlers have read."""
+        feed = self._cluster.feed
+        starts = (check_cursor(state.after)[0] for state in states if state.after)
+        is_known = any(feed.position(f"{start}-0") is not None for start in starts)
+        return is_known or bool(feed.position(feed.start))
+
+    def _raise_clock(self, states: Iterable[ReaderState]) -> None:
+        """Let the Lamport clock pass the stored runs, as it had before a full disk lost its time.
+
+        A member that has kept nothing but its cursors does not: its pool may have begun anew.
+        """
+        times = [run.age for name in self._table.names() for run in self._table.last(name).values()]
+        times += [age for state in states for _, age, _ in (*state.ran, *state.latest)]
+        if times and max(times) >= self._cluster.event_time:
+            self._cluster.node.witness_event_time(max(times), machine_of().clock())
+
+    def record_for(self, file: ProgressFile) -> RunRecord:
+        """Return the record of the handler that has this progress file."""
+        saved = file.state or UNKNOWN
+        if saved.ran and not saved.key:
+            saved = saved._replace(ran=self._without_waiting(saved))
+        return RunRecord(self._table, self.keys.assign(file), saved)
+
+    def _without_waiting(self, saved: ReaderState) -> StoredLatest:
+        """Return the runs in a file of release 0.4.0, which also names events that only waited."""
+        feed = self._cluster.feed
+        after = saved.delayed_after or saved.after
+        if not after or feed.position(after) is None:
+            return saved.ran
+        waiting = set()
+        for entry in feed.read(after, feed.size + 1):
+            if isinstance(entry, UserEvent):
+                with suppress(WireError):  # an application's feed shows damaged events
+                    waiting.add(fired_event(entry).id)
+        return tuple(row for row in saved.ran if row[2] not in waiting)
 
     def note(
         self, handler: str, options: HandlerOptions, events: Iterable[Taken], outcome: Receipt
     ) -> None:
         """Note the state of some events at one handler."""
         now = float(machine_of().wall())
+        is_unknown = outcome == FORGOTTEN and outcome.stderr == FORGOTTEN.stderr
         runs = []
         for taken in events:
             event = taken.event
-            earlier = self._runs_of(event.name, event.id).get(handler)
+            ident = self._stored_id(event) if taken.is_retained else event.id
+            earlier = self._table.of(event.name, ident).get(handler)
+            began_at = now
+            if is_unknown:
+                began_at = float(taken.logged.fired_at or 0)
+            elif earlier is not None and outcome != RUNNING:
+                began_at = earlier.at
             run = Run(
                 name=event.name,
-                id=event.id,
+                id=ident,
                 age=rank_of(event)[0],
-                at=now if earlier is None or outcome == RUNNING else earlier.at,
+                at=began_at,
                 state=outcome.state,
                 exit=outcome.exit,
                 stderr=outcome.stderr,
@@ -105,25 +174,24 @@ class RunJournal:
                 is_named=event.name in options.names or event.name in options.latest,
                 cursor="" if taken.is_retained else self._cluster.feed.cursor(taken.position - 1),
                 selector=taken.selector or meant_for(event),
+                is_unknown=is_unknown,
             )
-            runs.append(self._for_disk(self._keep(run)))
+            runs.append(self._for_disk(self._table.add(run)))
         self._file.add(runs)
 
-    def new_key(self) -> str:
-        """Return a name for a new handler, which no handler of any start has had."""
-        self._keys += 1
-        return self._cluster.feed.cursor(self._keys)
+    def _stored_id(self, retained: FiredEvent) -> str:
+        """Put a retained rollout beside this member's turn, so that it hides no failure there."""
+        last = self._table.last(retained.name).values()
+        return next((run.id for run in last if run.rank == rank_of(retained)), retained.id)
 
     def abandon(self, handler: str) -> None:
         """Note that a handler has stopped, so its open runs have failed, as the next start finds."""
-        for runs in self._recent.values():
-            if handler in runs:
-                runs[handler] = _ended(runs[handler])
+        self._table.end_open_runs(handler)
 
-    def outcome_of(self, event: FiredEvent, handler: str | None = None) -> Receipt | None:
-        """Return an event's outcome at one handler, or the worst at all. None if it is unknown."""
-        runs = self._runs_of(event.name, event.id)
-        found = [run.receipt for run in runs.values() if handler in {None, run.handler}]
+    def outcome_of(self, event: FiredEvent) -> Receipt | None:
+        """Return an event's worst outcome at all handlers, removed ones too. None without any."""
+        runs = self._table.of(event.name, event.id).values()
+        found = [run.receipt for run in runs if run.rank == rank_of(event)]
         return worst(found) if found else None
 
     def report(
@@ -135,18 +203,34 @@ class RunJournal:
         return report._replace(
             has_handler=any(name in options.names or "" in options.names for options in handlers),
             wants_latest=any(name in options.latest for options in handlers),
-            is_behind=any(catch_up.lacks(name) for catch_up in self.catch_ups),
-            last=self._summary(self._last(name)),
-            asked=self._summary(self._runs_of(name, question.event)),
+            is_behind=any(reader.is_behind(name) for reader in self.readers),
+            last=self._last(name),
+            asked=self._summary(self._table.of(name, question.event)),
             idle_for=min(idle_for, report.uptime),
         )
 
-    def _summary(self, runs: _Runs) -> Run | None:
+    def _last(self, name: str) -> Run | None:
+        """Return the last run of a name. It is no success while the handlers are at different events."""
+        run = self._summary(self._table.last(name))
+        if run is None or not run.state.is_good:
+            return run
+        is_overtaken = any(reader.last_rank(name) > run.rank for reader in self.readers)
+        is_catching_up = is_overtaken and any(reader.has_waiting(name) for reader in self.readers)
+        if is_catching_up or self.activity.is_running(name):
+            return run._replace(state=ReceiptState.RUNNING, exit=None)
+        return run
+
+    def _summary(self, runs: Runs) -> Run | None:
         """Return the worst run of an event. It is `running` while another handler has yet to begin."""
         if not runs:
             return None
         outcome = worst(run.receipt for run in runs.values())
         run = next(run for run in runs.values() if run.receipt == outcome)
+        # A run loses these fields while a slower handler makes another event the last.
+        whole = next((one for one in (run, *runs.values()) if one.selector is not None), run)
+        run = run._replace(
+            payload=whole.payload, node_filter=whole.node_filter, selector=whole.selector
+        )
         if run.state.is_good and self._is_waiting(run):
             return run._replace(state=ReceiptState.RUNNING, exit=None)
         return run
@@ -158,56 +242,12 @@ class RunJournal:
                 return feed.judges(logged, True) == RUNNING  # noqa: FBT003 - it has no keyword
         return False
 
-    def _last(self, name: str) -> _Runs:
-        return self._last_named.get(name) or self._last_unnamed.get(name) or {}
-
-    def _runs_of(self, name: str, ident: str) -> _Runs:
-        last = self._last(name)
-        if any(run.id == ident for run in last.values()):
-            return last
-        return self._recent.get((name, ident), {})
-
-    def _keep(self, run: Run) -> Run:
-        """Add or replace a run, and return what is kept of it."""
-        runs = self._recent[run.name, run.id] = self._runs_of(run.name, run.id)
-        if len(self._recent) > MAX_EVENTS:
-            self._recent.popitem(last=False)
-        # The first handler to begin an event makes it the last. A slower one must not undo that.
-        if runs is self._last(run.name) or (not runs and run.state is not ReceiptState.SUPERSEDED):
-            runs[run.handler] = run
-            self._make_last(run.name, runs)
-        else:
-            runs[run.handler] = _brief(run)
-        return runs[run.handler]
-
-    def _make_last(self, name: str, runs: _Runs) -> None:
-        former = self._last_named.pop(name, None) or self._last_unnamed.pop(name, {})
-        if former is not runs:
-            former.update({handler: _brief(run) for handler, run in former.items()})
-        is_named = any(run.is_named or run.rollout for run in runs.values())
-        table = self._last_named if is_named else self._last_unnamed
-        table[name] = runs
-        if len(table) > MAX_NAMES:
-            table.popitem(last=False)
-
     def _stored(self) -> list[Run]:
-        """Return the runs in an order that restores the last event of each name."""
-        earlier = [runs for (name, _), runs in self._recent.items() if runs is not self._last(name)]
-        events = (*earlier, *self._last_unnamed.values(), *self._last_named.values())
-        return [self._for_disk(run) for runs in events for run in runs.values()]
+        return [self._for_disk(run) for run in self._table]
 
     def _for_disk(self, run: Run) -> Run:
         if self._cluster.config.event_retention:
             return run
-        return run._replace(payload=None, stderr="")  # a handler may print its payload
-
-
-def _ended(run: Run) -> Run:
-    if run.state is not ReceiptState.RUNNING:
-        return run
-    return run._replace(state=ReceiptState.FAILED, stderr=run.stderr or INTERRUPTED)
-
-
-def _brief(run: Run) -> Run:
-    """Drop what only the last event of a name needs."""
-    return run._replace(payload=None, node_filter="", selector=None)
+        # A handler may print its payload. Only our own texts stay, which the next start needs.
+        texts = (*NO_RUN, INTERRUPTED, FORGOTTEN.stderr)
+        return run._replace(payload=None, stderr=next(filter(run.stderr.startswith, texts), ""))

@@ -106,9 +106,7 @@ class Runner:
         Raises:
             NotStartedError: the handler did not get its input.
         """
-        if self._after:
-            await asyncio.wait(self._after)
-            self._after = ()
+        await self.wait_for_predecessors()
         if self.is_stopping or (self._is_leaving() and not while_leaving):
             await asyncio.Event().wait()
         self._counts["begun"] += 1
@@ -135,6 +133,12 @@ class Runner:
             del self._runs[deadline]
             if self.is_stopping and not self._runs:
                 self.task.cancel()  # at its next wait, so the caller still records the outcome
+
+    async def wait_for_predecessors(self) -> None:
+        """Wait for the tasks that must end before the first run."""
+        if self._after:
+            await asyncio.wait(self._after)
+            self._after = ()
 
     async def pause(self, at_most: float = math.inf) -> None:
         """Wait for the next attempt, after one that did not start."""

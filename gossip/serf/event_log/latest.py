@@ -17,8 +17,9 @@ if TYPE_CHECKING:
 
     from gossip.consul_events import FiredEvent
 
-__all__ = ["Latest", "StoredLatest", "rank_of"]
+__all__ = ["Latest", "Rank", "StoredLatest", "key_of", "rank_of"]
 
+Rank: TypeAlias = tuple[int, str]
 StoredLatest: TypeAlias = tuple[tuple[str, int, str], ...]
 """For each name: its hash, and the Lamport time and ID of its latest event. This is a stored format."""
 
@@ -31,8 +32,12 @@ class Latest:
 
     def note(self, event: FiredEvent) -> None:
         """Note an event that waits for the handler. Noting it again changes nothing."""
-        if not self.supersedes(event):
-            self._ranks[_key(event.name)] = rank_of(event)
+        self.note_rank(event.name, rank_of(event))
+
+    def note_rank(self, name: str, rank: Rank) -> None:
+        """Note an event of which only the rank is known."""
+        key = key_of(name)
+        self._ranks[key] = max(rank, self._ranks.get(key, rank))
 
     def supersedes(self, event: FiredEvent) -> bool:
         """Whether a newer event of this name was noted, so that the handler must skip this one."""
@@ -40,16 +45,8 @@ class Latest:
 
     def newer_than(self, event: FiredEvent) -> str:
         """Return the ID of the event or rollout that supersedes an event, or an empty string."""
-        latest = self._ranks.get(_key(event.name))
+        latest = self._ranks.get(key_of(event.name))
         return latest[1] if latest is not None and latest > rank_of(event) else ""
-
-    def rank(self, name: str) -> tuple[int, str]:
-        """Return the rank of a name's latest event. Without one, it is below that of any event."""
-        return self._ranks.get(_key(name), (0, ""))
-
-    def demote_from(self, ltime: int) -> None:
-        """Keep only the IDs of the events from a Lamport time on, so that they supersede nothing."""
-        self._ranks |= {key: (0, ident) for key, (at, ident) in self._ranks.items() if at >= ltime}
 
     def forget_from(self, ltime: int) -> bool:
         """Forget the events from a Lamport time on. Return whether there were any."""
@@ -59,15 +56,16 @@ class Latest:
 
     def stored(self, names: Iterable[str]) -> StoredLatest:
         """Return what the next start must know about these names."""
-        return tuple((key, *self._ranks[key]) for key in map(_key, names) if key in self._ranks)
+        return tuple((key, *self._ranks[key]) for key in map(key_of, names) if key in self._ranks)
 
 
-def rank_of(event: FiredEvent) -> tuple[int, str]:
+def rank_of(event: FiredEvent) -> Rank:
     """Return the Lamport time and the ID by which an event is ordered among those of its name."""
     if event.rollout is not None:
         return event.rollout.age, event.rollout.id
     return event.ltime, event.id
 
 
-def _key(name: str) -> str:
+def key_of(name: str) -> str:
+    """Return the hash under which a name is stored."""
     return blake2b(name.encode("utf-8", "surrogatepass"), digest_size=8).hexdigest()

@@ -4,8 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from gossip.api.handlers.catch_up import CatchUp
+from gossip.api.handlers.cursors import UNKNOWN
 from gossip.api.handlers.functions import Registration
+from gossip.api.handlers.journal import RunJournal
+from gossip.api.handlers.record import RunRecord
+from gossip.api.handlers.run_table import RunTable
 from gossip.api.handlers.runner import HandlerOptions
 from gossip.api.retained import keeper as keeper_module
 from gossip.api.retained.keeper import Keeper
@@ -37,7 +40,7 @@ RETAINED = (
     ),
     Planted(
         "a restart forgets which retained event has run", "E10",
-        replacing(CatchUp, resume=nothing), CALM, _from_seed(2),
+        replacing(RunJournal, record_for=lambda *_: RunRecord(RunTable(), "", UNKNOWN)), CALM, _from_seed(2),
     ),
     Planted(
         "stored retained events are not loaded", "E11",

@@ -10,7 +10,7 @@ import pytest
 
 from agent.events import merged_events, sending
 from agent.overload import BusyError
-from gossip.api.handlers import journal, outcomes
+from gossip.api.handlers import record, run_table
 from gossip.serf.event_log import receipts
 from gossip.serf.event_log.verdict import BAD_STATE, NO_CONFIRMATION, NO_HANDLER, NO_MATCH
 from gossip.wire.messages import Alive
@@ -103,8 +103,8 @@ async def test_a_retry_tells_how_a_slow_handler_ended(one, tmp_path):
 
 
 async def test_an_outcome_that_is_lost_counts_as_failed(tmp_path, monkeypatch):
-    monkeypatch.setattr(outcomes, "MAX_RUNS", 1)
-    monkeypatch.setattr(journal, "MAX_EVENTS", 1)
+    monkeypatch.setattr(record, "MAX_RUNS", 1)
+    monkeypatch.setattr(run_table, "MAX_EVENTS", 1)
     retry, other = f"x?id={ID}&receipts=handled", f"x?id={ID[:-1]}5&receipts=handled"
     async with running(data_dir=str(tmp_path)) as one, handling(one, "user=true"):
         assert await state(one, retry) == await state(one, other) == ("handled", 0)

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gossip.api.handlers import journal
+from gossip.api.handlers import run_table
 from gossip.consul_events import decode_event
 from gossip.system import record_file
 from gossip.system.records import checked_line, from_data
@@ -85,8 +85,8 @@ async def test_a_handler_that_cannot_start_says_why(one):
 
 
 async def test_the_last_run_outlasts_other_events_a_rewrite_and_a_torn_line(tmp_path, monkeypatch):
-    monkeypatch.setattr(journal, "MAX_EVENTS", 2)
-    monkeypatch.setattr(journal, "MAX_NAMES", 2)
+    monkeypatch.setattr(run_table, "MAX_EVENTS", 2)
+    monkeypatch.setattr(run_table, "MAX_NAMES", 2)
     monkeypatch.setattr(record_file, "SLACK", 4)
     handlers, file = ("user=true", "user:deploy=exit $(cat)"), tmp_path / "events/outcomes"
     async with running(data_dir=str(tmp_path)) as one, handling(one, *handlers):

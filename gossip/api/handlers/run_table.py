@@ -1,0 +1,126 @@
+"""The contents of a member's outcomes file: recent runs, and the last event of each name.
+
+The table knows events by name and ID, so it outlives both the process and the log. It does no I/O.
+Adding the file's lines in their order restores it. The file may have lost its end, so ask
+`gossip.api.handlers.record` whether a handler has run an event.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from typing import TYPE_CHECKING, TypeAlias
+
+from gossip.api.handlers.outcomes import INTERRUPTED, NO_RUN
+from gossip.wire.receipt import ReceiptState
+from gossip.wire.report import Run
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+__all__ = ["RunTable", "Runs", "has_begun"]
+
+MAX_EVENTS = 4096
+"""Recent events whose outcomes are kept."""
+MAX_NAMES = 256
+"""Names whose last event is kept. Those that a handler names have this many places of their own,
+so that a handler for all events cannot push ``deploy`` out."""
+
+Runs: TypeAlias = dict[str, Run]
+"""The runs of one event, by handler."""
+
+
+class RunTable:
+    """The runs of all handlers of one member, including removed ones."""
+
+    def __init__(self) -> None:
+        self._recent: OrderedDict[tuple[str, str], Runs] = OrderedDict()
+        self._last_named: OrderedDict[str, Runs] = OrderedDict()
+        self._last_unnamed: OrderedDict[str, Runs] = OrderedDict()
+
+    def __iter__(self) -> Iterator[Run]:
+        """Yield the runs in an order that restores the last event of each name."""
+        earlier = [runs for (name, _), runs in self._recent.items() if runs is not self.last(name)]
+        for runs in (*earlier, *self._last_unnamed.values(), *self._last_named.values()):
+            yield from runs.values()
+
+    def names(self) -> list[str]:
+        """Return the names that have a last event."""
+        return [*self._last_unnamed, *self._last_named]
+
+    def last(self, name: str) -> Runs:
+        """Return the runs of the last event of a name."""
+        return self._last_named.get(name) or self._last_unnamed.get(name) or {}
+
+    def of(self, name: str, ident: str) -> Runs:
+        """Return the runs of an event."""
+        last = self.last(name)
+        if any(run.id == ident for run in last.values()):
+            return last
+        return self._recent.get((name, ident), {})
+
+    def add(self, run: Run) -> Run:
+        """Add a run or its new state, and return what is kept of it."""
+        runs = self.of(run.name, run.id)
+        if any(other.age != run.age for other in runs.values()):  # the ID was used again
+            runs = {}
+        self._recent[run.name, run.id] = runs
+        if len(self._recent) > MAX_EVENTS:
+            self._recent.popitem(last=False)
+        if self._is_last(run, runs):
+            runs[run.handler] = run
+            self._make_last(run.name, runs)
+        else:
+            runs[run.handler] = _brief(run)
+        return runs[run.handler]
+
+    def correct(self, run: Run) -> None:
+        """Replace a run, without making its event the last."""
+        self.of(run.name, run.id)[run.handler] = run
+
+    def end_open_runs(self, handler: str | None = None) -> bool:
+        """Let the unfinished runs of one handler, or of all, fail. Return whether there were any."""
+        found = [
+            run
+            for run in self
+            if run.state is ReceiptState.RUNNING and handler in {None, run.handler}
+        ]
+        for run in found:
+            self.correct(run._replace(state=ReceiptState.FAILED, stderr=run.stderr or INTERRUPTED))
+        return bool(found)
+
+    def _is_last(self, run: Run, runs: Runs) -> bool:
+        """Whether an event that has had these `runs` is the last of its name after one more."""
+        last = self.last(run.name)
+        if runs is last:
+            return True
+        if run.state is ReceiptState.SUPERSEDED:
+            return False
+        if all(other.state is ReceiptState.SUPERSEDED for other in runs.values()):
+            return True
+        # A slower handler takes the member back to an older event only when its run ends. At the
+        # beginning it may yet turn out that it cannot start.
+        if run.state is ReceiptState.RUNNING:
+            return all(run.rank > other.rank for other in last.values())
+        return has_begun(run)
+
+    def _make_last(self, name: str, runs: Runs) -> None:
+        former = self._last_named.pop(name, None) or self._last_unnamed.pop(name, {})
+        if former is not runs:
+            former.update({handler: _brief(run) for handler, run in former.items()})
+        is_named = any(run.is_named or run.rollout for run in runs.values())
+        table = self._last_named if is_named else self._last_unnamed
+        table[name] = runs
+        if len(table) > MAX_NAMES:
+            table.popitem(last=False)
+
+
+def has_begun(run: Run) -> bool:
+    """Whether the handler may have got the event. The table also has events that got no run."""
+    if run.state is ReceiptState.SUPERSEDED:
+        return False
+    return run.exit is not None or not run.stderr.startswith(NO_RUN)
+
+
+def _brief(run: Run) -> Run:
+    """Drop what only the last event of a name needs."""
+    return run._replace(payload=None, node_filter="", selector=None)

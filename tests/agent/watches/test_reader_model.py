@@ -2,6 +2,9 @@
 
 A real member, with its log and its watches, runs in virtual time. Only the handler is a stand-in.
 The model judges by what that handler got, and knows nothing of the reader's state.
+
+One of the two files that name runs may be damaged. No event may then run twice either, and the
+report must not pass an earlier run off as the last.
 """
 
 from __future__ import annotations
@@ -9,6 +12,7 @@ from __future__ import annotations
 import asyncio
 import base64
 import contextlib
+import errno
 import json
 import shutil
 import tempfile
@@ -23,8 +27,11 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 from agent.model.watches import EVENT, HttpHandler, Plan, event_handler_plans
 from agent.watches.watcher import Watches
 from gossip import Cluster, Config
+from gossip.api.handlers import cursors
 from gossip.api.handlers.outcomes import HANDLED
 from gossip.api.handlers.runner import GRACE, LAST_PAUSE, NotStartedError
+from gossip.system import record_file
+from gossip.wire.report import Question
 from simulations.virtual.loop import VirtualLoop
 from tests.support.effort import MACHINES
 
@@ -35,6 +42,7 @@ MOMENT = 0.11
 KINDS = st.sampled_from(["watch", "idempotent watch", "event handler"])
 FILTERS = st.sampled_from(["user", "user:a", "latest:a"])
 MODES = st.sampled_from(["hangs", "cannot start", "connects slowly", "works"])
+FILES = st.sampled_from([None, "outcomes", "cursors"])
 BURSTS = st.lists(st.tuples(st.sampled_from("aab"), st.booleans()), min_size=1, max_size=3)
 
 
@@ -44,7 +52,9 @@ class Event:
     fired_at: float
     is_wanted: bool
     is_coalescable: bool
+    ltime: int = 0
     runs: int = 0
+    has_failed_to_start: bool = False
     is_handled: bool = False
     may_be_skipped: bool = False
     hazards: int = 0
@@ -69,6 +79,11 @@ class ReaderMachine(RuleBasedStateMachine):
         self.reported_again = 0  # the part of them that a repeated run may be told of too
         self.mode_changed = asyncio.Event()
         self.edits = 0
+        self.last_runs = {}  # by name
+        self.fragile = None  # the one file that may be damaged
+        self.is_damaged = False
+        self.old_cursors = {}  # their contents before the last burst
+        self.write_faults = self.cleanup.enter_context(contextlib.ExitStack())
 
     # The handler
 
@@ -82,6 +97,7 @@ class ReaderMachine(RuleBasedStateMachine):
 
     async def program(self, _subject, _args, _tail, stdin, env, **_options):
         if self.mode == "cannot start":
+            self.events[int(stdin)].has_failed_to_start = True
             raise NotStartedError("no such file")
         return await self.handle([int(stdin)], int(env["GOSSIP_EVENTS_MISSED"]))
 
@@ -116,6 +132,7 @@ class ReaderMachine(RuleBasedStateMachine):
             if newer.name == event.name and newer.is_handled and not may_wait:
                 self.faults.append(f"event {number} ran after a newer one")
         event.runs += 1
+        self.last_runs[event.name] = event
 
     # The member
 
@@ -171,8 +188,9 @@ class ReaderMachine(RuleBasedStateMachine):
 
     # What can happen
 
-    @initialize(kind=KINDS, selected=FILTERS, mode=MODES, burst=BURSTS)
-    def first_start(self, kind, selected, mode, burst):
+    @initialize(kind=KINDS, selected=FILTERS, mode=MODES, burst=BURSTS, fragile=FILES)
+    def first_start(self, kind, selected, mode, burst, fragile=None):
+        self.fragile = fragile
         self.kind = kind
         self.filter = selected
         self.mode = "works"
@@ -189,8 +207,9 @@ class ReaderMachine(RuleBasedStateMachine):
                 is_wanted = name == "a" or self.filter == "user"
                 is_coalescable = coalesce and self.kind == "event handler"
                 self.events.append(Event(name, self.loop.time(), is_wanted, is_coalescable))
-                await self.cluster.fire(name, payload, coalesce=coalesce)
+                self.events[-1].ltime = await self.cluster.fire(name, payload, coalesce=coalesce)
 
+        self.old_cursors = {path: path.read_bytes() for path in self.folder.glob("cursors/*")}
         self.step(fire_all())
         self.note_superseded()
 
@@ -234,7 +253,42 @@ class ReaderMachine(RuleBasedStateMachine):
     @precondition(lambda self: not self.is_up())
     @rule()
     def restart(self):
+        self.write_faults.close()
         self.step(self.open())
+
+    @precondition(lambda self: self.fragile and self.is_up())
+    @rule()
+    def fail_writes(self):
+        """Let all writes to one file fail until the next start."""
+
+        def fail(path, _content):
+            if self.fragile == "cursors":
+                path.write_bytes(b"")  # as a failed write leaves it
+            raise OSError(errno.ENOSPC, "No space left on device")
+
+        self.is_damaged = True
+        if self.fragile == "cursors":
+            self.write_faults.enter_context(patch.object(cursors, "_write", fail))
+        else:
+            self.write_faults.enter_context(
+                patch.multiple(record_file, _append=fail, _replace=fail)
+            )
+
+    @precondition(lambda self: self.fragile and not self.is_up())
+    @rule(size=st.sampled_from([5, 400, 1000]))
+    def lose_end(self, size):
+        self.is_damaged = True
+        for path in self.folder.glob("cursors/*" if self.fragile == "cursors" else "outcomes"):
+            path.write_bytes(path.read_bytes()[:-size])
+
+    @precondition(lambda self: self.fragile == "cursors" and not self.is_up())
+    @rule()
+    def lose_last_writes(self):
+        """A cursor is overwritten, so a power cut leaves an older one."""
+        self.is_damaged = True
+        for path, content in self.old_cursors.items():
+            if path.exists():
+                path.write_bytes(content)
 
     # What must hold
 
@@ -250,6 +304,24 @@ class ReaderMachine(RuleBasedStateMachine):
             if self.watches.outcome_of(logged) == HANDLED:
                 assert event.is_handled or event.may_be_skipped
 
+    @precondition(is_up)
+    @invariant()
+    def the_report_has_the_last_run(self):
+        for name, ran in self.last_runs.items():
+            asking = self.cluster.reports.ask("member", Question(name))
+            last = self.loop.run_until_complete(asking).last
+            if last is None:
+                assert self.is_damaged
+                assert self.fragile == "outcomes"
+                continue
+            (event,) = (event for event in self.events if event.ltime == last.age)
+            assert self.is_damaged or not last.is_unknown
+            if last.state == "handled":
+                assert event is ran
+                assert event.is_handled
+            elif event is not ran:  # then it is a later attempt
+                assert not event.is_handled
+
     def check_losses(self):
         """Let the handler catch up. A last event tells it of the remaining losses."""
         self.set_mode("works")
@@ -259,11 +331,15 @@ class ReaderMachine(RuleBasedStateMachine):
         for event in self.unhandled():
             if self.loop.time() - event.fired_at >= RETENTION:
                 event.hazards += 1
+            if self.is_damaged and event.has_failed_to_start:  # only the attempt may be stored
+                event.hazards += 1
         lost = [event for event in self.unhandled() if event.is_wanted and not event.may_be_skipped]
         self.fire([("a", False)])
 
         assert not self.faults
         assert self.events[-1].is_handled
+        if self.is_damaged and self.fragile == "cursors":
+            return  # the position is lost, and with it the number of losses
         assert all(event.hazards for event in lost), "an event was lost without a cause"
         assert self.reported >= len(lost), "a loss was not reported"
         hazards = sum(event.hazards for event in self.events)

@@ -985,10 +985,7 @@ class Cluster(PoolInsight):
             self._stats,
             max_channels=MAX_ASKED,
         )
-        reports = Reports(asking, answering, is_leaving=lambda: self._left is not None)
-        # A member without handlers has been idle since its start.
-        reports.sources.append(lambda _question, report: report._replace(idle_for=report.uptime))
-        return reports
+        return Reports(asking, answering, is_leaving=lambda: self._left is not None)
 
     def _new_keeper(self) -> Keeper:
         path = self._event_log_path and Path(f"{self._event_log_path}.retained")

@@ -30,6 +30,7 @@ __all__ = ["COMMAND"]
 INCOMPLETE = 2
 NAMES_WIDTH = 60
 """Characters of names in one line. More continue on the next."""
+_UNKNOWN_TIME = "1970-01-01T00:00:00"
 
 
 def run(context: Context) -> int:
@@ -73,7 +74,8 @@ def _rows(members: Mapping[str, Any]) -> Iterator[tuple[str, str, str, str]]:
         groups.setdefault((last.get("ID", ""), last["State"], _cause(last)), []).append(name)
     labels = _labels(members)
     for (ident, state, cause), names in groups.items():
-        at = spoken_moment(max(members[name]["At"] for name in names)) if ident else ""
+        newest = max(members[name].get("At", _UNKNOWN_TIME) for name in names)
+        at = "" if newest.startswith(_UNKNOWN_TIME) else spoken_moment(newest)
         first, *more = _wrapped(names)
         yield labels.get(ident, "-"), state, first, f"{at}  {cause}".strip()
         yield from (("", "", line, "") for line in more)

@@ -107,8 +107,7 @@ class Watches:
         self._journal: RunJournal | None = None
         if cluster is not None:
             self._journal = RunJournal(cluster, folder)
-            # After the cluster's own source, and before the agent's, which edits the runs.
-            cluster.reports.sources.insert(1, self._report)
+            cluster.reports.sources.insert(0, self._report)  # the agent's source edits the runs
         self._starting = True
         self._names = Names()
         self._dialer = Dialer(self._names)

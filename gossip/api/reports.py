@@ -126,6 +126,7 @@ class Reports:
             now=float(self._machine.wall()),
             healthy_for=self.uptime,
             uptime=self.uptime,
+            idle_for=self.uptime,
             is_leaving=self._is_leaving(),
         )
         for source in self.sources:

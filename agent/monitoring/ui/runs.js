@@ -30,7 +30,8 @@ const isWrong = ([, { Right }]) => !Right;
 const hasBad = (members) => members.some(isWrong);
 
 function period(members) {
-  const times = members.map(([, { At }]) => Date.parse(At)).sort((a, b) => a - b);
+  const times = members.map(([, { At }]) => Date.parse(At)).filter(Boolean).sort((a, b) => a - b);
+  if (!times.length) return "at an unknown time";
   const ends = new Set([clock(times[0]), clock(times.at(-1))]);
   return html("time", {}, [...ends].join(" to "));
 }

@@ -36,6 +36,9 @@ __all__ = ["LastRun", "LastRuns", "Survey"]
 
 SPREAD = 1.0
 """Seconds by which a member may have begun an event before those that answer."""
+CHECK_WAIT = 5.0
+CHECK_PAUSE = 0.5
+"""Seconds for which the result of a check is awaited, and between the questions about it."""
 MAX_SHOWN = 48
 """Bytes of a payload in the text of a problem."""
 LEFT_IN_ROLLOUT = "it left after its turn in the rollout"
@@ -50,6 +53,7 @@ class LastRun(NamedTuple):
     Attributes:
         is_behind: it has neither the retained event that selects it, nor a newer one that does.
         is_ahead: it has a newer payload than a new machine like it would get.
+        is_unselected: no known event selects it now, so its run shows no deployment.
     """
 
     verdict: Verdict
@@ -57,6 +61,7 @@ class LastRun(NamedTuple):
     remark: str = ""
     is_behind: bool = False
     is_ahead: bool = False
+    is_unselected: bool = False
 
 
 class LastRuns(NamedTuple):
@@ -77,7 +82,8 @@ class LastRuns(NamedTuple):
         if not events:
             return "no member has run this event" if self.members else "no member is selected"
         if not wrong:
-            return ""
+            has_evidence = any(one.run and not one.is_unselected for one in self.members.values())
+            return "" if has_evidence else "the members ran only events that no longer select them"
         if len(events) > 1 and any(last.run for last in wrong):
             return "the members last ran different events"
         if self.unfinished:
@@ -178,7 +184,13 @@ class Survey:
         sighting, healthy = await self._sight(standing, run.state if run else NEVER_RAN)
         verdict = judge(sighting, Demand(healthy=healthy, shortfall=shortfall))
         is_behind = report.is_behind or _is_behind(standing)
-        return LastRun(verdict, run, is_behind=is_behind, is_ahead=_is_ahead(standing))
+        return LastRun(
+            verdict,
+            run,
+            is_behind=is_behind,
+            is_ahead=_is_ahead(standing),
+            is_unselected=not standing.selecting,
+        )
 
     async def _sight(self, standing: Standing, state: str) -> tuple[Sighting, float]:
         """Return the sighting of a member that has reported, and how long it must have been healthy.
@@ -194,20 +206,34 @@ class Survey:
             turn = rollout.turns.get(name)
             was_absent = turn is not None and not turn.ltime and rollout.is_unfinished
             if options and options.healthy and (was_absent or rollout.is_unconfirmed(name)):
-                is_excused = rollout.turns[name].in_maintenance
                 question = self._question._replace(
                     healthy=options.healthy,
                     patience=options.patience,
-                    excuses_maintenance=is_excused,
+                    excuses_maintenance=rollout.turns[name].in_maintenance,
                 )
-                report = await self._cluster.reports.ask(name, question)
-                sighting = self._observer.sighting(
-                    name, MemberStatus.ALIVE, receipt, report, excuses_maintenance=is_excused
-                )
-                return sighting, options.healthy
+                return await self._ask_for_health(name, receipt, question), options.healthy
             if options and options.healthy:
                 break  # a newer gate has passed
         return Sighting(MemberStatus.ALIVE, receipt), 0.0
+
+    async def _ask_for_health(
+        self, name: str, receipt: dict[str, str], question: Question
+    ) -> Sighting:
+        """Have a check run if only its last result is lacking, as after a killed command."""
+        clock = asyncio.get_running_loop().time
+        deadline = clock() + CHECK_WAIT
+        is_excused = question.excuses_maintenance
+        while True:
+            report = await self._cluster.reports.ask(name, question)
+            sighting = self._observer.sighting(
+                name, MemberStatus.ALIVE, receipt, report, excuses_maintenance=is_excused
+            )
+            awaits_check = sighting.unchecked and sighting.healthy_for >= question.healthy
+            if not awaits_check or clock() >= deadline:
+                return sighting
+            if question.runs_checks:
+                await asyncio.sleep(CHECK_PAUSE)
+            question = question._replace(runs_checks=True)
 
     def _judge_without_handler(self, standing: Standing) -> LastRun:
         """Servers often have no handler, so only a selector that is still in force demands one."""

@@ -17,7 +17,7 @@ const FIRST_SHOWN = 10; // events, until the reader asks for all
 const PAYLOAD_LIMIT = 48; // characters; a commit's hash has 40
 
 // `Reason`s of the agent
-const BLAMES_MEMBERS = /^(some members|the members|the last rollout) /;
+const BLAMES_MEMBERS = /^(some members|the members last|the last rollout) /;
 const NEVER_RAN = "no member has run this event";
 
 const NOT_RETAINED = "The newest event is not retained, so new machines will get an older one.";

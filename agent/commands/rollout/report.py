@@ -153,7 +153,9 @@ class Report:
         has_spared = self._having(IS_AWAY) and not self.has_addressed_away
         is_stopped = bool(self.error or self.newer or has_spared or self._having(NOT_STARTED))
         is_final = self.newer or self.is_id_refused
-        can_resume = not is_final and (is_stopped or bool(self._having(*BAD)))
+        # After a repair, only a resume retains the version.
+        mendable = BAD if self._options.retains else BAD - LASTING
+        can_resume = not is_final and (is_stopped or bool(self._having(*mendable)))
         for line in (*self._about_members(), *self._about_result(is_stopped=is_stopped)):
             self._print(line)
         verb = "Stopped" if is_stopped else "Incomplete" if reason else "Done"

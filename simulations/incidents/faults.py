@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     from simulations.incidents.plan import Fault, Plan
 
-__all__ = ["run"]
+__all__ = ["make_fault", "run"]
 
 WARM_UP = 15.0
 """Seconds in which the pool forms."""
@@ -56,9 +56,14 @@ async def _run(fleet: Fleet, plan: Plan) -> None:
             await asyncio.sleep(rng.random())
         await asyncio.sleep(WARM_UP)
         for fault in plan.faults:
-            await _Round(fleet, fault, rng).run()
+            await make_fault(fleet, fault, rng)
     finally:
         await fleet.close()
+
+
+async def make_fault(fleet: Fleet, fault: Fault, rng: Random) -> None:
+    """Make a fault in a calm fleet, repair it, and wait for the last message about it."""
+    await _Round(fleet, fault, rng).run()
 
 
 class _Round:

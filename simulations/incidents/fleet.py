@@ -1,4 +1,4 @@
-"""Real agents with their monitors on virtual machines, and the webhook that they notify."""
+"""Real agents on virtual machines, and the webhook that they notify."""
 
 from __future__ import annotations
 
@@ -6,31 +6,28 @@ import asyncio
 import json
 import logging
 import random
-import shutil
-import uuid
 from collections import defaultdict
 from contextlib import ExitStack, closing, contextmanager, suppress
 from functools import partial
-from itertools import count
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 from unittest.mock import patch
 
-from agent.agent import Agent
 from agent.config.schema import AgentConfig
-from agent.local.maintenance import maintain_node
 from agent.model.receivers import Format, Receiver
-from agent.monitoring.monitor import Monitor
-from simulations.incidents.record import Message
+from simulations.incidents.disks import Disks
+from simulations.incidents.process import AgentProcess
+from simulations.incidents.record import Message, Status
 from simulations.virtual.loop import START
 from simulations.virtual.machine import VirtualMachine
 from simulations.world.disk import EPOCH
 
 if TYPE_CHECKING:
-    from collections.abc import Coroutine, Iterator
+    from collections.abc import Callable, Coroutine, Iterator
     from pathlib import Path
 
     from agent.monitoring.incidents.incident import Incident
+    from agent.monitoring.monitor import Monitor
     from simulations.incidents.record import Record
     from simulations.virtual import VirtualLoop
 
@@ -42,6 +39,8 @@ RECEIVER_PORT = 8065
 EXPECT_BACK = 60.0
 REAP_TIMEOUT = 240.0
 """Seconds until a failed member is reaped, instead of days. Every other fault is shorter."""
+
+_T = TypeVar("_T")
 
 
 class _Errors(logging.Handler):
@@ -56,34 +55,6 @@ class _Errors(logging.Handler):
             self._errors.append(self.format(record))
 
 
-class _Process:
-    """One run of an agent. It starts and stops in the daemon's order, but has no listeners."""
-
-    def __init__(self, config: AgentConfig, reap_timeout: float) -> None:
-        node_id = str(uuid.uuid5(uuid.NAMESPACE_DNS, config.node_name))
-        pool = config.gossip_config(node_id, reconnect_timeout=reap_timeout)
-        self.agent = Agent(config, node_id, pool=pool)
-        self.monitor = Monitor(self.agent)
-
-    async def start(self) -> None:
-        await self.agent.start()
-        await self.monitor.start()
-        await self.agent.join_configured()
-
-    async def leave(self) -> None:
-        if self.agent.config.expect_back:
-            await self.agent.absence.promise_return(self.agent.config.expect_back)
-        await self.agent.leave()
-
-    async def maintain(self, seconds: float) -> None:
-        await maintain_node(self.agent.local, enable=True, reason="", token="")
-        await self.agent.absence.hold(seconds)
-
-    async def close(self) -> None:
-        await self.monitor.close()
-        await self.agent.stop()
-
-
 class Fleet:
     """The machines of one run. Its loop must run within `simulated`.
 
@@ -91,7 +62,10 @@ class Fleet:
         inbox: what the receiver got.
         clock_errors: seconds by which the wall clock of each machine is ahead.
         settings: further fields of `AgentConfig`, for the agents that start from now on.
+        own_settings: the same for single machines, by name.
+        tuning: further fields of their pool's `Config`.
         reap_timeout: their reconnect timeout.
+        on_status: called when an agent starts, begins to stop, or is killed.
     """
 
     def __init__(self, loop: VirtualLoop, record: Record, folder: Path) -> None:
@@ -101,16 +75,23 @@ class Fleet:
         self.clock_errors: dict[str, float] = defaultdict(float)
         # The flight recorder costs time, and a seed repeats the run anyway.
         self.settings: dict[str, Any] = {"record_size": 0}
+        self.own_settings: dict[str, dict[str, Any]] = defaultdict(dict)
+        self.tuning: dict[str, Any] = {}
         self.reap_timeout = REAP_TIMEOUT
-        self._running: dict[str, _Process] = {}
-        self._new_folders = (folder / str(number) for number in count())
-        self._folders = {name: next(self._new_folders) for name in record.plan.names}
-        self._ips = {name: loop.machine_called(name).ip for name in (*self._folders, RECEIVER)}
+        self.on_status: Callable[[str, Status], None] = lambda _name, _status: None
+        self.disks = Disks(loop, folder)
+        self._running: dict[str, AgentProcess] = {}
+        self._ips = {name: loop.machine_called(name).ip for name in (*record.plan.names, RECEIVER)}
 
     @property
     def now(self) -> float:
         """Virtual seconds since the start."""
         return self.loop.time() - START
+
+    @property
+    def running(self) -> list[str]:
+        """The names of the running agents, in order."""
+        return sorted(self._running)
 
     def monitor(self, name: str) -> Monitor:
         """Return the monitor of a running agent, which also leads to the agent."""
@@ -122,7 +103,7 @@ class Fleet:
 
     @contextmanager
     def simulated(self) -> Iterator[None]:
-        """Replace the clocks and the randomness that the agent takes from the standard library."""
+        """Replace the clocks, the randomness and the disk that the agent gets from Python."""
         loop = self.loop
 
         def wall(machine: VirtualMachine) -> float:
@@ -133,13 +114,14 @@ class Fleet:
             "time.time": lambda: wall(loop.here()),
             "agent.clock.time": SimpleNamespace(clock_gettime=lambda _: loop.time()),
             "agent.agent.random": SimpleNamespace(Random=lambda: random.Random(random.random())),
-            "os.fsync": lambda _: None,  # the real disk never loses power here
+            "os.urandom": random.Random(f"urandom {self.record.plan.seed}").randbytes,
             "logging.root.handlers": [_Errors(self.record.errors)],
         }
         with ExitStack() as stack:
             stack.callback(random.setstate, random.getstate())
             random.seed(self.record.plan.seed)
             stack.enter_context(patch.object(VirtualMachine, "wall", wall))
+            stack.enter_context(self.disks.simulated())
             for target, value in replacements.items():
                 stack.enter_context(patch(target, value))
             yield
@@ -159,11 +141,13 @@ class Fleet:
     async def start(self, name: str) -> None:
         """Power a machine and start its agent from its data directory."""
         self.loop.network.mend(f"power {name}")
+        self.on_status(name, Status.UP)
         await self._on(name, self._start(name))
 
     async def stop(self, name: str) -> None:
         """Stop an agent as SIGTERM does."""
         self.note(f"{name} stops cleanly")
+        self.on_status(name, Status.LEFT)
         process = self._running[name]
         await self._on(name, process.leave())
         await self._on(name, process.close())
@@ -172,10 +156,10 @@ class Fleet:
     async def kill(self, name: str, *, power: bool = False) -> None:
         """Kill an agent. With `power`, its machine no longer answers either."""
         self.note(f"{name} loses power" if power else f"{name} is killed")
+        self.on_status(name, Status.DEAD)
         if power:
             self.loop.network.partition(f"power {name}", [[name]])
-        # A simulated kill runs cleanup code. The next start must not see what that writes.
-        self._folders[name] = shutil.copytree(self._folders[name], next(self._new_folders))
+        self.disks.freeze(name)  # a simulated kill runs cleanup code, which writes
         await self._end(name)
 
     async def force_leave(self, name: str, *, at: str, prune: bool) -> None:
@@ -188,28 +172,46 @@ class Fleet:
         self.note(f"maintenance of {name} for {seconds:g} s")
         await self._on(name, self._running[name].maintain(seconds))
 
-    async def _on(self, name: str, work: Coroutine[Any, Any, object]) -> None:
-        with self.loop.on_machine(self.loop.machines[name]):
-            task = self.loop.create_task(work)
-        await task
+    async def reload(self, name: str) -> None:
+        """Let a running agent follow its changed settings."""
+        await self._on(name, self._running[name].reload(self._config(name)))
 
-    async def _start(self, name: str) -> None:
-        if self.record.episodes:
-            self.note(f"{name} starts")
+    async def request(
+        self, name: str, method: str, target: str, body: bytes = b""
+    ) -> tuple[int, bytes]:
+        """Return the status and body of an HTTP response. The status is 0 if the agent is gone."""
+        process = self._running.get(name)
+        if process is None or not process.is_listening or self.loop.machines[name].down:
+            return 0, b"connection refused"
+        response = self._on(name, process.request(method, target, body))
+        await asyncio.wait([response])
+        if response.cancelled() or not process.is_listening:
+            return 0, b"connection closed"
+        return response.result()
+
+    def _on(self, name: str, work: Coroutine[Any, Any, _T]) -> asyncio.Task[_T]:
+        with self.loop.on_machine(self.loop.machine_called(name)):
+            return self.loop.create_task(work)
+
+    def _config(self, name: str) -> AgentConfig:
         plan = self.record.plan
-        self._folders[name].mkdir(mode=0o700, exist_ok=True)
-        config = AgentConfig(
+        return AgentConfig(
             node_name=name,
-            data_dir=str(self._folders[name]),
-            bind_addr=self._ips[name],
+            data_dir=str(self.disks.folder(name)),
+            bind_addr=self.loop.machines[name].ip,
             server=name == plan.server,
             bootstrap=name == plan.server,
             expect_back=EXPECT_BACK if plan.expects_back else 0.0,
             retry_join=tuple(self._ips[one] for one in plan.names),
             notify=(Receiver(f"http://{self._ips[RECEIVER]}:{RECEIVER_PORT}/hook", Format.JSON),),
-            **self.settings,
+            **(self.settings | self.own_settings[name]),
         )
-        process = _Process(config, self.reap_timeout)
+
+    async def _start(self, name: str) -> None:
+        if self.record.actions:  # the story begins after the first starts
+            self.note(f"{name} starts")
+        tuning = self.tuning | {"reconnect_timeout": self.reap_timeout}
+        process = AgentProcess(self._config(name), tuning)
         self._running[name] = process
         self.loop.machines[name].on_kill(process.close)
         process.monitor.incidents.listeners.append(partial(self._note_incident, name))

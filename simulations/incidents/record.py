@@ -4,12 +4,21 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from datetime import datetime
+from enum import StrEnum
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from simulations.incidents.plan import Fault, Plan
 
-__all__ = ["Episode", "Message", "Record"]
+__all__ = ["Episode", "Message", "Record", "Status"]
+
+
+class Status(StrEnum):
+    """Whether an agent runs, was stopped cleanly, or was killed."""
+
+    UP = "up"
+    LEFT = "left"
+    DEAD = "dead"
 
 
 @dataclass(frozen=True, slots=True)

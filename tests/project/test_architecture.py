@@ -31,7 +31,7 @@ LAYERS = {
         "world local fuzz replay",
         "virtual reports peers plans campaign",
         "scenarios cluster model",
-        "fixture consistency restarts incidents",
+        "fixture consistency incidents deployments restarts",
         "bench commands pytest_plugin __main__ toplevel",
     ],
     "agent": [
@@ -115,8 +115,16 @@ def imports_of(module: str, source: str) -> list[Import]:
     return found
 
 
-HOSTS_AGENTS = "simulations.incidents.fleet"
-"""It imports the agent, because virtual time cannot run one as a process."""
+HOST_AGENTS = {
+    "simulations.incidents.fleet",
+    "simulations.incidents.process",
+    "simulations.deployments.commands",
+    "simulations.deployments.planted",
+    "simulations.deployments.software",
+}
+"""They import the agent, because virtual time cannot run one as a process."""
+ALIAS = "simulations.campaign.retained"
+"""A documented command that only calls `simulations.deployments`."""
 MODULES = {
     module_of(path): path
     for folder in ("gossip", "agent", "simulations")
@@ -146,7 +154,8 @@ def breaches(imports: list[Import]) -> list[str]:
         importer, root = item.importer, item.imported.partition(".")[0]
         own, other = entry_of(importer), entry_of(target_of(item.imported))
         is_upward = own in ORDER and other in ORDER and ORDER.index(other) > ORDER.index(own)
-        if is_upward and importer != LAUNCHER and (importer, root) != (HOSTS_AGENTS, "agent"):
+        hosts_agent = importer in HOST_AGENTS and root == "agent"
+        if is_upward and importer not in {LAUNCHER, ALIAS} and not hosts_agent:
             wrong.append(f"{importer} imports {item.imported}, which stands above it")
         from_top = other == root == importer.partition(".")[0]
         if own in ORDER and from_top and item.imported != "gossip.__version__":
@@ -307,6 +316,14 @@ def test_the_map_shows_the_same_order() -> None:
 def test_the_agent_does_not_reach_into_the_core() -> None:
     for module, path in MODULES.items():
         assert not (module.startswith("agent") and "cluster.node." in path.read_text()), module
+
+
+def test_the_judges_of_deployments_share_no_code_with_the_product() -> None:
+    names = "history", "retention", "rules", "verdict"
+    judges = {f"simulations.deployments.{name}" for name in names}
+    imported = {target_of(item.imported) for item in all_imports() if item.importer in judges}
+
+    assert (imported & MODULES.keys()) - judges == {"simulations.incidents.record"}
 
 
 def test_there_are_no_import_cycles() -> None:

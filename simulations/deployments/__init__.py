@@ -1,0 +1,9 @@
+"""Searches the life of a fleet: people deploy to real agents in virtual time, while machines fail.
+
+    what happens    `draw` makes a `story` from a seed, out of the steps of `people` and `machines`
+    where           a `stage`: the fleet of `simulations.incidents`, its `software`, and `commands`
+    the truth       `history`
+    the judges      `rules`, with the models in `verdict` and `retention`. `planted` tests them
+
+The truth and the judges import nothing from the product.
+"""

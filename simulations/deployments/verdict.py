@@ -1,0 +1,166 @@
+"""The model of ``gossip receipts``: whether the members of a calm fleet are right. Pure.
+
+A member is wrong, right, or in doubt. Doubt is for what no agent can know, such as the outcome that a
+damaged disk has lost. Either answer is allowed then.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from simulations.incidents.record import Status
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from simulations.deployments.history import Deployment, History, Machine, Run
+
+__all__ = ["Verdict"]
+
+SAVE_TIME = 0.2
+"""Seconds after a run in which a kill may lose its outcome."""
+OVERDUE_TIME = 15.0
+"""Seconds by which agents may differ on when a member is overdue."""
+
+
+class Verdict:
+    """The truth about the members that a selector asks for.
+
+    A member that left before `overdue_at` should be back by now.
+
+    Attributes:
+        wrong: the reason for each member that is certainly wrong.
+        problem: why the status must be 2, or an empty string.
+        is_correct: the status must be 0.
+    """
+
+    def __init__(
+        self, history: History, retained: Sequence[Deployment], selector: str, overdue_at: float
+    ) -> None:
+        self._history = history
+        self._retained = retained
+        self._overdue_at = overdue_at
+        asked = [one for one in history.machines.values() if one.matches(selector)]
+        self._running = [one for one in asked if one.status is Status.UP]
+        self._last = {one.name: run for one in self._running if (run := history.last_run(one))}
+        fired = [one for one in history.deployments if one.ltime]
+        visible = [one for one in fired if self._is_visible(one)]
+        self.wrong = {
+            one.name: reason
+            for one in asked
+            if (reason := self._problem(one, visible))
+            and self._problem(one, fired)
+            and self._is_noticeable(one)
+        }
+        reasons = [f"{name} {reason}" for name, reason in self.wrong.items()]
+        self.problem = "; ".join(reasons) or (self._mixture(visible) and self._mixture(fired))
+        self.is_correct = not (
+            self._mixture(fired)
+            or any(self._problem(one, fired) or self._is_in_doubt(one, fired) for one in asked)
+        )
+
+    # What a member should have
+
+    def _newest(self, machine: Machine, events: Sequence[Deployment]) -> Deployment | None:
+        selecting = (one for one in events if self._selects(one, machine))
+        return max(selecting, key=lambda one: one.rank, default=None)
+
+    def _selects(self, event: Deployment, machine: Machine) -> bool:
+        if not machine.matches(event.flags.to):
+            return False
+        if not event.is_unfinished or event in self._retained or machine.name in event.addressed:
+            return True
+        return not all(self._has_moved_on(name, event) for name in event.addressed)
+
+    def _has_moved_on(self, name: str, rollout: Deployment) -> bool:
+        run = self._history.last_run(self._history.machines[name])
+        if run is None:
+            return False
+        return run.deployment.rank > rollout.rank and run.version != rollout.flags.version
+
+    def _is_visible(self, event: Deployment) -> bool:
+        """Whether the asked members must know of an event, even after it has expired."""
+        runs = (run for run in self._last.values() if not self._may_be_lost(run))
+        return event in self._retained or any(run.deployment is event for run in runs)
+
+    # What is wrong
+
+    def _problem(self, machine: Machine, events: Sequence[Deployment]) -> str:
+        if machine.status is Status.DEAD:
+            return "is dead"
+        if machine.status is Status.LEFT:
+            return "is overdue" if machine.since < self._overdue_at - OVERDUE_TIME else ""
+        newest = self._newest(machine, events)
+        if run := self._last.get(machine.name):
+            return self._problem_of_run(machine, run, newest)
+        if newest is None:
+            return ""
+        if machine.handler == "none":
+            needs_one = newest.flags.to and (newest.flags.batch or newest in self._retained)
+            return f"has no handler for {newest}" if needs_one else ""
+        needs_it = machine.handler == "latest" or self._was_there(machine, newest)
+        return f"has not run {newest}" if needs_it else ""
+
+    def _problem_of_run(self, machine: Machine, run: Run, newest: Deployment | None) -> str:
+        event = run.deployment
+        if not run.has_succeeded:
+            return f"has failed at {event}"
+        if event is newest:
+            is_gated = event.is_unfinished and event.flags.healthy
+            return "is unhealthy" if is_gated and machine.name in self._history.critical else ""
+        if newest is None or run.version != newest.flags.version:
+            return f"has {event} instead of {newest or 'nothing'}"
+        has_missed = event.rank < newest.rank and self._was_there(machine, newest)
+        return f"has missed {newest}" if has_missed else ""
+
+    def _was_there(self, machine: Machine, event: Deployment) -> bool:
+        """Whether a machine has had its disk, its tag and a handler since before an event."""
+        start = self._history.horizon(event.began_at)
+        states = self._history.during(machine.name, start)
+        fits = all(one.matches(event.flags.to) and one.handler != "none" for one in states)
+        return fits and machine.born_at < start
+
+    def _mixture(self, events: Sequence[Deployment]) -> str:
+        """Say why the members are not deployed as a whole, even if each of them is right."""
+        if not self._last:
+            return "nobody has run anything"
+        for machine in self._running:
+            for event in (self._newest(machine, events), self._newest(machine, self._retained)):
+                names = {one.name for one in self._running if event and one.matches(event.flags.to)}
+                versions = {run.version for name, run in self._last.items() if name in names}
+                if len(versions) > 1:
+                    return f"the members under {event} have {' and '.join(sorted(versions))}"
+        return ""
+
+    # What agents cannot know
+
+    def _is_noticeable(self, machine: Machine) -> bool:
+        """A stopped machine may have gone before the others heard of it, or of its tag."""
+        if machine.status is Status.UP:
+            return True
+        start = self._history.horizon(machine.since)
+        states = self._history.during(machine.name, start)
+        return machine.born_at < start and all(one.app == machine.app for one in states)
+
+    def _is_in_doubt(self, machine: Machine, events: Sequence[Deployment]) -> bool:
+        """Whether ``receipts`` may refuse to confirm a member that has no problem."""
+        if any(one.is_in_doubt for one in events):
+            return True
+        if machine.status is Status.LEFT:
+            # Its leave may have gone unheard, or an event may have stopped it.
+            newest = self._newest(machine, events)
+            is_later = newest and self._history.horizon(newest.began_at) < machine.since
+            is_late = machine.since < self._overdue_at + OVERDUE_TIME
+            return is_later or is_late or self._history.is_cut(machine.since)
+        run = self._last.get(machine.name)
+        newest = self._newest(machine, events)
+        if run is None:
+            return newest is not None and machine.handler == "user"
+        is_gated = run.deployment.is_unfinished and run.deployment.flags.healthy
+        return self._may_be_lost(run) or bool(is_gated and machine.in_maintenance)
+
+    def _may_be_lost(self, run: Run) -> bool:
+        name = run.machine.name
+        states = self._history.during(name, run.ended_at, run.ended_at + SAVE_TIME)
+        is_killed = any(one.status is Status.DEAD for one in states)
+        return is_killed or any(at >= run.began_at for at in self._history.damaged[name])

@@ -1,0 +1,91 @@
+"""Stories that once broke a rule. ``python -m simulations.deployments -shrink`` prints new ones."""
+
+import pytest
+
+from simulations.deployments.machines import (
+    Calm,
+    FailOnce,
+    FillDisk,
+    Join,
+    Kill,
+    Start,
+    Stop,
+    Truncate,
+    Wait,
+)
+from simulations.deployments.people import (
+    AwaitCommands,
+    AwaitRun,
+    Deploy,
+    KillCommands,
+    Maintain,
+    Resume,
+    Retag,
+    ReuseId,
+    SetHandler,
+)
+from simulations.deployments.story import Story, play
+
+TWO_APPS = "web", "web", "api"
+ALL = "m0", "m1", "m2"
+
+
+def deployed(version, **flags):
+    return Deploy(version, **flags), AwaitCommands()
+
+
+V1 = deployed("v1", to="web", retain=True)
+STORIES = {
+    "a slow check has not seen the new version": Story(
+        deployed("v1-sick", batch=1, healthy=3), check_interval=60
+    ),
+    "the only batch is unhealthy": Story(deployed("v1-sick", batch=3, healthy=3)),
+    "a new machine has no handler": Story([*V1, Join("m3", handler="none")]),
+    "a machine is overdue": Story([Stop("m2", stays_off=True), Wait(70), *V1], expects_back=True),
+    "a resume lacks the options": Story(
+        [Deploy("v1", to="web", batch=1), AwaitRun("m0"), KillCommands(), Resume("m1", bare=True)],
+        apps=TWO_APPS,
+    ),
+    "a machine was dead before its turn": Story(
+        [Kill("m1", stays_off=True), Wait(40), Deploy("v1", retain=True, batch=1, max_failures=1)]
+    ),
+    "a member is repaired before the resume": Story(
+        [FailOnce("m1"), *deployed("v1", retain=True, batch=1), *deployed("v1", to="m1"), Resume()]
+    ),
+    "a canary is taken back": Story([*V1, Deploy("v2", to="m1"), Calm(), Deploy("v1", to="m1")]),
+    "two applications share the name": Story(
+        [*V1, Deploy("v2", to="api", retain=True)], apps=TWO_APPS
+    ),
+    "a retagged machine keeps the other version": Story(
+        [*V1, *deployed("v2", to="api", retain=True), Retag("m2", "web")], apps=TWO_APPS
+    ),
+    "a member is in maintenance": Story(
+        [Maintain("m1"), Wait(6), Deploy("v1", batch=1, healthy=3)]
+    ),
+    "a machine joins during a rollout": Story(
+        [Deploy("v1", to="web", batch=1, healthy=3), AwaitRun("m0"), Join("m3")]
+    ),
+    "a handler is removed and put back": Story(
+        [*V1, *deployed("v2"), SetHandler("m1", "none"), Wait(1), SetHandler("m1", "latest")]
+    ),
+    "a machine restarts after a full disk": Story(
+        [*V1, FillDisk("m1"), *deployed("v2"), Stop("m1"), Start("m1")]
+    ),
+    "a full disk loses a failure": Story(
+        [*deployed("v1"), FillDisk("m1"), *deployed("v2-broken"), Stop("m1"), Start("m1")]
+    ),
+    "a progress file loses its end": Story(
+        [*V1, Stop("m1"), Truncate("m1", "events/cursors/*", 100)]
+    ),
+    "no disk has stored a retained event": Story([*map(FillDisk, ALL), *V1, *map(Kill, ALL)]),
+    "the ID of a canary is used for all": Story([*deployed("v1", to="m0", retain=True), ReuseId()]),
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("story", STORIES.values(), ids=STORIES)
+def test_no_rule_is_broken_when(story):
+    stage = play(story)
+
+    assert stage.violations == []
+    assert all(stage.covered[type(step).__name__] for step in story.steps)

@@ -40,10 +40,13 @@ exit status: 1 when a bug was overlooked.
 
 def planted(options: argparse.Namespace) -> int:
     """Look for every planted bug."""
+    from simulations.deployments.planted import BUGS  # noqa: PLC0415 - it loads the agent
+
+    bugs = (*PLANTED, *BUGS)
     missed = []
     found = []
-    progress = Progress(len(PLANTED), "bugs")
-    for bug in PLANTED:
+    progress = Progress(len(bugs), "bugs")
+    for bug in bugs:
         seeds, violation = hunt(bug, seeds=options.seeds)
         found.append({"bug": bug.name, "seeds": seeds, "violation": violation.splitlines()[:1]})
         if not seeds:

@@ -29,7 +29,7 @@ def judge_receipts(answer: Mapping[str, Any], truth: Verdict, command: str) -> I
     if truth.is_correct and not answer["Complete"]:
         yield f"D1 {command} rejects a correct fleet: {answer['Reason']}"
     for name, reason in truth.wrong.items():
-        if answer["Members"].get(name, {}).get("Right", answer["Complete"]):
+        if answer["Members"].get(name, {}).get("Right", True):
             yield f"D4 {command} does not name {name}, which {reason}"
 
 

@@ -79,8 +79,10 @@ class Verdict:
         return run.deployment.rank > rollout.rank and run.version != rollout.flags.version
 
     def _is_visible(self, event: Deployment) -> bool:
-        """Whether the asked members must know of an event, even after it has expired."""
-        runs = (run for run in self._last.values() if not self._may_be_lost(run))
+        """Whether the pool must know of an event, even after it has expired."""
+        running = (one for one in self._history.machines.values() if one.status is Status.UP)
+        last_runs = filter(None, map(self._history.last_run, running))
+        runs = (run for run in last_runs if not self._may_be_lost(run))
         return event in self._retained or any(run.deployment is event for run in runs)
 
     # What is wrong

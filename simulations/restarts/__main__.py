@@ -17,16 +17,19 @@ import sys
 import tempfile
 from collections import Counter
 from functools import partial
+from itertools import cycle, islice
 from pathlib import Path
 
+from simulations.deployments.story import play
 from simulations.peers.find import PeerMissingError
 from simulations.restarts.cycles import run_cycles
 from simulations.restarts.feed import kill_agent
 from simulations.restarts.handlers import disturb_handlers
 from simulations.restarts.history import FAULTS, met
 from simulations.restarts.rollouts import rules
-from simulations.restarts.rollouts.record import Kind
+from simulations.restarts.rollouts.record import ON_PROCESSES, Kind
 from simulations.restarts.rollouts.rounds import disturb_rollouts
+from simulations.restarts.rollouts.stories import story_of
 
 
 def main() -> int:
@@ -46,11 +49,14 @@ def main() -> int:
     options = parser.parse_args()
     if (options.kind or options.release) and not options.rollouts:
         parser.error("-kind and -release need -rollouts")
+    possible = list(ON_PROCESSES if options.release else Kind)
+    if not set(options.kind or ()) <= set(possible):
+        parser.error(f"-release needs a -kind that runs on processes: {', '.join(possible)}")
     logging.disable(logging.WARNING)  # warnings about the killed member are expected
     with tempfile.TemporaryDirectory(prefix="gossip-restarts-") as folder:
         run = _handlers if options.handlers else _kill_agent if options.agent else _kill_node
         if options.rollouts:
-            run = partial(_rollouts, kinds=options.kind or list(Kind), release=options.release)
+            run = partial(_rollouts, kinds=options.kind or possible, release=options.release)
         try:
             wrong = run(options.cycles, Path(folder), options.seed)
         except PeerMissingError as error:
@@ -81,8 +87,23 @@ def _rollouts(
     cycles: int, folder: Path, seed: int | None, *, kinds: list[Kind], release: str | None
 ) -> list[str]:
     seed = random.randrange(1 << 32) if seed is None else seed
+    print(f"seed {seed}", file=sys.stderr)
+    rounds = Counter(islice(cycle(random.Random(seed).sample(kinds, len(kinds))), cycles))
+    wrong: list[str] = []
+    for kind in [kind for kind in rounds if kind not in ON_PROCESSES]:
+        count = rounds.pop(kind)
+        for number in range(count):
+            wrong += (f"{kind}: {one}" for one in play(story_of(kind, seed + number)).violations)
+        print(f"{kind:27}{count}, in virtual time")
+    if rounds:
+        wrong += _rollouts_on_processes(rounds.total(), folder, seed, list(rounds), release)
+    return wrong
+
+
+def _rollouts_on_processes(
+    cycles: int, folder: Path, seed: int, kinds: list[Kind], release: str | None
+) -> list[str]:
     progress = partial(print, file=sys.stderr)
-    progress(f"seed {seed}")
     record, wrong = asyncio.run(
         disturb_rollouts(cycles, folder, seed=seed, kinds=kinds, release=release, progress=progress)
     )

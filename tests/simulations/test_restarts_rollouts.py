@@ -7,27 +7,30 @@ from dataclasses import replace
 
 import pytest
 
+from simulations.deployments.story import play
 from simulations.restarts.history import Fault, Run
-from simulations.restarts.rollouts.record import Command, Kind, Record, Round, Survey
+from simulations.restarts.rollouts.record import ON_PROCESSES, Command, Kind, Record, Round, Survey
 from simulations.restarts.rollouts.rounds import disturb_rollouts
 from simulations.restarts.rollouts.rules import judge
+from simulations.restarts.rollouts.stories import story_of
 
 
 @pytest.mark.slow
-async def test_rollouts_are_safe_through_stops_a_rollback_and_a_killed_command(tmp_path):
-    kinds = (
-        Kind.AWAY,
-        Kind.DURING,
-        Kind.OWN_AGENT,
-        Kind.BAD_UPGRADE,
-        Kind.ROLLBACK,
-        Kind.KILLED,
-        Kind.KILLED_FAILURE,
-    )
-
-    _, wrong = await disturb_rollouts(len(kinds), tmp_path, seed=1, kinds=kinds)
+async def test_rollouts_are_safe_under_signals(tmp_path):
+    _, wrong = await disturb_rollouts(len(ON_PROCESSES), tmp_path, seed=1)
 
     assert wrong == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", [kind for kind in Kind if kind not in ON_PROCESSES])
+def test_the_other_kinds_take_all_their_steps_in_virtual_time(kind):
+    story = story_of(kind, 1)
+
+    stage = play(story)
+
+    assert stage.violations == []
+    assert all(stage.covered[type(step).__name__] for step in story.steps)
 
 
 @pytest.fixture
@@ -39,8 +42,7 @@ def record():
         record.runs.append(Run("b", "latest", [version], at + 30, end=at + 40, status=0))
         command = Command(version, "a", 1, 0, at, end=at + 50, status=0)
         survey = Survey("a", at + 90, 0, {name: said("handled", version) for name in "ab"})
-        record.rounds.append(Round(Kind.AWAY, [command], survey))
-        record.joins.append(at + 80)
+        record.rounds.append(Round(Kind.DURING, [command], survey))
     return record
 
 
@@ -70,7 +72,7 @@ DAMAGE = {
         {"invented"},
     ),
     "unfired": (lambda r: r.runs.append(replace(r.runs[0], events=["v0"], start=1)), {"invented"}),
-    "undone": (lambda r: change(r.runs[1], start=242, end=244), {"back", "success", "receipts"}),
+    "undone": (lambda r: change(r.runs[1], start=242, end=244), {"success", "receipts"}),
     "overlap": (lambda r: change(r.runs[2], end=235), {"batch"}),
     "first down": (lambda r: r.stops.append(Fault("reboot", "a", 215, 235)), {"batch"}),
     "first back": (lambda r: r.stops.append(Fault("reboot", "a", 215, 225)), set()),
@@ -90,14 +92,6 @@ def test_a_broken_history_is_caught(record, damage, broken):
     assert rules(record) == broken
 
 
-@pytest.mark.parametrize(("joined", "broken"), [(255, set()), (225, {"success"})])
-def test_a_member_may_run_late_only_if_it_was_still_away(record, joined, broken):
-    record.stops.append(Fault("stop", "b", 195, joined - 1))
-    record.joins.append(joined)
-    change(record.runs[3], start=260, end=270)
-    assert rules(record) == broken
-
-
 @pytest.mark.parametrize(
     ("command", "receipts", "broken"), [(2, 2, set()), (1, 2, {"gave up"}), (2, 0, {"receipts"})]
 )
@@ -109,16 +103,7 @@ def test_an_allowed_failure_requires_status_2(record, command, receipts, broken)
     assert rules(record) == broken
 
 
-@pytest.mark.parametrize(("swapped", "goes_back"), [("a", True), ("ab", False)])
-def test_rollouts_that_began_together_need_the_same_order_everywhere(record, swapped, goes_back):
-    change(record.commands[1], start=101)
-    for run in record.runs:
-        if run.member in swapped:
-            run.events = ["v2" if run.events == ["v1"] else "v1"]
-    assert ("back" in rules(record)) == goes_back
-
-
-@pytest.mark.parametrize("kind", Kind)
+@pytest.mark.parametrize("kind", ON_PROCESSES)
 def test_a_round_that_disturbed_nothing_fails(record, kind):
     record.rounds[1].kind = kind
     assert judge(record, [kind]) == [f"evidence: no round of the kind {kind} met a rollout"]

@@ -6,7 +6,6 @@ Each bug patches the core for the duration of a test. A checker's silence on the
 something only if the checker catches its planted bug.
 
     bugs          the table: one line per bug
-    retained      its part for retained events
     mistakes      the faulty replacements
     experiments   the faults under which they show
     hunt          tries seeds until the checker reports the bug

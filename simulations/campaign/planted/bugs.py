@@ -112,7 +112,6 @@ from simulations.campaign.planted.mistakes import (
     stores_any_event,
     suspect_raises,
 )  # fmt: skip
-from simulations.campaign.planted.retained import RETAINED
 from simulations.world.handlers import Handlers
 
 __all__ = ["PLANTED"]
@@ -361,6 +360,5 @@ PLANTED: tuple[Planted, ...] = (
         "equal Lamport times have no fixed order", "E8",
         replacing(latest_module, rank_of=lambda event: (event.ltime, "any")), RIVALS,
     ),
-    *RETAINED,
 )  # fmt: skip
 """Every planted bug."""

@@ -137,13 +137,9 @@ class Fleet:
         self.record.stops.append(Fault("stop", member, self._journal.now()))
         self._agents[member].process.signal(signal.SIGTERM)
 
-    async def stopped(self, member: str) -> None:
-        """Wait until an agent has exited."""
-        await self._agents[member].process.wait(WITHIN)
-
     async def restart(self, member: str) -> None:
         """Wait until an agent has exited, and start it again."""
-        await self.stopped(member)
+        await self._agents[member].process.wait(WITHIN)
         now = self._journal.now()
         for stop in self.record.stops:
             if stop.member == member:
@@ -151,19 +147,14 @@ class Fleet:
         await self._agents[member].restart(WITHIN)
 
     async def gather(self) -> None:
-        """Let the handlers end, and bring the stopped agents back."""
+        """Let the handlers end, bring the stopped agents back, and wait until all see each other."""
         await self.idle()
         for member in [stop.member for stop in self.record.stops if stop.end == math.inf]:
             await self.restart(member)
-        await self.joined()
-
-    async def joined(self) -> None:
-        """Wait until all agents see each other."""
         for agent in self._agents.values():
             if not agent.process.running:
                 raise RuntimeError(f"{agent.name} ended by itself{agent.process.tail()}")
         await self._cluster.complete(within=WITHIN)
-        self.record.joins.append(self._journal.now())
 
     # Commands
 

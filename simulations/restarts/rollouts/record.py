@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from simulations.restarts.history import Fault, Run
 
-__all__ = ["Command", "Kind", "Record", "Round", "Survey"]
+__all__ = ["ON_PROCESSES", "Command", "Kind", "Record", "Round", "Survey"]
 
 
 class Kind(StrEnum):
@@ -27,6 +27,10 @@ class Kind(StrEnum):
     KILLED = "killed"
     KILLED_REBOOT = "killed-reboot"
     KILLED_FAILURE = "killed-failure"
+
+
+ON_PROCESSES = (Kind.DURING, Kind.REBOOT, Kind.BAD_UPGRADE, Kind.KILLED)
+"""The kinds in which a signal matters. The others are `stories`."""
 
 
 @dataclass
@@ -73,14 +77,12 @@ class Record:
     Attributes:
         runs: each has one event, which is its version.
         stops: from the SIGTERM until the agent is started again.
-        joins: the moments at which all agents were running, and had joined.
     """
 
     selected: tuple[str, ...]
     runs: list[Run] = field(default_factory=list)
     stops: list[Fault] = field(default_factory=list)
     rounds: list[Round] = field(default_factory=list)
-    joins: list[int] = field(default_factory=list)
 
     @property
     def commands(self) -> list[Command]:

@@ -8,7 +8,7 @@ import random
 from typing import TYPE_CHECKING
 
 from simulations.restarts.rollouts.fleet import BYSTANDER, MEMBERS, SELECTED, Fleet
-from simulations.restarts.rollouts.record import Kind, Round
+from simulations.restarts.rollouts.record import ON_PROCESSES, Kind, Round
 from simulations.restarts.rollouts.rules import judge
 
 if TYPE_CHECKING:
@@ -30,7 +30,7 @@ async def disturb_rollouts(
     folder: Path,
     *,
     seed: int,
-    kinds: Sequence[Kind] = tuple(Kind),
+    kinds: Sequence[Kind] = ON_PROCESSES,
     release: str | None = None,
     progress: Callable[[str], object] = lambda _: None,
 ) -> tuple[Record, list[str]]:
@@ -66,8 +66,6 @@ class _Play:
         # The sum is below the number of selected members, or the rule "batch" could not be broken.
         self._batch, self._max_failures = dice.choice(((1, 0), (1, 0), (1, 1), (2, 0)))
         self._early = dice.choice(SELECTED[: -self._batch])  # another batch follows its turn
-        self._late = SELECTED[-1]
-        self._uses_victim = False
 
     async def play(self, kind: Kind) -> Round:
         """Disturb a rollout, bring all agents back, and ask for the receipts."""
@@ -75,51 +73,15 @@ class _Play:
         played = Round(kind)
         fleet.record.rounds.append(played)
         await {
-            Kind.AWAY: self._away,
-            Kind.BEFORE: self._stop_before,
             Kind.DURING: self._stop_during,
             Kind.REBOOT: self._reboot,
-            Kind.OWN_AGENT: self._own_agent,
             Kind.BAD_UPGRADE: self._bad_upgrade,
-            Kind.ROLLBACK: self._rollback,
-            Kind.RACE: self._race,
             Kind.KILLED: self._killed,
-            Kind.KILLED_REBOOT: self._killed_reboot,
-            Kind.KILLED_FAILURE: self._killed_failure,
         }[kind]()
         await fleet.commands_ended()
         await fleet.gather()
-        if played.commands[-1].status == 0:
-            with contextlib.suppress(TimeoutError):  # the judge names the member that lacks it
-                await fleet.begun(played.commands[-1].version, *SELECTED)
         played.survey = await fleet.survey(self._other_than())
         return played
-
-    async def _away(self) -> None:
-        self._fleet.stop(self._late)
-        await self._fleet.stopped(self._late)
-        await self._hold(self._other_than(self._late))
-        if self._dice.random() < 0.5:
-            await self._return_late()
-        await self._release()
-
-    async def _stop_before(self) -> None:
-        await self._hold(self._agent_for(self._late))
-        self._fleet.stop(self._late)
-        if self._uses_victim:
-            await self._release()
-            await self._return_late()
-            return
-        if self._dice.random() < 0.5:
-            await self._return_late()
-        else:
-            await self._fleet.stopped(self._late)
-        await self._release()
-
-    async def _return_late(self) -> None:
-        # While it joins, the run could not say whether it is live or away.
-        await self._fleet.restart(self._late)
-        await self._fleet.joined()
 
     async def _stop_during(self) -> None:
         await self._hold(self._agent_for(self._early))
@@ -134,10 +96,6 @@ class _Play:
         await self._roll_out(self._agent_for(victim))
         await self._fleet.restart(victim)
 
-    async def _own_agent(self) -> None:
-        self._uses_victim = True
-        await self._dice.choice((self._stop_before, self._stop_during, self._reboot))()
-
     async def _bad_upgrade(self) -> None:
         self._fleet.order("reboot", self._version, *SELECTED)
         self._fleet.order("fail", self._version, *SELECTED)
@@ -147,50 +105,12 @@ class _Play:
         )
         await self._fleet.begun(self._version, *SELECTED[: self._batch])
 
-    async def _rollback(self) -> None:
-        await self._hold(self._other_than())
-        rollback = f"{self._version}-undo"
-        # The held member has seen the first rollout, so one that begins there must be newer.
-        # Its single batch overtakes the first rollout at the members that still wait.
-        await self._fleet.roll_out(rollback, self._early, len(SELECTED), 0)
-        await self._fleet.begun(rollback, self._late)
-        await self._release()
-
-    async def _race(self) -> None:
-        await self._roll_out(self._other_than())
-        batch = self._dice.choice((1, 2))
-        await self._fleet.roll_out(f"{self._version}-rival", self._other_than(), batch, 0)
-
     async def _killed(self) -> None:
-        await self._roll_out(await self._kill_command())
-        await self._release()
-
-    async def _killed_reboot(self) -> None:
-        agent = await self._kill_command()
-        self._fleet.order("reboot", self._version, self._early)
-        await self._release()
-        await self._fleet.idle()
-        await self._roll_out(agent)
-        await self._fleet.restart(self._early)
-
-    async def _killed_failure(self) -> None:
-        agent = await self._kill_command()
-        self._fleet.order("fail", self._version, *SELECTED)
-        if self._dice.random() < 0.5:
-            self._fleet.order("reboot", self._version, *SELECTED)
-            agent = BYSTANDER
-        await self._release()
-        await self._fleet.idle()
-        await self._fleet.roll_out(
-            self._version, agent, self._batch, self._max_failures, SHORT_WAIT
-        )
-
-    async def _kill_command(self) -> str:
-        """Kill a command during a turn. Return another agent, at which to resume."""
         agent = self._other_than(BYSTANDER)
         await self._hold(agent)
         await self._fleet.kill_command(self._version)
-        return self._other_than(agent, self._early)
+        await self._roll_out(self._other_than(agent, self._early))
+        await self._release()
 
     async def _hold(self, agent: str) -> None:
         """Start the rollout, and wait until it is held at the early member."""
@@ -206,7 +126,7 @@ class _Play:
         await self._fleet.roll_out(self._version, agent, self._batch, self._max_failures)
 
     def _agent_for(self, victim: str) -> str:
-        return victim if self._uses_victim else self._other_than(victim)
+        return self._dice.choice((victim, self._other_than(victim)))
 
     def _other_than(self, *names: str) -> str:
         return self._dice.choice([name for name in MEMBERS if name not in names])

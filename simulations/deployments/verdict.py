@@ -98,8 +98,9 @@ class Verdict:
         if newest is None:
             return ""
         if machine.handler == "none":
-            needs_one = newest.flags.to and (newest.flags.batch or newest in self._retained)
-            return f"has no handler for {newest}" if needs_one else ""
+            demands = [*self._retained, newest] if newest.flags.batch else self._retained
+            is_chosen = any(one.flags.to and machine.matches(one.flags.to) for one in demands)
+            return "has no handler" if is_chosen else ""
         needs_it = machine.handler == "latest" or self._was_there(machine, newest)
         return f"has not run {newest}" if needs_it else ""
 

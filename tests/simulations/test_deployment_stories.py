@@ -78,6 +78,12 @@ STORIES = {
         [*V1, Stop("m1"), Truncate("m1", "events/cursors/*", 100)]
     ),
     "no disk has stored a retained event": Story([*map(FillDisk, ALL), *V1, *map(Kill, ALL)]),
+    "a machine returns to an unhealthy version": Story(
+        [Kill("m1"), Wait(40), *deployed("v1-sick", batch=2, healthy=3)]
+    ),
+    "no machine of an application has a handler": Story(
+        [*V1, Join("m3", "api", "none"), Wait(6), Deploy("v2", to="api", batch=1)]
+    ),
     "the ID of a canary is used for all": Story([*deployed("v1", to="m0", retain=True), ReuseId()]),
 }
 

@@ -9,7 +9,10 @@ from agent.commands.rollout.remote import Remote
 from agent.events import last_runs
 from agent.events.verdict import Verdict
 from agent.monitoring.notifications.notifier import Notifier
-from gossip.api.handlers.catch_up import CatchUp
+from gossip.api.handlers.cursors import UNKNOWN
+from gossip.api.handlers.journal import RunJournal
+from gossip.api.handlers.record import RunRecord
+from gossip.api.handlers.run_table import RunTable
 from gossip.api.handlers.runner import HandlerOptions
 from gossip.api.retained import keeper
 from gossip.api.retained.keeper import Keeper
@@ -66,7 +69,8 @@ BUGS = (
     ),
     _bug(
         "a restart forgets which retained event has run", "E10",
-        replacing(CatchUp, resume=nothing), *_RETAIN, Stop("m1"),
+        replacing(RunJournal, record_for=lambda *_: RunRecord(RunTable(), "", UNKNOWN)),
+        *_RETAIN, Stop("m1"),
     ),
     _bug(
         "stored retained events are not loaded", "E11",

@@ -60,7 +60,7 @@ def _false_success(history: History, command: Command) -> Iterator[str]:
     # A rollout also answers for the machines that join while it runs.
     start = history.horizon(command.ended_at if event.flags.batch else event.began_at)
     for machine in history.steady(start, command.ended_at):
-        if not machine.matches(event.flags.to) or machine.status is not Status.UP:
+        if not machine.matches(event.flags.to) or machine.status is Status.LEFT:
             continue
         runs = [run for run in history.runs_on(machine) if run.began_at <= command.ended_at]
         if machine.handler != "none" and not any(_settles(run, command) for run in runs):

@@ -44,6 +44,7 @@ class Verdict:
         self._running = [one for one in asked if one.status is Status.UP]
         self._last = {one.name: run for one in self._running if (run := history.last_run(one))}
         fired = [one for one in history.deployments if one.ltime]
+        # A problem is certain if it holds for all events, and for the fewest that may be known.
         visible = [one for one in fired if self._is_visible(one)]
         self.wrong = {
             one.name: reason
@@ -92,9 +93,10 @@ class Verdict:
             return "is dead"
         if machine.status is Status.LEFT:
             return "is overdue" if machine.since < self._overdue_at - OVERDUE_TIME else ""
-        newest = self._newest(machine, events)
         if run := self._last.get(machine.name):
+            newest = self._newest(machine, [*events, run.deployment])
             return self._problem_of_run(machine, run, newest)
+        newest = self._newest(machine, events)
         if newest is None:
             return ""
         if machine.handler == "none":

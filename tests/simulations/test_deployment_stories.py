@@ -84,6 +84,10 @@ STORIES = {
     "no machine of an application has a handler": Story(
         [*V1, Join("m3", "api", "none"), Wait(6), Deploy("v2", to="api", batch=1)]
     ),
+    "a command is killed before a slow check has run": Story(
+        [Deploy("v1", batch=3, healthy=3), Wait(1), KillCommands()], check_interval=60
+    ),
+    "a machine moves to an application without a version": Story([*V1, Retag("m1", "api")]),
     "the ID of a canary is used for all": Story([*deployed("v1", to="m0", retain=True), ReuseId()]),
 }
 

@@ -26,9 +26,9 @@ def add_to(commands: Subparsers) -> None:
     """Add the subcommand."""
     command = add_command(
         commands, "planted", "test the checkers with planted bugs",
-        "Plant bugs in the core, one at a time, and verify that the right checker finds each.",
+        "Plant bugs in the core and the agent, one at a time, and verify that the right checker finds each.",
         """examples:
-  python -m simulations planted                              ten seconds: each bug and its violation
+  python -m simulations planted                              each bug and its violation
 
 exit status: 1 when a bug was overlooked.
 """,

@@ -178,8 +178,8 @@ class _Author:
 
     def maintain(self) -> _Steps:
         name = self._name()
-        yield people.Maintain(name)
-        yield from self._meanwhile()
+        yield from (people.Maintain(name), machines.Wait(self._rng.choice((0.1, 6, 6))))
+        yield from self.deploy()
         if self._rng.random() < 0.3:
             yield people.Maintain(name, enable=False)
 
@@ -215,9 +215,12 @@ class _Author:
         yield from (*self._meanwhile(), machines.Start(name))
 
     def stay_off(self) -> _Steps:
-        end = self._rng.choice((machines.Stop, machines.Kill))
-        yield from (end(self._name(), stays_off=True), machines.Wait(60))
-        yield from self._meanwhile()
+        yield machines.Stop(self._name(), stays_off=True)
+        yield from (machines.Wait(self._rng.choice((6, 60))), *self._meanwhile())
+
+    def stay_dead(self) -> _Steps:
+        yield machines.Kill(self._name(), stays_off=True, power=True)
+        yield from (machines.Wait(40), *self._meanwhile())
 
     def restart_all(self) -> _Steps:
         yield from map(self._end, self._names)
@@ -263,6 +266,7 @@ _ACTIONS: dict[str, Callable[[_Author], _Steps]] = {
     "reboot": _Author.reboot,
     "kill": _Author.kill,
     "stay-off": _Author.stay_off,
+    "stay-dead": _Author.stay_dead,
     "restart-all": _Author.restart_all,
     "partition": _Author.partition,
     "full-disk": _Author.fill_disk,

@@ -113,8 +113,10 @@ class Verdict:
         if event is newest:
             is_gated = event.is_unfinished and event.flags.healthy
             return "is unhealthy" if is_gated and machine.name in self._history.critical else ""
-        if newest is None or run.version != newest.flags.version:
-            return f"has {event} instead of {newest or 'nothing'}"
+        if newest is None:
+            return ""  # it was retagged, as a spare is, and nothing is meant for it now
+        if run.version != newest.flags.version:
+            return f"has {event} instead of {newest}"
         has_missed = event.rank < newest.rank and self._was_there(machine, newest)
         return f"has missed {newest}" if has_missed else ""
 
@@ -127,8 +129,9 @@ class Verdict:
 
     def _mixture(self, events: Sequence[Deployment]) -> str:
         """Say why the members are not deployed as a whole, even if each of them is right."""
-        if not self._last:
-            return "nobody has run anything"
+        known = [*events, *(run.deployment for run in self._last.values())]
+        if not any(one.name in self._last and self._newest(one, known) for one in self._running):
+            return "nothing is deployed to them"
         for machine in self._running:
             for event in (self._newest(machine, events), self._newest(machine, self._retained)):
                 names = {one.name for one in self._running if event and one.matches(event.flags.to)}

@@ -26,9 +26,9 @@ def add_to(commands: Subparsers) -> None:
     """Add the subcommand."""
     command = add_command(
         commands, "planted", "test the checkers with planted bugs",
-        "Plant bugs in the core, one at a time, and verify that the right checker finds each.",
+        "Plant bugs in the core and the agent, one at a time, and verify that the right checker finds each.",
         """examples:
-  python -m simulations planted                              ten seconds: each bug and its violation
+  python -m simulations planted                              each bug and its violation
 
 exit status: 1 when a bug was overlooked.
 """,
@@ -40,10 +40,13 @@ exit status: 1 when a bug was overlooked.
 
 def planted(options: argparse.Namespace) -> int:
     """Look for every planted bug."""
+    from simulations.deployments.planted import BUGS  # noqa: PLC0415 - it loads the agent
+
+    bugs = (*PLANTED, *BUGS)
     missed = []
     found = []
-    progress = Progress(len(PLANTED), "bugs")
-    for bug in PLANTED:
+    progress = Progress(len(bugs), "bugs")
+    for bug in bugs:
         seeds, violation = hunt(bug, seeds=options.seeds)
         found.append({"bug": bug.name, "seeds": seeds, "violation": violation.splitlines()[:1]})
         if not seeds:

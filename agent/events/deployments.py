@@ -7,7 +7,8 @@ now, and has *addressed* those that it was sent to. The two differ for a new or 
    payload is no excuse, because two events ``restart`` have the same one.
 2. It must have the payload of the newest deployment that selects it, its *target*.
 3. The members that a target or a current retained event selects must agree on their payload. So a
-   canary is right when it is judged alone, but not beside the others.
+   canary is right when it is judged alone, but not beside the others. The same holds for an older
+   deployment, if the question has just its selector.
 """
 
 from __future__ import annotations
@@ -97,7 +98,10 @@ class Deployment:
     def selects(self, member: Member) -> bool:
         """Whether it is meant for a member as that is now."""
         selector = self._selector
-        if selector is None or member.name in self.without_service:
+        if selector is None:
+            return False
+        # The turn itself may have removed the service.
+        if member.name in self.without_service and not self.is_unconfirmed(member.name):
             return False
         is_named = member.name in self.turns or selector.may_select(member.name)
         return is_named and selector.accepts_tags(member.tags)
@@ -188,7 +192,7 @@ class Standing:
         return bool(self.last or lists_names) and deployment.was_fired_at(name)
 
 
-def dissenters(standings: Iterable[Standing]) -> set[str]:
+def dissenters(standings: Iterable[Standing], asked: EventSelector) -> set[str]:
     """Return the members that break rule 3, by differing from the deployment of such a group."""
     groups: dict[Deployment, dict[str, Version]] = {}
     current: set[Deployment] = set()
@@ -197,6 +201,7 @@ def dissenters(standings: Iterable[Standing]) -> set[str]:
             current.update(standing.targets, filter(None, [standing.retained]))
             for deployment in standing.selecting:
                 groups.setdefault(deployment, {})[standing.member.name] = standing.last
+    current.update(one for one in groups if one.has_selector and one.selector == asked)
     names = set()
     for deployment in current:
         group = groups[deployment]

@@ -14,23 +14,24 @@ from typing import TYPE_CHECKING, NamedTuple
 from agent.events.absence import AWAY, known_members, left_within, status_of
 from agent.events.deployments import dissenters
 from agent.events.known_events import KnownEvents
+from agent.events.selectors import Selector
 from agent.events.verdict import MISSING, NEVER_RAN, NO_HANDLER, Demand, Sighting, judge
 from gossip.api.reports import MAX_ASKED, NoReport
 from gossip.events import MemberStatus
 from gossip.wire.receipt import ReceiptState
-from gossip.wire.report import Question, Report
+from gossip.wire.report import Question, Report, RolloutOptions
 
 if TYPE_CHECKING:
     from collections.abc import Collection
 
     from agent.events.deployments import Deployment, Standing
     from agent.events.rollouts.records import RolloutRecords
-    from agent.events.selectors import Selector
     from agent.events.sightings import Observer
     from agent.events.verdict import Verdict
     from gossip.aio import Cluster
     from gossip.events import Member
     from gossip.wire.report import Rollout, Run
+    from gossip.wire.retained import EventSelector
 
 __all__ = ["LastRun", "LastRuns", "Survey"]
 
@@ -43,6 +44,8 @@ MAX_SHOWN = 48
 """Bytes of a payload in the text of a problem."""
 LEFT_IN_ROLLOUT = "it left after its turn in the rollout"
 DISSENTS = "other members under the same selector have another payload"
+_UNKNOWN_GATE = RolloutOptions(size=1, healthy=0.001)
+"""A command of 0.5.0 may have stopped at its gate, so the checks must at least pass now."""
 _WITHOUT_FAULT = {ReceiptState.HANDLED, NEVER_RAN, NO_HANDLER}
 """In these states, a member is wrong only because of what it has not run."""
 
@@ -106,13 +109,14 @@ class Survey:
         self._targets: set[Deployment] = set()
         self._replaced: set[Deployment] = set()  # at all of their members that have handlers
 
-    async def run(self, selector: Selector) -> LastRuns:
-        """Ask the selected members, and judge them."""
+    async def run(self, conditions: EventSelector) -> LastRuns:
+        """Ask the members that meet some valid conditions, and judge them."""
+        selector = Selector.of_stored(conditions)
         selected, reports = await self._ask(selector)
         known = KnownEvents(self._cluster, self._records, self._question.name, selected, reports)
         standings = await known.standings()
         await asyncio.gather(*map(self._allow_for_order, standings.values()))
-        self._dissenters = dissenters(standings.values())
+        self._dissenters = dissenters(standings.values(), conditions)
         for standing in standings.values():
             if not standing.takes_no_part and self._has_handlers(standing.member):
                 self._targets.update(standing.targets)
@@ -144,9 +148,21 @@ class Survey:
         self._answers = await cluster.reports.ask_all(asked + others[:MAX_ASKED], self._question)
         reports = {name: one for name, one in self._answers.items() if isinstance(one, Report)}
         if self._question.service:
-            lacking = {name for name, report in reports.items() if not report.has_service}
+            lacking = {
+                name for name, report in reports.items() if self._is_without_service(name, report)
+            }
             selected = [member for member in selected if member.name not in lacking]
         return selected, reports
+
+    def _is_without_service(self, name: str, report: Report) -> bool:
+        """A member that was chosen for the service still counts if its run may have removed that."""
+        run = report.last
+        if report.has_service:
+            return False
+        if run is None or run.selector is None or run.selector.service != self._question.service:
+            return True
+        is_unconfirmed = self._records.is_unconfirmed(run.name, run.rollout, name)
+        return run.state is ReceiptState.HANDLED and not is_unconfirmed
 
     def _has_handlers(self, member: Member) -> bool:
         """Whether a member may have handlers that report, unlike a running Serf or Consul."""
@@ -202,18 +218,23 @@ class Survey:
         for rollout in standing.selecting:
             if standing.last is None or not standing.last.has_payload_of(rollout.version):
                 break
-            options = rollout.rollout and rollout.rollout.options
+            record = rollout.rollout
+            if record is None or (record.options and not record.options.healthy):
+                continue
             turn = rollout.turns.get(name)
             was_absent = turn is not None and not turn.ltime and rollout.is_unfinished
-            if options and options.healthy and (was_absent or rollout.is_unconfirmed(name)):
-                question = self._question._replace(
-                    healthy=options.healthy,
-                    patience=options.patience,
-                    excuses_maintenance=rollout.turns[name].in_maintenance,
-                )
-                return await self._ask_for_health(name, receipt, question), options.healthy
-            if options and options.healthy:
-                break  # a newer gate has passed
+            if turn is None or not (was_absent or rollout.is_unconfirmed(name)):
+                break  # the newest gate does not doubt it
+            options = record.options or _UNKNOWN_GATE
+            question = Question(
+                self._question.name,
+                service=options.selector.service,
+                tag=options.selector.tag,
+                healthy=options.healthy,
+                patience=options.patience,
+                excuses_maintenance=turn.in_maintenance or record.options is None,
+            )
+            return await self._ask_for_health(name, receipt, question), options.healthy
         return Sighting(MemberStatus.ALIVE, receipt), 0.0
 
     async def _ask_for_health(
@@ -222,12 +243,9 @@ class Survey:
         """Have a check run if only its last result is lacking, as after a killed command."""
         clock = asyncio.get_running_loop().time
         deadline = clock() + CHECK_WAIT
-        is_excused = question.excuses_maintenance
         while True:
             report = await self._cluster.reports.ask(name, question)
-            sighting = self._observer.sighting(
-                name, MemberStatus.ALIVE, receipt, report, excuses_maintenance=is_excused
-            )
+            sighting = self._observer.sighting(name, MemberStatus.ALIVE, receipt, report, question)
             awaits_check = sighting.unchecked and sighting.healthy_for >= question.healthy
             if not awaits_check or clock() >= deadline:
                 return sighting
@@ -252,7 +270,7 @@ class Survey:
         member = standing.member
         receipt = None if self._has_handlers(member) else {"State": ReceiptState.UNSUPPORTED}
         sighting = self._observer.sighting(
-            member.name, member.status, receipt, NoReport.SILENT, excuses_maintenance=False
+            member.name, member.status, receipt, NoReport.SILENT, self._question
         )
         remark = self._why_it_must_return(standing) if member.status in AWAY else ""
         verdict = judge(sighting, Demand(must_return=bool(remark)))
@@ -317,6 +335,8 @@ def _is_ahead(standing: Standing) -> bool:
 
 def _shortfall(wanted: Deployment, standing: Standing) -> str:
     text = " ".join(_decoded(wanted)[:MAX_SHOWN].decode("utf-8", "replace").split())
+    if wanted.is_vague and standing.member.name not in wanted.turns:
+        return f"{text or wanted.version.id} may have been meant for it; its selectors are unknown"
     if not text or (standing.last and standing.last.has_payload_of(wanted.version)):
         return f"it has missed the event {wanted.version.id}"
     return f"it should have {text}"

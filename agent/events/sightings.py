@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from gossip.events import MemberStatus
-    from gossip.wire.report import CriticalCheck, Report
+    from gossip.wire.report import CriticalCheck, Question, Report
 
 __all__ = ["Observer", "is_in_maintenance"]
 
@@ -32,10 +32,9 @@ class Observer(NamedTuple):
         status: MemberStatus,
         receipt: dict[str, Any] | None,
         report: Report | NoReport | None,
-        *,
-        excuses_maintenance: bool,
+        question: Question,
     ) -> Sighting:
-        """Return what is known of a member. `report` is None if it was not asked."""
+        """Return what is known of a member. `report` is None if it was not asked the `question`."""
         sighting = Sighting(status, receipt, is_silent=report is NoReport.SILENT)
         if status in AWAY:
             return sighting._replace(is_overdue=self.is_overdue(name))
@@ -44,9 +43,13 @@ class Observer(NamedTuple):
         if report is None:
             return sighting
         sighting = sighting._replace(in_maintenance=is_in_maintenance(report))
-        if excuses_maintenance and sighting.in_maintenance:  # 0.5.0 does not leave it out itself
+        if (
+            question.excuses_maintenance and sighting.in_maintenance
+        ):  # 0.5.0 does not leave it out itself
             others = tuple(check for check in report.critical if not is_maintenance(check.id))
             report = report._replace(critical=others, healthy_for=report.uptime)
+        if question.service and not report.has_service:  # its checks have gone with it
+            return sighting._replace(unhealthy="it no longer has the service")
         return self._with_health(sighting, report)
 
     def _with_health(self, sighting: Sighting, report: Report) -> Sighting:

@@ -115,11 +115,9 @@ def judge(sighting: Sighting, demand: Demand) -> Verdict:
     if absence := _absence(sighting, demand):
         problem = "its handler succeeded, but it has not come back" if is_success else ""
         return Verdict(absence, absence == IS_AWAY, problem)
-    if demand.shortfall:
-        return Verdict(state, is_right=False, problem=demand.shortfall)
     if must_stay_well and (problem := _health_problem(sighting, demand.healthy)):
         return Verdict(UNHEALTHY, is_right=False, problem=problem)
-    return Verdict(state, state in _GOOD)
+    return Verdict(state, state in _GOOD and not demand.shortfall, demand.shortfall)
 
 
 def _absence(sighting: Sighting, demand: Demand) -> str:

@@ -25,6 +25,8 @@ __all__ = ["add_local_state"]
 
 MAX_CRITICAL = 8
 """Critical checks that a report names."""
+MAX_HEARTBEAT = 300.0
+"""Seconds. A check with a TTL up to this is an application's heartbeat, whose update is always needed."""
 
 
 def add_local_state(local: LocalState, question: Question, report: Report) -> Report:
@@ -65,7 +67,8 @@ def _with_evidence(report: Report, question: Question, checks: list[Check]) -> R
         if check.good_at >= period_ends_at:
             continue
         # Nobody can hurry a TTL check, and that of a nightly job must not block every rollout.
-        if not isinstance(check.runner, Periodic) and check.definition.ttl > question.patience:
+        is_slow = check.definition.ttl > max(question.patience, MAX_HEARTBEAT)
+        if is_slow and not isinstance(check.runner, Periodic):
             report = report._replace(too_slow=_named(check.entry))
         else:
             report = report._replace(unchecked=_named(check.entry))

@@ -194,7 +194,7 @@ class Report(NamedTuple):
         idle_for: the seconds since a handler last ended a run of this name, but at most `uptime`.
             It is 0 during a run. Release 0.5.0 does not report it.
         unchecked: a check without a good result from the end of `Question.healthy`, or later.
-        too_slow: such a check whose TTL is beyond `Question.patience`. It is not `unchecked`.
+        too_slow: such a check whose long TTL is beyond `Question.patience`. It is not `unchecked`.
     """
 
     now: float

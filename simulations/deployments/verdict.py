@@ -39,6 +39,7 @@ class Verdict:
     ) -> None:
         self._history = history
         self._retained = retained
+        self._selector = selector
         self._overdue_at = overdue_at
         asked = [one for one in history.machines.values() if one.matches(selector)]
         self._running = [one for one in asked if one.status is Status.UP]
@@ -132,8 +133,10 @@ class Verdict:
         known = [*events, *(run.deployment for run in self._last.values())]
         if not any(one.name in self._last and self._newest(one, known) for one in self._running):
             return "nothing is deployed to them"
+        asked_about = [one for one in events if self._selector and one.flags.to == self._selector]
         for machine in self._running:
-            for event in (self._newest(machine, events), self._newest(machine, self._retained)):
+            for among in (events, self._retained, asked_about):
+                event = self._newest(machine, among)
                 names = {one.name for one in self._running if event and one.matches(event.flags.to)}
                 versions = {run.version for name, run in self._last.items() if name in names}
                 if len(versions) > 1:

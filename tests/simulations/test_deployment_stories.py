@@ -53,6 +53,10 @@ STORIES = {
         [FailOnce("m1"), *deployed("v1", retain=True, batch=1), *deployed("v1", to="m1"), Resume()]
     ),
     "a canary is taken back": Story([*V1, Deploy("v2", to="m1"), Calm(), Deploy("v1", to="m1")]),
+    "each member has a version of its own": Story(
+        [*deployed("v1", to="web", batch=1), *deployed("v2", to="m0"), *deployed("v3", to="m1")],
+        apps=TWO_APPS,
+    ),
     "two applications share the name": Story(
         [*V1, Deploy("v2", to="api", retain=True)], apps=TWO_APPS
     ),

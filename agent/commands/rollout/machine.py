@@ -45,7 +45,6 @@ AGENT_OF_0_5 = (
     "This agent is of 0.5.0, so -healthy may pass on results from before the deployment, and "
     "counts maintenance. Name a newer agent with -http-addr."
 )
-NO_OPTIONS = "The earlier options of this rollout are not known, so only the given ones count."
 
 
 class Phase(Enum):
@@ -152,7 +151,7 @@ class RolloutMachine:
         if "Maintenance" not in answer and self._options.healthy:
             self._note(AGENT_OF_0_5)
         if "Earlier" not in answer and any(one.was_sent for one in plan.members.values()):
-            self._note(NO_OPTIONS)
+            self._note_unknown_options()
         self._report = Report(self._lines.append, self._ident, plan, self._options)
         if self._flags.on("dry-run"):
             self.document = self._report.print_plan()
@@ -196,7 +195,7 @@ class RolloutMachine:
         try:
             stored = from_data(RolloutOptions, answer["Earlier"]["Options"])
         except ValueError:
-            self._note(NO_OPTIONS)
+            self._note_unknown_options()
             return
         if not answer["Earlier"]["Finished"]:
             self._options = resumed(self._options, stored, self._flags)
@@ -207,6 +206,10 @@ class RolloutMachine:
             self._note(f"Warning: this rollout was for {before}, and is now for {now}.")
             if stored.retains and not self._options.retains:
                 self._note("To retain it for these members, add -retain.")
+
+    def _note_unknown_options(self) -> None:
+        now = flags_of(self._options.selector) or "all members"
+        self._note(f"Warning: this rollout's earlier options are not known. It is now for {now}.")
 
     def _conclude(self, status_if_incomplete: int) -> None:
         failures = self._report.lasting_failures()

@@ -81,9 +81,7 @@ class Remote:
         """Look at some members, and for a newer event. With `wait`, their handlers get time to end."""
         if len(names) > MAX_MEMBERS:  # the groups of a large batch take turns
             wait = min(wait, SHORT_WAIT)
-        gate = {}
-        if self.options.healthy:
-            gate = {"Healthy": self.options.healthy, "Patience": self.options.patience}
+        gate = {"Healthy": self.options.healthy, "Patience": self.options.patience}
         sightings = {}
         for group in in_groups(names, MAX_MEMBERS) or [[]]:
             answer = yield from self._step("look", Members=group, Wait=wait, **gate)

@@ -189,11 +189,11 @@ class Report:
             yield f"Joined too late for a turn: {listed(self.too_late)}"
         if names := self._having(MISSING):
             yield f"Shut down, and overdue: {listed(names)}"
-        if self._having(MISSING, ReceiptState.DOWN):
-            yield "If a member is gone for good, remove it with gossip force-leave."
         if names := [name for name in self._having(IS_AWAY) if name not in self._retired]:
             fate = "will get the event on return" if self.has_addressed_away else "not addressed"
             yield f"Away, and {fate}: {listed(names)}"
+        if names or self._having(MISSING, ReceiptState.DOWN):
+            yield "If a member is gone for good, remove it with gossip force-leave."
 
     def _about_result(self, *, is_stopped: bool) -> Iterator[str]:
         if self.is_retained:

@@ -212,17 +212,20 @@ class Steps:
         is_busy = receipt is not None and receipt.state is ReceiptState.RUNNING
         if is_busy or self._status(name) is not MemberStatus.ALIVE:
             return Look(self._status(name), receipt, None)
-        question = question._replace(event=ident, excuses_maintenance=self.was_in_maintenance(name))
-        report = await self._cluster.reports.ask(name, question)
+        report = await self._cluster.reports.ask(
+            name, self.question_for(name, question)._replace(event=ident)
+        )
         if isinstance(report, NoReport):
             return Look(self._status(name), receipt, report)
         status = MemberStatus.LEAVING if report.is_leaving else self._status(name)
         return Look(status, self._outcome(report, receipt), report)
 
-    def was_in_maintenance(self, name: str) -> bool:
-        """Whether a member was in maintenance mode before its turn."""
+    def question_for(self, name: str, question: Question) -> Question:
+        """Excuse the maintenance mode of a member that was in it before its turn."""
         turn = self._records.turns(self._event.name, self._event.id).get(name)
-        return turn is not None and turn.in_maintenance
+        if turn is not None and turn.in_maintenance:
+            return question._replace(excuses_maintenance=True)
+        return question
 
     def _status(self, name: str) -> MemberStatus:
         return status_of(self._cluster, name)

@@ -13,7 +13,7 @@ from agent.events.rollouts.options import flags_for
 from agent.events.selectors import FILTERS, MEMBER_SELECTORS
 from agent.http.access import in_path, reads
 from agent.http.api.event import moment
-from agent.http.api.fire_options import read_selection
+from agent.http.api.fire_options import event_selector, read_selection
 from agent.http.api.fire_selection import may_read, require_node_read
 from agent.http.api.retained import doubt_about_pool, dropped_warnings, render_retained
 from agent.http.api.rollout import observer_for
@@ -53,7 +53,7 @@ async def last_runs(call: Call) -> Reply:
     doubt = await doubt_about_pool(call)
     with agent.asking():
         survey = Survey(agent.cluster, agent.rollouts, observer_for(call), question)
-        found = await survey.run(selector)
+        found = await survey.run(event_selector(call))
     unlisted = selector.members - found.members.keys()
     unknown = sorted(name for name in unlisted if not status_of(agent.cluster, name))
     reason = doubt or (UNKNOWN_MEMBER if unknown else found.reason)

@@ -19,6 +19,7 @@ from agent.events.rollouts.records import can_store
 from agent.events.rollouts.steps import Steps, UsedIdError, recall
 from agent.events.selectors import FILTERS, MEMBER_SELECTORS, Selector, SelectorError
 from agent.events.sightings import Observer, is_in_maintenance
+from agent.events.verdict import UNHEALTHY, Demand, Sighting, judge
 from agent.http.access import in_path, lists, writes
 from agent.http.admission import record_firing
 from agent.http.api.fire_options import event_selector, read_selection, tag_selector_of
@@ -208,7 +209,7 @@ async def _take(call: Call, body: Body) -> dict[str, Any]:
         case "start":
             return await _start(call, steps, ident, _options(body))
         case "look":
-            return await _look(call, steps, body)
+            return await _look(call, steps, body, question)
         case "send":
             kind = Step.ABSENT if body.truth("Absent") else Step.TURN
             repeats = await steps.send(
@@ -281,11 +282,27 @@ async def _finish(call: Call, steps: Steps, event: FiredEvent) -> dict[str, Any]
     return answer
 
 
-async def _look(call: Call, steps: Steps, body: Body) -> dict[str, Any]:
+def _unknown_gate(call: Call, body: Body) -> RolloutOptions | None:
+    """Return the stored options if the command is of 0.5.0, which sends and resumes without them."""
+    known = None if body.real("Patience") else call.agent.rollouts.get(call.rest, body.text("ID"))
+    return known.options if known else None
+
+
+def _held_back(sighting: Sighting, healthy: float) -> Sighting:
+    """Keep such a command waiting until the member has passed the stored health gate."""
+    verdict = judge(sighting, Demand(healthy=healthy))
+    if verdict.state != UNHEALTHY:
+        return sighting
+    return sighting._replace(receipt={"State": "running", "Stderr": verdict.problem})
+
+
+async def _look(call: Call, steps: Steps, body: Body, question: Question) -> dict[str, Any]:
     feed = call.agent.cluster.feed
-    healthy = float(body.real("Healthy"))
-    patience = float(body.real("Patience"))
-    question = Question(call.rest, healthy=healthy, patience=patience, runs_checks=bool(healthy))
+    stored = _unknown_gate(call, body)
+    healthy = stored.healthy if stored else float(body.real("Healthy"))
+    if healthy:
+        patience = stored.patience if stored else float(body.real("Patience"))
+        question = question._replace(healthy=healthy, patience=patience, runs_checks=True)
     try:
         looks = await steps.look(body.texts("Members"), min(body.real("Wait"), MAX_WAIT), question)
     except LimitError as error:
@@ -298,8 +315,11 @@ async def _look(call: Call, steps: Steps, body: Body) -> dict[str, Any]:
     members = {}
     for name, (status, receipt, report) in looks.items():
         shown = render_receipt(receipt) if receipt else None
-        is_excused = steps.was_in_maintenance(name)
-        sighting = observer.sighting(name, status, shown, report, excuses_maintenance=is_excused)
+        sighting = observer.sighting(
+            name, status, shown, report, steps.question_for(name, question)
+        )
+        if stored:
+            sighting = _held_back(sighting, healthy)
         members[name] = sighting.to_json()
     return {
         "Members": members,

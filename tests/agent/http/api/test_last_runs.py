@@ -25,9 +25,10 @@ async def last_runs(agent, name="deploy"):
     return (await agent.get(f"/v1/event/receipts/{name}")).json
 
 
-async def step(agent, name, payload=b"bad", **fields):
+async def step(agent, name, payload=b"bad", query="", **fields):
     body = {"Step": name, "ID": ID, "Payload": b64encode(payload).decode(), **fields}
-    return (await agent.put("/v1/internal/rollout/step/deploy", json.dumps(body).encode())).json
+    path = f"/v1/internal/rollout/step/deploy{query}"
+    return (await agent.put(path, json.dumps(body).encode())).json
 
 
 async def test_a_member_skips_a_rollout_that_began_before_the_rollback(one):
@@ -87,6 +88,32 @@ async def test_a_ttl_check_needs_an_update_after_the_handler(one):
         assert await look(patience=60) == [False, True]
         await one.put("/v1/agent/check/pass/web")
         assert await look(patience=600) == await look(patience=60) == [False, False]
+
+
+async def test_a_turn_that_removes_its_service_fails_the_gate_even_for_an_older_command(one):
+    options = json.dumps({"size": 1, "healthy": 1e-9, "selector": {"service": "web"}})
+    await one.put("/v1/agent/service/register", b'{"Name": "web"}')
+    async with handling(one, "latest:deploy=true"):
+        turn = await step(one, "start", Options=options) | {"Members": ["one"], "Wait": 5}
+        await step(one, "send", query="?service=web", **turn)
+        before = await step(one, "look", query="?service=web", **turn)
+        await one.put("/v1/agent/service/deregister/web")
+        after = await step(one, "look", query="?service=web", **turn)
+        last = (await last_runs(one, "deploy?service=web"))["Members"]["one"]
+
+    states = [seen["Members"]["one"]["Receipt"]["State"] for seen in (before, after)]
+    assert states == ["handled", "running"]
+    assert (last["State"], last["Problem"]) == ("unhealthy", "it no longer has the service")
+
+
+async def test_a_critical_check_counts_in_a_stopped_rollout_with_unknown_options(one):
+    await one.put("/v1/agent/check/register", b'{"Name": "web", "TTL": "10m"}')
+    async with handling(one, "latest:deploy=true"):
+        started = await step(one, "start")
+        await step(one, "send", Members=["one"], **started)
+        await step(one, "look", Members=["one"], Wait=5, **started)
+
+        assert (await last_runs(one))["Members"]["one"]["Problem"] == 'check "web" is critical'
 
 
 async def test_another_deployment_does_not_hide_that_a_rollback_is_not_retained(one):

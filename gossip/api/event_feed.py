@@ -169,7 +169,7 @@ class EventFeed:
         self,
         event: FiredEvent,
         position: int,
-        between: Callable[[str, int], Iterable[tuple[int, FiredEvent, UserEvent]]],
+        between: Callable[[str, int], Iterable[FiredEvent]],
     ) -> None:
         """Give an application time to set the tags that an event asks for, if it has just started.
 
@@ -188,7 +188,7 @@ class EventFeed:
 
         def read_on() -> bool:
             nonlocal position
-            for _, later, _ in between(self.cursor(position), self._until):
+            for later in between(self.cursor(position), self._until):
                 where = later.tag_selector.where if later.tag_selector else ()
                 self._settled_tags |= {
                     key: value for key, value in self._tags.items() if f"{key}={value}" in where

@@ -187,7 +187,11 @@ class Backlog:
 
     async def _gets_tags_for(self, taken: Taken) -> bool:
         """Wait for tags that this member may be about to set. Return whether they select it."""
-        await self._feed.wait_for_tags(taken.event, taken.position, self._selection.between)
+
+        def between(after: str, until: int) -> list[FiredEvent]:
+            return [later.event for later in self._selection.between(after, until)]
+
+        await self._feed.wait_for_tags(taken.event, taken.position, between)
         return self._feed.has_tags_for(taken.event)
 
     async def _prepare(self, taken: Taken) -> bool:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from base64 import b64encode
 from contextlib import suppress
+from math import inf
 from typing import TYPE_CHECKING
 
 from agent.events.absence import known_members
@@ -158,7 +159,7 @@ class KnownEvents:
                 await asyncio.sleep(0)
         kept = sorted(newest.values(), key=lambda pair: pair[0].ltime)[-MAX_LOGGED:]
         age_of = self._cluster.age_of
-        return [
+        deployments = [
             Deployment(
                 Version(event.ltime, event.id, _comparable(event.payload)),
                 meant_for(event),
@@ -167,6 +168,8 @@ class KnownEvents:
             )
             for event, logged in kept
         ]
+        # The feed may still list an expired event. Every leave would seem to have come after it.
+        return [one for one in deployments if one.seconds_ago < inf]
 
     def _last_runs(self) -> list[Deployment]:
         """Return the single events that members ran last."""

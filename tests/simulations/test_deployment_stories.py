@@ -88,6 +88,11 @@ STORIES = {
         [Deploy("v1", batch=3, healthy=3), Wait(1), KillCommands()], check_interval=60
     ),
     "a machine moves to an application without a version": Story([*V1, Retag("m1", "api")]),
+    "an event expires while a member is away": Story(
+        [Stop("m2", stays_off=True), Wait(15), Deploy("v1", to="web", at="m1")],
+        event_retention=15,
+        seed=283,
+    ),
     "the ID of a canary is used for all": Story([*deployed("v1", to="m0", retain=True), ReuseId()]),
 }
 

@@ -28,7 +28,7 @@ def add_to(commands: Subparsers) -> None:
         commands, "planted", "test the checkers with planted bugs",
         "Plant bugs in the core and the agent, one at a time, and verify that the right checker finds each.",
         """examples:
-  python -m simulations planted                              each bug and its violation
+  python -m simulations planted                              each bug and its violation, in a few minutes
 
 exit status: 1 when a bug was overlooked.
 """,

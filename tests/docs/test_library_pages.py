@@ -23,7 +23,14 @@ def test_the_library_page_has_every_exported_name():
 def test_the_fixture_page_has_every_action_and_option():
     public = {name for name in dir(VirtualCluster) if not name.startswith("_")}
     options = {field.name for field in dataclasses.fields(Options)}
-    for_the_plugin = {"start", "close", "report", "check_partition", "conclude"}
+    for_the_plugin = {
+        "keep_clocks_until",
+        "start",
+        "close",
+        "report",
+        "check_partition",
+        "conclude",
+    }
 
     assert (public | options) - for_the_plugin - set(
         re.findall(r"`(?:await )?(\w+)", page("fixture-reference"))

@@ -156,6 +156,7 @@ COMMAND = Command(
     "keyring",
     "[options] [key]",
     "Lists or changes the gossip keys in every datacenter and the WAN pool, through a server. "
+    "In a pool without servers, any agent will do. "
     "Only the primary key encrypts; all installed keys decrypt. -list shows each key with its "
     "fingerprint and the number of members that have it. The command fails if a datacenter is "
     "unreachable, or if the request to it cannot be sealed with a WAN gossip key. The other "

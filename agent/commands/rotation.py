@@ -97,11 +97,24 @@ class _HttpKeys:
         return KeyResult()
 
     async def failed(self) -> list[str]:
-        """Return the failed members. Consul's servers do not report those of other datacenters."""
+        """Return the failed members. Consul's servers do not report those of other datacenters.
+
+        Raises:
+            RotationError: the agent did not answer, or a member that has left is going to return.
+        """
         try:
-            return sorted(self._failed_here() | self._failed_elsewhere())
+            members = self._members()
+            pools = self._list()
         except ApiError as error:
             raise RotationError(with_next_step(error)) from None
+        failed = {str(one.get("Name")) for one in members if one.get("Status") == FAILED}
+        failed |= _names(pools, "FailedNodes")
+        if not failed and (expected := _names(pools, "ExpectedNodes")):
+            raise RotationError(
+                f"{', '.join(sorted(expected))} is expected back, and would lack the new key: "
+                "wait for it, or force it to leave"
+            )
+        return sorted(failed)
 
     def redacted(self, text: str) -> str:
         """Replace every known key in the text with its fingerprint."""
@@ -128,23 +141,21 @@ class _HttpKeys:
         self._known.update(key for pool in pools for key in key_counts(pool.get("Keys")))
         return pools
 
-    def _failed_here(self) -> set[str]:
+    def _members(self) -> list[dict[str, Any]]:
         members = self._client.get("/v1/agent/members").objects()
         if "WAN" in self.pools:
             members += self._client.get("/v1/agent/members", {"wan": "1"}).objects()
-        return {str(m.get("Name")) for m in members if m.get("Status") == FAILED}
+        return members
 
-    def _failed_elsewhere(self) -> set[str]:
-        if len(self.pools) <= 2:  # a WAN pool, and the LAN pool of this datacenter
-            return set()
-        pools = self._list()
-        own = {pool.get("Datacenter") for pool in pools if pool.get("WAN")}
-        return {
-            f"{node}.{pool.get('Datacenter')}"
-            for pool in pools
-            if pool.get("Datacenter") not in own
-            for node in pool.get("FailedNodes") or ()
-        }
+
+def _names(pools: list[dict[str, Any]], key: str) -> set[str]:
+    """Return the members under a key. Those of another datacenter get its name."""
+    own = {pool.get("Datacenter") for pool in pools if pool.get("WAN") or len(pools) == 1}
+    return {
+        str(node) if pool.get("Datacenter") in own else f"{node}.{pool.get('Datacenter')}"
+        for pool in pools
+        for node in pool.get(key) or ()
+    }
 
 
 def _sizes(pools: Iterable[dict[str, Any]]) -> list[tuple[str, int]]:

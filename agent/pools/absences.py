@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
     from gossip.aio import Cluster
 
-__all__ = ["BACK_TAG", "HOLD_INTERVAL", "HOLD_TAG", "Absences", "Expected"]
+__all__ = ["BACK_TAG", "HOLD_INTERVAL", "HOLD_TAG", "Absences", "Expected", "promises_return"]
 
 HOLD_TAG = "ghold"
 HOLD_INTERVAL = 60.0
@@ -112,6 +112,11 @@ class Absences:
     def is_removed(self, name: str) -> bool:
         """Whether a member that is neither expected nor back was forced to leave, or just aged out."""
         return self._cluster.was_removed(name)
+
+
+def promises_return(tags: Mapping[str, str]) -> bool:
+    """Whether a member with these tags was stopped by a signal, and wants to be expected back."""
+    return _BACK.fullmatch(tags.get(BACK_TAG, "")) is not None
 
 
 def _end_of_hold(tags: Mapping[str, str], seen_at: float, now: float) -> float:

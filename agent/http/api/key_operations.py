@@ -5,15 +5,22 @@ r"""Key operations across all pools, with Consul's error messages.
 
 The WAN pool comes first, as in Consul. Requests to other datacenters use `agent.forward` and must
 be encrypted with the WAN pool's gossip key, so keys never leave a datacenter in plaintext.
+
+A pool without servers has neither, so any of its members may act on it.
 """
 
 from __future__ import annotations
 
 import asyncio
 import json
-from dataclasses import dataclass, field
+import time
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
 
+from agent.events.absence import AWAY, known_members
+from agent.events.answers import NOT_JOINED
+from agent.pools.absences import promises_return
+from agent.pools.servers import server_of
 from gossip.api.keys import key_counts
 from gossip.errors import GossipError, WireError, listed
 from gossip.events import MemberStatus
@@ -39,6 +46,7 @@ ACROSS_TIMEOUT = 30.0
 """Timeout for another datacenter, in seconds. A query to 10,000 members takes at most 16."""
 ACROSS_TOGETHER = 16
 """Limit on concurrent requests to other datacenters."""
+NEEDS_SERVER = "keyring operations must run against a server node"
 NOT_OURS = (
     "its servers are genuine Consul servers, which take this from one another only: ask one of them"
 )
@@ -56,6 +64,7 @@ class PoolKeys:
         num_nodes: how many members were alive when the query was sent.
         error: Serf's error summary; empty if every member succeeded.
         failed: failed members, which may return with their old keys.
+        expected: the same for members that have left, but are expected back or in maintenance.
     """
 
     datacenter: str
@@ -66,6 +75,7 @@ class PoolKeys:
     num_nodes: int = 0
     error: str = ""
     failed: Sequence[str] = ()
+    expected: Sequence[str] = ()
 
     @classmethod
     def of(
@@ -90,7 +100,7 @@ class PoolKeys:
         return "WAN" if self.wan else f"{self.datacenter} (LAN)"
 
     def to_json(self) -> dict[str, Any]:
-        """Render Consul's JSON object, plus our own ``FailedNodes`` if there are any."""
+        """Render Consul's JSON object, plus our own ``FailedNodes`` and ``ExpectedNodes``, if any."""
         shown = {
             "WAN": self.wan,
             "Datacenter": self.datacenter,
@@ -101,8 +111,9 @@ class PoolKeys:
             "NumNodes": self.num_nodes,
             "Error": self.error,
             "FailedNodes": self.failed,
+            "ExpectedNodes": self.expected,
         }
-        for name in ("Messages", "Error", "FailedNodes"):
+        for name in ("Messages", "Error", "FailedNodes", "ExpectedNodes"):
             if not shown[name]:
                 del shown[name]
         return shown
@@ -113,11 +124,12 @@ class PoolKeys:
         shown = value if isinstance(value, dict) else {}
         nodes, error = shown.get("NumNodes"), shown.get("Error", "")
         failed, messages = shown.get("FailedNodes", []), shown.get("Messages", {})
+        expected = shown.get("ExpectedNodes", [])
         if (
             type(nodes) is not int
             or not all(isinstance(shown.get(name), dict) for name in ("Keys", "PrimaryKeys"))
             or not isinstance(error, str)
-            or not (isinstance(failed, list) and all(isinstance(node, str) for node in failed))
+            or not (_are_names(failed) and _are_names(expected))
             or not (
                 isinstance(messages, dict) and all(isinstance(m, str) for m in messages.values())
             )
@@ -132,7 +144,12 @@ class PoolKeys:
             num_nodes=nodes,
             error=error,
             failed=failed,
+            expected=expected,
         )
+
+
+def _are_names(value: object) -> bool:
+    return isinstance(value, list) and all(isinstance(name, str) for name in value)
 
 
 async def operate(
@@ -147,7 +164,7 @@ async def operate(
     """Change or list the keys of every member of every pool.
 
     Args:
-        agent: must be a server.
+        agent: must be a server, if its pool has one.
         operation: list, install, use or remove.
         key: empty for a listing.
         relay_factor: how many other members also relay each response.
@@ -159,11 +176,11 @@ async def operate(
             failure in one pool is reported in its `error` and does not stop the others.
 
     Raises:
-        GossipError: the agent is not a server.
+        GossipError: the agent is a client, and its pool has or may have a server.
         LimitError: the query cannot be sent.
     """
     if not agent.config.server:
-        raise GossipError("keyring operations must run against a server node")
+        _require_pool_without_servers(agent)
     asked = _KeyRequest(operation, key, relay_factor, token)
     own, *others = agent.datacenters()
     if local_only:
@@ -177,6 +194,21 @@ async def operate(
 
     lans = await asyncio.gather(_ask_pool(agent.lan, own, asked), *map(across, others))
     return [*wan, *lans]
+
+
+def _require_pool_without_servers(agent: Agent) -> None:
+    """A server that is only down would return without the change, and so would its WAN pool."""
+    servers = [member for member in known_members(agent.cluster) if server_of(member)]
+    if any(server.status is MemberStatus.ALIVE for server in servers):
+        raise GossipError(NEEDS_SERVER)
+    for server in servers:
+        if server.status not in AWAY or not agent.lan.absences.is_retired(server.name):
+            raise GossipError(
+                f"{NEEDS_SERVER}, and {server.name} is down. "
+                "If it is gone for good, remove it with gossip force-leave -prune"
+            )
+    if agent.seeds.is_joining or agent.cluster.has_former_pool:
+        raise GossipError(f"{NOT_JOINED}, so it cannot tell who else has its keys")
 
 
 @dataclass(slots=True, frozen=True)
@@ -197,7 +229,19 @@ async def _ask_pool(
         asked.operation, asked.key, relay_factor=asked.relay_factor
     )
     failed = [m.name for m in pool.cluster.members() if m.status is MemberStatus.FAILED]
-    return PoolKeys.of(result, datacenter, wan=wan, failed=sorted(failed))
+    keys = PoolKeys.of(result, datacenter, wan=wan, failed=sorted(failed))
+    return replace(keys, expected=_expected(pool))
+
+
+def _expected(pool: Pool) -> list[str]:
+    absences = pool.absences
+    names = set(absences.expected())
+    for member in known_members(pool.cluster):
+        if member.status in AWAY and not absences.is_removed(member.name):
+            is_held = absences.held_until(member.name) > time.monotonic()
+            if is_held or promises_return(member.tags):  # it may still be leaving
+                names.add(member.name)
+    return sorted(names)
 
 
 async def _ask_across(agent: Agent, datacenter: str, asked: _KeyRequest) -> PoolKeys:

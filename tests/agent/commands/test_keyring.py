@@ -97,8 +97,9 @@ def test_an_invalid_new_key_is_rejected_without_being_shown(fake: FakeAgent, gos
 def test_r47_the_old_key_stays_until_all_members_use_the_new_one(
     fake: FakeAgent, gossip: Any, after: dict[str, Any], problem: str
 ) -> None:
-    # The fake agent answers in order: list, install, use, list.
-    fake.answer(PATH, Answer.of([pool({OLD: 2})]), Answer(), Answer(), Answer.of([after]))
+    # The fake agent answers in order: list, install, (anybody absent?) list, use, list.
+    before = Answer.of([pool({OLD: 2})])
+    fake.answer(PATH, before, Answer(), before, Answer(), Answer.of([after]))
     fake.set_members(member("a"), member("b"))
 
     code, out, err = gossip("keyring", "-rotate", NEW)
@@ -106,7 +107,8 @@ def test_r47_the_old_key_stays_until_all_members_use_the_new_one(
     assert code == 1
     assert out.splitlines()[-1] == f"verify   {fingerprint(decode_key(NEW))}  {problem}"
     assert "rotate again" in err
-    assert [request.method for request in fake.requests_for(PATH)] == ["GET", "POST", "PUT", "GET"]
+    methods = [request.method for request in fake.requests_for(PATH)]
+    assert methods == ["GET", "POST", "GET", "PUT", "GET"]
     assert OLD not in out + err
     assert NEW not in out + err
 
@@ -157,7 +159,7 @@ def test_r47_members_that_change_places_between_pools_are_noticed(
 ) -> None:
     before = [pool({OLD: 2, NEW: 2}), pool({OLD: 3, NEW: 3}, 3, Datacenter="dc2")]
     after = [pool({OLD: 3, NEW: 3}, 3), pool({OLD: 2, NEW: 2}, Datacenter="dc2")]
-    fake.answer(PATH, Answer.of(before), Answer(), Answer(), Answer.of(after))
+    fake.answer(PATH, Answer.of(before), Answer(), Answer.of(before), Answer(), Answer.of(after))
     fake.set_members(member("a"), member("b"))
 
     code, out, _ = gossip("keyring", "-rotate", NEW)

@@ -183,12 +183,47 @@ async def test_refusals_name_pool_and_node(tmp_path: Path) -> None:
     assert "server: Removing the primary key is not allowed" in primary.text
 
 
-async def test_clients_do_not_operate_keyrings(one: TestAgent) -> None:
-    answer = await one.get(PATH)
+async def test_a_client_leaves_the_keys_to_a_server_even_if_that_is_down() -> None:
+    async with running("client", encrypt=OLD) as client:
+        async with running("server", encrypt=OLD, **WAN) as server:
+            await client.agent.join(server.gossip)
+            answer = await client.get(PATH)
+            await server.agent.leave()
+        await eventually(lambda: client.agent.cluster.count(MemberStatus.LEFT))
+        assert "server is down" in (await change(client, "POST", NEW)).text
+        await client.agent.force_leave("server", prune=True)
+        assert (await client.get(PATH)).json[0]["Keys"] == {OLD: 1}
     assert (answer.status, answer.text) == (
         500,
         "keyring operations must run against a server node",
     )
+
+
+async def test_a_client_that_has_not_joined_changes_no_key(one: TestAgent) -> None:
+    async with running("new", encrypt=OLD, retry_join=(one.gossip,)) as new:
+        assert "has not joined" in (await change(new, "POST", NEW)).text
+        assert ring(new) == [OLD]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("announce", ["promise_return", "hold"])
+async def test_clients_rotate_unless_a_member_is_going_to_return(announce: str) -> None:
+    async with running("a", encrypt=OLD) as a, running("b", encrypt=OLD) as b:
+        await b.agent.join(a.gossip)
+        async with running("away", encrypt=OLD) as away:
+            await getattr(away.agent.absence, announce)(600)
+            await away.agent.join(a.gossip)
+            await eventually(lambda: a.agent.cluster.count(MemberStatus.ALIVE) == 3)
+            await away.agent.leave()
+        await eventually(lambda: a.agent.cluster.count(MemberStatus.LEFT))
+
+        status, output, _ = await cli(a, "keyring", "-rotate", NEW)
+        assert (status, "away is expected back" in output) == (1, True), output
+        assert ring(b) == [OLD, NEW]
+
+        await a.agent.force_leave("away")
+        status, output, _ = await cli(a, "keyring", "-rotate", NEW)
+        assert (status, ring(a), ring(b)) == (0, [NEW], [NEW]), output
 
 
 @pytest.mark.parametrize(

@@ -108,3 +108,16 @@ def test_no_rule_is_broken_when(story):
 
     assert stage.violations == []
     assert all(stage.covered[type(step).__name__] for step in story.steps)
+
+
+@pytest.mark.slow
+def test_a_rollout_ends_although_a_machine_joins_in_every_turn():
+    steps = [Deploy("v1", to="web", batch=3, healthy=3, retain=True)]
+    for number in range(2, 7):
+        steps += AwaitRun(f"m{number}"), Join(f"m{number + 1}")
+
+    stage = play(Story(steps))
+
+    (command,) = stage.history.commands
+    assert (command.status, command.is_retained, stage.violations) == (2, True, [])
+    assert any("Joined too late for a turn: m7" in text for _, text in stage.fleet.record.actions)

@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from gossip.api.handlers import run_table
-from gossip.consul_events import decode_event
+from gossip.consul_events import FiredEvent, InRollout, Step, decode_event
 from gossip.system import record_file
 from gossip.system.records import checked_line, from_data
 from gossip.wire.codec import pack_current
@@ -114,6 +114,12 @@ async def test_a_critical_check_counts_in_a_stopped_rollout_with_unknown_options
         await step(one, "look", Members=["one"], Wait=5, **started)
 
         assert (await last_runs(one))["Members"]["one"]["Problem"] == 'check "web" is critical'
+
+
+async def test_a_rollout_that_arrives_late_keeps_the_date_of_its_start(one):
+    one.agent.rollouts.note(FiredEvent(ID, "deploy", rollout=InRollout(ID, 1, Step.START)), 1e9)
+
+    assert [rollout.id for rollout in one.agent.rollouts.between(1e9, 1e9)] == [ID]
 
 
 async def test_another_deployment_does_not_hide_that_a_rollback_is_not_retained(one):

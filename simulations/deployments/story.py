@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from abc import ABC, abstractmethod
+from contextlib import contextmanager
 from dataclasses import dataclass, fields, replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -19,9 +20,9 @@ from simulations.plans.shrink import Shortening
 from simulations.virtual import VirtualLoop
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterator, Sequence
 
-__all__ = ["Step", "Story", "play", "shrink"]
+__all__ = ["Step", "Story", "new_fleet", "play", "shrink"]
 
 DAY = 86400.0
 _THRIFTY = {"probe_interval": 3.0, "suspicion_mult": 2, "gossip_interval": 0.4}
@@ -74,26 +75,30 @@ class Story:
         return f"Story([\n{steps}]{settings})"
 
 
+@contextmanager
+def new_fleet(record: Record, *, is_thrifty: bool = True) -> Iterator[Fleet]:
+    """Make a simulated fleet with a loop and a folder of its own, and the timings of stories."""
+    with TemporaryDirectory(prefix="gossip-deployments-") as folder:
+        fleet = Fleet(VirtualLoop(record.plan.seed, limit=DAY), record, Path(folder))
+        fleet.reap_timeout = DAY
+        fleet.settings["retry_interval"] = EXCHANGE_INTERVAL
+        fleet.tuning["push_pull_interval"] = EXCHANGE_INTERVAL
+        fleet.tuning["reconnect_interval"] = EXCHANGE_INTERVAL
+        if is_thrifty:
+            fleet.tuning |= _THRIFTY
+        with fleet.simulated():
+            yield fleet
+
+
 def play(story: Story) -> Stage:
     """Play a story on a loop of its own, up to the first calm at which a rule is broken."""
     names = tuple(f"m{number}" for number in range(len(story.apps)))
     record = Record(Plan(story.seed, names, (), expects_back=story.expects_back))
-    loop = VirtualLoop(story.seed, limit=DAY)
-    with TemporaryDirectory(prefix="gossip-deployments-") as folder:
-        fleet = Fleet(loop, record, Path(folder))
-        fleet.reap_timeout = DAY
+    is_thrifty = not any(step.needs_default_timings for step in story.steps)
+    with new_fleet(record, is_thrifty=is_thrifty) as fleet:
         fleet.settings["event_retention"] = story.event_retention
-        fleet.settings["retry_interval"] = EXCHANGE_INTERVAL
-        fleet.tuning["push_pull_interval"] = EXCHANGE_INTERVAL
-        fleet.tuning["reconnect_interval"] = EXCHANGE_INTERVAL
-        if not any(step.needs_default_timings for step in story.steps):
-            fleet.tuning |= _THRIFTY
         stage = Stage(fleet)
-        with (
-            fleet.simulated(),
-            stage.software.simulated(),
-            asyncio.Runner(loop_factory=lambda: loop) as runner,
-        ):
+        with stage.software.simulated(), asyncio.Runner(loop_factory=lambda: fleet.loop) as runner:
             runner.run(_play(stage, story))
     stage.violations += (f"D5 {one.rule} ({one.fault}): {one.text}" for one in judge(record))
     return stage

@@ -46,7 +46,11 @@ class Disks:
 
     def freeze(self, name: str) -> None:
         """Let the next start find the files as they are now, whatever the running agent writes."""
-        self._folders[name] = shutil.copytree(self._folders[name], next(self._unused))
+        self.copy(name, name)
+
+    def copy(self, source: str, name: str) -> None:
+        """Let the next start of a machine find the files that `source` has now."""
+        self._folders[name] = shutil.copytree(self.folder(source), next(self._unused))
 
     def truncate(self, name: str, pattern: str, size: int) -> None:
         """Cut `size` bytes off each file that matches a glob pattern."""

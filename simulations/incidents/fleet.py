@@ -6,6 +6,7 @@ import asyncio
 import json
 import logging
 import random
+import uuid
 from collections import defaultdict
 from contextlib import ExitStack, closing, contextmanager, suppress
 from functools import partial
@@ -195,16 +196,19 @@ class Fleet:
 
     def _config(self, name: str) -> AgentConfig:
         plan = self.record.plan
+        defaults: dict[str, Any] = {
+            "node_name": name,
+            "node_id": str(uuid.uuid5(uuid.NAMESPACE_DNS, name)),
+            "retry_join": tuple(self._ips[one] for one in plan.names),
+        }
         return AgentConfig(
-            node_name=name,
             data_dir=str(self.disks.folder(name)),
             bind_addr=self.loop.machines[name].ip,
             server=name == plan.server,
             bootstrap=name == plan.server,
             expect_back=EXPECT_BACK if plan.expects_back else 0.0,
-            retry_join=tuple(self._ips[one] for one in plan.names),
             notify=(Receiver(f"http://{self._ips[RECEIVER]}:{RECEIVER_PORT}/hook", Format.JSON),),
-            **(self.settings | self.own_settings[name]),
+            **(defaults | self.settings | self.own_settings[name]),
         )
 
     async def _start(self, name: str) -> None:

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import uuid
 from typing import TYPE_CHECKING, Any
 
 from agent.agent import Agent
+from agent.config.node_id import ensure_node_id
 from agent.daemon.reload import Reloader
 from agent.daemon.watches import OptionalWatches
 from agent.http.app import HttpServer
@@ -26,7 +26,7 @@ class AgentProcess:
     """An agent with its monitor, routes and watches. `tuning` overrides settings of its pool."""
 
     def __init__(self, config: AgentConfig, tuning: Mapping[str, Any]) -> None:
-        node_id = str(uuid.uuid5(uuid.NAMESPACE_DNS, config.node_name))
+        node_id = ensure_node_id(config)
         self.agent = Agent(
             config,
             node_id,

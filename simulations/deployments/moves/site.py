@@ -1,0 +1,204 @@
+"""Two pools of real agents on one network, and the calm in which they are judged."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from base64 import b64decode, b64encode
+from collections import Counter
+from typing import TYPE_CHECKING, Any
+
+from gossip.events import MemberStatus
+from simulations.deployments.commands import Commands
+from simulations.deployments.history import EVENT, History
+from simulations.deployments.moves.rules import judge_pool, judge_run, last_made
+from simulations.deployments.moves.truth import Disk, Event, Host, View
+from simulations.deployments.retention import Retention
+from simulations.deployments.stage import CALM, PATIENCE
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from simulations.deployments.moves.truth import Pool
+    from simulations.incidents.fleet import Fleet
+
+__all__ = ["PLAIN_EVENT", "Site"]
+
+PLAIN_EVENT = "migrate"
+"""Its handler runs every event, not only the latest."""
+RUN_TIME = 0.1
+
+
+class Site:
+    """What the steps of a story act on.
+
+    Attributes:
+        hosts: the machines that are not retired, by name.
+        events: all that were fired, by version.
+        is_calm: nothing but deployments has happened since the last calm.
+        violations: each begins with the number of its rule.
+        covered: how often each situation came about.
+    """
+
+    def __init__(self, fleet: Fleet, pools: Sequence[Pool], *, has_one_seed: bool) -> None:
+        self.fleet = fleet
+        self.pools = {pool.name: pool for pool in pools}
+        self.hosts: dict[str, Host] = {}
+        self.events: dict[str, Event] = {}
+        self.history = History()
+        self.commands = Commands(fleet, self.history, Retention())
+        self.is_calm = False
+        self.violations: list[str] = []
+        self.covered: Counter[str] = Counter()
+        self._has_one_seed = has_one_seed
+        fleet.settings["node_id"] = ""  # the data directory has it
+        fleet.settings["event_handlers"] = f"latest:{EVENT}=true", f"user:{PLAIN_EVENT}=true"
+
+    def hosts_of(self, pool: Pool) -> list[Host]:
+        """Return the machines of a pool, the oldest first."""
+        return [host for host in self.hosts.values() if host.pool is pool]
+
+    def add(self, name: str, pool: Pool) -> Host:
+        """Set up a machine with an empty disk, without starting it."""
+        disk = Disk(earlier=frozenset(one for one in self.events.values() if one.is_settled))
+        node_name = self.hosts[name].node_name if name in self.hosts else name
+        self.hosts[name] = Host(name, node_name, pool, pool.key, disk)
+        self.fleet.disks.wipe(name)
+        self.is_calm = False
+        return self.hosts[name]
+
+    def new_event(self, version: str, pool: Pool) -> Event:
+        """Record an event that is about to be fired."""
+        event = Event(version, pool.name, self.fleet.now)
+        self.events[version] = event
+        pool.events.add(event)
+        return event
+
+    def replace_key(self, host: Host) -> None:
+        """Configure the key of a machine's pool, and delete the keyring that would override it."""
+        host.key = host.pool.key
+        (self.fleet.disks.folder(host.name) / "serf/local.keyring").unlink(missing_ok=True)
+
+    async def start(self, host: Host) -> None:
+        """Start an agent unless it runs. Its seeds are the present machines of its pool."""
+        fleet = self.fleet
+        if host.name in fleet.running:
+            return
+        seeds = [one.name for one in self.hosts_of(host.pool)]
+        if self._has_one_seed:
+            seeds = [] if seeds[0] == host.name else seeds[:1]
+        if not host.key and seeds and host.seeds and host.seeds.isdisjoint(seeds):
+            host.disk.note_move()  # without a key, nothing else would show one
+        host.seeds = frozenset(seeds) or host.seeds
+        fleet.own_settings[host.name] = {
+            "node_name": host.node_name,
+            "datacenter": host.pool.datacenter,
+            "encrypt": b64encode(host.key).decode(),
+            "retry_join": tuple(fleet.loop.machine_called(one).ip for one in seeds),
+        }
+        await fleet.start(host.name)
+
+    async def stop(self, host: Host, *, power: bool = False) -> None:
+        """Stop an agent if it runs: cleanly, or by cutting the `power`."""
+        self.is_calm = False
+        if host.name in self.fleet.running:
+            await self.note_stored(host)
+            await (self.fleet.kill(host.name, power=True) if power else self.fleet.stop(host.name))
+
+    async def note_stored(self, host: Host) -> None:
+        """Record which retained event a running agent has, and give it the time to store it."""
+        host.disk.retained = last_made([host.disk.retained, await self.retained(host)])
+        await asyncio.sleep(5 * RUN_TIME)
+
+    async def handle(self, *_: object, stdin: bytes, **__: object) -> int:
+        """Stand in for the program of every handler."""
+        host = self.hosts[self.fleet.loop.here().name]
+        event = self.events[stdin.decode().strip()]
+        self.fleet.note(f"  {host.name} runs {event}")
+        self.violations += judge_run(host, event)
+        host.disk.runs.append(event)
+        await asyncio.sleep(RUN_TIME)
+        return 0
+
+    async def request(self, host: Host, method: str, target: str, body: bytes = b"") -> Any:
+        """Return the JSON data of a response that must be a success."""
+        status, answer = await self.fleet.request(host.name, method, target, body)
+        if status != 200:
+            self.violations.append(f"D10 {method} {target} at {host.name}: {status} {answer!r}")
+            return None
+        return json.loads(answer or "null")
+
+    async def retained(self, host: Host) -> Event | None:
+        """Return the retained event that an agent lists."""
+        return last_made(self._listed(await self.request(host, "GET", "/v1/event/retained")))
+
+    async def view(self, host: Host) -> View:
+        """Ask an agent what ``gossip events -retained`` and ``gossip receipts`` ask."""
+        listing = await self.request(host, "GET", "/v1/event/retained")
+        aside = listing.get("SetAside")
+        receipts = await self.commands.receipts(host.name, "")
+        return View(
+            host,
+            retained=last_made(self._listed(listing)),
+            aside=self._listed(aside) if aside else [],
+            asks=bool(aside),
+            objection="" if receipts["Complete"] else receipts["Reason"],
+        )
+
+    def _listed(self, listing: Any) -> list[Event]:
+        return [self.events[b64decode(one["Payload"]).decode()] for one in listing["Events"]]
+
+    async def calm(self) -> None:
+        """Start all machines, mend the network, wait for each pool to be whole, and judge."""
+        fleet = self.fleet
+        fleet.loop.network.mend("partition")
+        for host in self.hosts.values():
+            await self.start(host)
+        deadline = fleet.now + PATIENCE
+        while problem := self._wrong_members():
+            if fleet.now > deadline:
+                self.violations.append(problem)
+                return
+            await asyncio.sleep(1)
+        for pool in self.pools.values():
+            await self._remove_departed(pool)
+        await asyncio.sleep(CALM)
+        for pool in self.pools.values():
+            await self._judge(pool)
+        for event in self.events.values():
+            event.is_settled = True
+        self.is_calm = True
+
+    def _members(self, host: Host) -> dict[str, MemberStatus]:
+        members = self.fleet.monitor(host.name).agent.cluster.members()
+        return {one.name: one.status for one in members}
+
+    def _wrong_members(self) -> str:
+        """Return a violation unless every agent sees exactly its own pool alive."""
+        for host in self.hosts.values():
+            members = self._members(host)
+            alive = {name for name in members if members[name] is MemberStatus.ALIVE}
+            expected = {one.node_name for one in self.hosts_of(host.pool)}
+            if alive != expected:
+                rule = "D6" if alive - expected else "D10"
+                return f"{rule} {host.name} sees {sorted(alive)} instead of {sorted(expected)}"
+        return ""
+
+    async def _remove_departed(self, pool: Pool) -> None:
+        """People remove the machines that they took away. A former name needs no command."""
+        hosts = self.hosts_of(pool)
+        for name in sorted(pool.departed - {host.node_name for host in hosts}):
+            await self.fleet.force_leave(name, at=hosts[0].name, prune=True)
+        pool.departed.clear()
+
+    async def _judge(self, pool: Pool) -> None:
+        views = [await self.view(host) for host in self.hosts_of(pool)]
+        self.violations += judge_pool(pool, views)
+        for view in views:
+            view.host.disk.retained = view.retained
+            if not view.asks:
+                view.host.disk.brought.clear()
+            self.covered["set aside"] += view.asks
+            self.covered[f"receipts gives {2 if view.objection else 0}"] += 1
+            facts = f"retains {view.retained}, aside {view.aside}, {view.objection or 'status 0'}"
+            self.fleet.note(f"  {view.host.name} in {pool.name}: {facts}")

@@ -21,8 +21,8 @@ def judge_run(host: Host, event: Event) -> Iterator[str]:
     """Judge a run that is about to begin."""
     if event not in host.pool.events:
         yield f"D6 {host.name} runs {event}, which was fired under another datacenter or key"
-    elif event in host.disk.earlier and not event.is_retained:
-        yield f"D6 {host.name} runs {event}, which was fired before it was a member"
+    elif event in host.disk.inherited and not event.is_retained:
+        yield f"D6 {host.name} runs {event}, which was fired before its disk was copied"
     if event in host.disk.runs:
         yield f"D10 {host.name} runs {event} again"
 
@@ -54,7 +54,7 @@ def _deleted_or_hidden(pool: Pool, view: View, views: Sequence[View]) -> Iterato
         if not (is_back or is_aside):
             yield f"D7 {name} has brought {event}, and does not list it as set aside"
     for other in views:
-        if view.asks and not other.objection:
+        if view.aside and not other.objection:
             yield f"D7 receipts at {other.host.name} exits with 0, but {name} has events aside"
 
 
@@ -84,11 +84,11 @@ def _unpredicted(view: View, stored: Event | None) -> Iterator[str]:
 def _needless_alarm(pool: Pool, views: Sequence[View]) -> Iterator[str]:
     newest = last_made(one for one in pool.events if one.is_deployment)
     is_correct = all(
-        view.host.deployments[-1:] == [newest] and view.retained is newest and not view.asks
+        view.host.deployments[-1:] == [newest] and view.retained is newest and not view.aside
         for view in views
     )
     for view in views:
-        if view.asks and not view.host.disk.may_ask:
+        if view.aside and not view.host.disk.may_ask:
             yield f"D10 {view.host.name} asks for a decision without a reason"
         if is_correct and newest and newest.has_succeeded and view.objection:
             yield f"D10 receipts at {view.host.name} rejects a correct pool: {view.objection}"

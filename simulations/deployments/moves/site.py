@@ -60,9 +60,8 @@ class Site:
 
     def add(self, name: str, pool: Pool) -> Host:
         """Set up a machine with an empty disk, without starting it."""
-        disk = Disk(earlier=frozenset(one for one in self.events.values() if one.is_settled))
         node_name = self.hosts[name].node_name if name in self.hosts else name
-        self.hosts[name] = Host(name, node_name, pool, pool.key, disk)
+        self.hosts[name] = Host(name, node_name, pool, pool.key, Disk())
         self.fleet.disks.wipe(name)
         self.is_calm = False
         return self.hosts[name]
@@ -130,23 +129,22 @@ class Site:
 
     async def retained(self, host: Host) -> Event | None:
         """Return the retained event that an agent lists."""
-        return last_made(self._listed(await self.request(host, "GET", "/v1/event/retained")))
+        listing = await self.request(host, "GET", "/v1/event/retained")
+        return last_made(self._listed(listing["Events"]))
 
     async def view(self, host: Host) -> View:
         """Ask an agent what ``gossip events -retained`` and ``gossip receipts`` ask."""
         listing = await self.request(host, "GET", "/v1/event/retained")
-        aside = listing.get("SetAside")
         receipts = await self.commands.receipts(host.name, "")
         return View(
             host,
-            retained=last_made(self._listed(listing)),
-            aside=self._listed(aside) if aside else [],
-            asks=bool(aside),
+            retained=last_made(self._listed(listing["Events"])),
+            aside=self._listed(listing.get("Aside", ())),
             objection="" if receipts["Complete"] else receipts["Reason"],
         )
 
-    def _listed(self, listing: Any) -> list[Event]:
-        return [self.events[b64decode(one["Payload"]).decode()] for one in listing["Events"]]
+    def _listed(self, entries: Any) -> list[Event]:
+        return [self.events[b64decode(one["Payload"]).decode()] for one in entries]
 
     async def calm(self) -> None:
         """Start all machines, mend the network, wait for each pool to be whole, and judge."""
@@ -165,8 +163,6 @@ class Site:
         await asyncio.sleep(CALM)
         for pool in self.pools.values():
             await self._judge(pool)
-        for event in self.events.values():
-            event.is_settled = True
         self.is_calm = True
 
     def _members(self, host: Host) -> dict[str, MemberStatus]:
@@ -196,9 +192,8 @@ class Site:
         self.violations += judge_pool(pool, views)
         for view in views:
             view.host.disk.retained = view.retained
-            if not view.asks:
-                view.host.disk.brought.clear()
-            self.covered["set aside"] += view.asks
+            view.host.disk.brought = list(view.aside)
+            self.covered["set aside"] += bool(view.aside)
             self.covered[f"receipts gives {2 if view.objection else 0}"] += 1
             facts = f"retains {view.retained}, aside {view.aside}, {view.objection or 'status 0'}"
             self.fleet.note(f"  {view.host.name} in {pool.name}: {facts}")

@@ -164,6 +164,7 @@ class Copy(_AtHost):
         clone.seeds = source.seeds
         clone.disk.retained = source.disk.retained
         clone.disk.brought = list(source.disk.brought)
+        clone.disk.inherited = source.disk.inherited.union(source.disk.runs)
         clone.disk.may_ask = source.disk.may_ask
         if clone.pool is source.pool or not self.keeps_id:
             (site.fleet.disks.folder(self.to) / "node-id").unlink(missing_ok=True)
@@ -294,9 +295,9 @@ class Discard(_AtPool):
 
     async def take(self, site: Site) -> None:
         for host in self.hosts(site):
-            if (await site.view(host)).asks:
+            if (await site.view(host)).aside:
                 site.covered["discarded"] += 1
-                await site.request(host, "DELETE", "/v1/event/set-aside")
+                await site.request(host, "PUT", "/v1/event/aside/discard")
             host.disk.brought.clear()
             host.disk.may_ask = False
 
@@ -316,5 +317,5 @@ class Adopt(Discard):
         for view in views:
             if view.aside == chosen.aside:
                 view.host.disk.may_ask = False
-        await site.request(host, "PUT", "/v1/event/set-aside")
+        await site.request(host, "PUT", "/v1/event/aside/adopt")
         await site.calm()

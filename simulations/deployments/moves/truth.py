@@ -16,7 +16,6 @@ class Event:
         has_succeeded: its command exited with 0.
         is_concurrent: its agent held an outdated retained event, as on one side of a partition.
             That is one history, in which Lamport times decide.
-        is_settled: a calm has passed since, so gossip no longer carries it.
     """
 
     version: str
@@ -26,7 +25,6 @@ class Event:
     is_retained: bool = False
     has_succeeded: bool = False
     is_concurrent: bool = False
-    is_settled: bool = False
 
     def __repr__(self) -> str:
         return self.version
@@ -65,14 +63,14 @@ class Disk:
         retained: the last retained event that it is known to have stored.
         brought: retained events that it held at a move, and on which nobody has decided.
         may_ask: it has a reason to ask for a decision.
-        earlier: the events that were settled when it was made or copied.
+        inherited: the events that had run on the original of a copy.
     """
 
     runs: list[Event] = field(default_factory=list)
     retained: Event | None = None
     brought: list[Event] = field(default_factory=list)
     may_ask: bool = False
-    earlier: frozenset[Event] = frozenset()
+    inherited: frozenset[Event] = frozenset()
 
     def note_move(self) -> None:
         """Record that it is configured for another datacenter or an unrelated key."""
@@ -105,12 +103,10 @@ class View:
 
     Attributes:
         aside: the retained events that it lists as set aside.
-        asks: it asks for a decision.
         objection: why ``gossip receipts`` exits with 2; empty at status 0.
     """
 
     host: Host
     retained: Event | None
     aside: list[Event]
-    asks: bool
     objection: str

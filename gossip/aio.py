@@ -989,9 +989,7 @@ class Cluster(PoolInsight):
 
     def _new_keeper(self) -> Keeper:
         path = self._event_log_path and Path(f"{self._event_log_path}.retained")
-        keeper = Keeper(self, self.reports, path, self._stats)
-        self.joiner.on_seeds = keeper.note_seeds
-        return keeper
+        return Keeper(self, self.reports, path, self._stats)
 
     def _start_calls(self) -> None:
         codec, nonce = self.node.membership.stream_codec, self._machine.nonce

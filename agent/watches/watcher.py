@@ -106,7 +106,7 @@ class Watches:
         self._pool = PoolEvents(cluster) if cluster else None
         self._journal: RunJournal | None = None
         if cluster is not None:
-            self._journal = RunJournal(cluster, folder)
+            self._journal = RunJournal(cluster, folder, cluster.keeper.aside)
             cluster.reports.sources.insert(0, self._report)  # the agent's source edits the runs
         self._starting = True
         self._names = Names()

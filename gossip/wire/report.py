@@ -56,6 +56,7 @@ class Run(NamedTuple):
             that the sender made of it.
         is_unknown: the handler has had the event, but how that ended was not stored. The `state` is
             then `failed`, and `id` may be that of a rollout.
+        moves: how often the member had moved to another pool before this run.
     """
 
     name: str
@@ -75,6 +76,7 @@ class Run(NamedTuple):
     cursor: str = ""
     selector: EventSelector | None = None
     is_unknown: bool = False
+    moves: int = 0
 
     @property
     def receipt(self) -> Receipt:
@@ -195,6 +197,8 @@ class Report(NamedTuple):
             It is 0 during a run. Release 0.5.0 does not report it.
         unchecked: a check without a good result from the end of `Question.healthy`, or later.
         too_slow: such a check whose long TTL is beyond `Question.patience`. It is not `unchecked`.
+        set_aside: why it keeps events that somebody must adopt or discard, if it does.
+        before_move: takes the place of `last` if that run was made in another pool.
     """
 
     now: float
@@ -214,6 +218,8 @@ class Report(NamedTuple):
     idle_for: float | None = None
     unchecked: CriticalCheck | None = None
     too_slow: CriticalCheck | None = None
+    set_aside: str = ""
+    before_move: Run | None = None
 
     def without_stderr(self) -> Report:
         """Return the report without what its handlers printed."""

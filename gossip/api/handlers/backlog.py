@@ -19,6 +19,7 @@ from gossip.events import EventsMissed, Gap, UserEvent
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
+    from gossip.api.handlers.catch_up import CatchUp
     from gossip.api.handlers.record import RunRecord
     from gossip.api.handlers.runner import Runner
     from gossip.api.handlers.selection import Accepts, Taken
@@ -73,6 +74,7 @@ class Backlog:
         first: int,
         *,
         record: RunRecord,
+        catch_up: CatchUp,
         accepts: Accepts | None,
         on_loss: Callable[[int, str], None],
     ) -> None:
@@ -80,7 +82,7 @@ class Backlog:
         self._runner = runner
         self._on_loss = on_loss
         self._selection = Selection(self._feed, runner.options.names, accepts)
-        self._ahead = Lookahead(cluster, runner, saved, first)
+        self._ahead = Lookahead(cluster, runner, saved, first, catch_up)
         for name in runner.options.latest:  # the progress file may be behind the record
             rank = record.last_rank(name)
             if 0 < rank[0] < cluster.event_time:

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from gossip.api.handlers.ids import part_ids
 from gossip.api.handlers.selection import Taken
 from gossip.api.retained.table import as_fired
 from gossip.events import UserEvent
+from gossip.serf.event_log.latest import rank_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -56,9 +58,19 @@ class CatchUp:
         if name not in self._runner.options.latest:
             return None
         event = self.keeper.newest(name, self._services())
-        if event and self._record.owes(event, self._runner.options, self._cluster.event_time):
-            return event
-        return None
+        if event is None:
+            return None
+        first = self.keeper.unlifted(event)  # a lift must not undo what has followed the event
+        is_owed = self._record.owes(first, self._runner.options, self._cluster.event_time)
+        return event if is_owed else None
+
+    def rival_of(self, event: FiredEvent) -> RetainedEvent | None:
+        """Return the retained event for this member, if it is another one and outranks this."""
+        held = self.keeper.newest(event.name, self._services())
+        rank = rank_of(event)
+        if held is None or held.rank <= rank or rank[1] in {held.id, *part_ids(held.id)}:
+            return None
+        return held
 
     def outcome_of_copy(self, event: FiredEvent) -> Receipt | None:
         """Return the outcome of a logged event, if it has already run as the retained one."""

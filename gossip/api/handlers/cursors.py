@@ -76,6 +76,7 @@ class ReaderState(NamedTuple):
         key: names the handler in the journal of runs. An edit does not change it.
         ran: like `latest`, but the last events that the handler has run; see `record`.
         catch_ups: the interrupted runs of a retained event.
+        moves: how often the member had moved to another pool when this was saved.
     """
 
     after: str
@@ -93,6 +94,7 @@ class ReaderState(NamedTuple):
     key: str = ""
     ran: StoredLatest = ()
     catch_ups: int = 0
+    moves: int = 0
 
 
 _FIRST_LINE = ReaderState._fields[: ReaderState._fields.index("fingerprints")]
@@ -291,6 +293,8 @@ def _encode(state: ReaderState) -> bytes:
     first = {"version": VERSION} | {name: fields.pop(name) for name in _FIRST_LINE}
     if state.ran == state.latest:  # as it usually is; this leaves room for the high-water marks
         del fields["ran"]
+    if not state.moves:
+        del fields["moves"]
     content = checked_line(first) + checked_line(fields)
     if len(content) > BLOCK and state.high_water_marks:
         return _encode(state._replace(high_water_marks=state.high_water_marks[8:]))
@@ -328,6 +332,7 @@ def _decode(content: bytes) -> ReaderState:
                 more.get("ran", more.get("latest", ()))
             ),  # release 0.4.0 has only the latter
             catch_ups=int(more.get("catch_ups", 0)),
+            moves=int(more.get("moves", 0)),
         )
     except (ValueError, TypeError, KeyError):
         return ReaderState(*values)

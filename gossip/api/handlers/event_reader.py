@@ -106,15 +106,22 @@ class EventReader:
         self._runner = runner
         self._record = journal.record_for(file)
         self._record.resume(runner.options)
+        self._catch_up = CatchUp(cluster, keeper, runner, self._record, services)
         self._backlog = Backlog(
-            cluster, runner, saved, first, record=self._record, accepts=accepts, on_loss=self._lose
+            cluster,
+            runner,
+            saved,
+            first,
+            record=self._record,
+            catch_up=self._catch_up,
+            accepts=accepts,
+            on_loss=self._lose,
         )
         self._reporter = Reporter(self._backlog, runner, journal, self._record)
         self._run_state = RunState.IDLE
         self._to_repeat: list[Taken] = []
         self._repeats = 0  # how often the current run has been repeated
         self._journal = journal
-        self._catch_up = CatchUp(cluster, keeper, runner, self._record, services)
         self._catch_ups = saved.catch_ups if saved else 0
         self.wake = self._backlog.arrivals
         self.missed = 0
@@ -434,6 +441,7 @@ class EventReader:
             key=self._record.key,
             ran=self._record.ran,
             catch_ups=self._catch_ups,
+            moves=self._catch_up.keeper.aside.moves,
         )
 
     def _resume(self, saved: ReaderState) -> None:

@@ -91,7 +91,7 @@ class EventHandlers:
         self._keeper = keeper
         self._is_leaving = is_leaving
         self._files = ProgressFiles(folder.parent, folder.name) if folder else ProgressFiles(None)
-        self._journal = RunJournal(cluster, folder)
+        self._journal = RunJournal(cluster, folder, keeper.aside)
         self._is_reconciled = False
         self._ids = KnownIds(cluster.feed)
         self._handlers: dict[str, _Handler] = {}

@@ -4,6 +4,9 @@ The rules are in `gossip.api.handlers.record`. This module has the files and the
 
 A run is noted as `running` before its handler starts. One that the next start finds so was
 interrupted.
+
+A run from before a move to another pool still rules out a second run of its event. But it supersedes
+nothing and is not reported as the last, unless the events of that pool are adopted.
 """
 
 from __future__ import annotations
@@ -37,6 +40,7 @@ if TYPE_CHECKING:
     from gossip.api.handlers.run_table import Runs
     from gossip.api.handlers.runner import HandlerOptions
     from gossip.api.handlers.selection import Taken
+    from gossip.api.retained.aside import Aside
     from gossip.api.view import PoolView
     from gossip.consul_events import FiredEvent
     from gossip.serf.event_log.latest import Rank, StoredLatest
@@ -73,11 +77,12 @@ class RunJournal:
         keys: name the handlers in the stored runs.
     """
 
-    def __init__(self, cluster: PoolView, folder: Path | None) -> None:
+    def __init__(self, cluster: PoolView, folder: Path | None, aside: Aside) -> None:
         self.readers: list[Reader] = []
         self.activity = Activity()
         self.keys = HandlerKeys(folder and folder / "handlers")
         self._cluster = cluster
+        self._aside = aside
         self._table = RunTable()
         self._file = RecordFile(folder and folder / "outcomes", Run, self._stored)
 
@@ -101,8 +106,15 @@ class RunJournal:
         if any(changes):
             self._file.rewrite()
         states = [file.state for file in files if file.state]
-        if has_retained or self._has_log_of(states):
+        if has_retained or self._aside.moves or self._has_log_of(states):
             self._raise_clock(states)
+        for file in files:
+            if file.state and file.state.moves < self._aside.moves:
+                # The table has these runs now, and knows which count. The log was not lost by damage.
+                file.state = file.state._replace(latest=(), ran=(), is_ahead=True)
+
+    def _counts(self, run: Run) -> bool:
+        return self._aside.counts(run.name, run.moves)
 
     def _has_log_of(self, states: Iterable[ReaderState]) -> bool:
         """Whether anything is left of the log that the handlers have read."""
@@ -126,7 +138,7 @@ class RunJournal:
         saved = file.state or UNKNOWN
         if saved.ran and not saved.key:
             saved = saved._replace(ran=self._without_waiting(saved))
-        return RunRecord(self._table, self.keys.assign(file), saved)
+        return RunRecord(self._table, self.keys.assign(file), saved, self._counts)
 
     def _without_waiting(self, saved: ReaderState) -> StoredLatest:
         """Return the runs in a file of release 0.4.0, which also names events that only waited."""
@@ -175,6 +187,7 @@ class RunJournal:
                 cursor="" if taken.is_retained else self._cluster.feed.cursor(taken.position - 1),
                 selector=taken.selector or meant_for(event),
                 is_unknown=is_unknown,
+                moves=self._aside.moves,
             )
             runs.append(self._for_disk(self._table.add(run)))
         self._file.add(runs)
@@ -200,11 +213,14 @@ class RunJournal:
         """Add the runs to a report, and what the member's `handlers` take."""
         name = question.name
         idle_for = self.activity.idle_for(name, asyncio.get_running_loop().time())
+        last = self._last(name)
+        if last is not None and not self._counts(last):
+            report, last = report._replace(before_move=last._replace(stderr="")), None
         return report._replace(
             has_handler=any(name in options.names or "" in options.names for options in handlers),
             wants_latest=any(name in options.latest for options in handlers),
             is_behind=any(reader.is_behind(name) for reader in self.readers),
-            last=self._last(name),
+            last=last,
             asked=self._summary(self._table.of(name, question.event)),
             idle_for=min(idle_for, report.uptime),
         )

@@ -2,6 +2,9 @@
 
 The reader still takes events in the log's order. It skips one if a newer one is anywhere in the log,
 or was there before a restart. An event that is put back is judged again, so it can be overtaken.
+
+A late event is also skipped for a newer retained one. It may come from another history, whose Lamport
+times only the keeper can put in order; see `gossip.api.retained.histories`.
 """
 
 from __future__ import annotations
@@ -16,6 +19,7 @@ from gossip.system.log_values import Value
 from gossip.system.machine import machine_of
 
 if TYPE_CHECKING:
+    from gossip.api.handlers.catch_up import CatchUp
     from gossip.api.handlers.cursors import ReaderState
     from gossip.api.handlers.runner import Runner
     from gossip.api.handlers.selection import Selection, Taken
@@ -40,10 +44,16 @@ class Lookahead:
     """
 
     def __init__(
-        self, cluster: PoolView, runner: Runner, saved: ReaderState | None, first: int
+        self,
+        cluster: PoolView,
+        runner: Runner,
+        saved: ReaderState | None,
+        first: int,
+        catch_up: CatchUp,
     ) -> None:
         self._cluster, self._feed = cluster, cluster.feed
         self._runner = runner
+        self._catch_up = catch_up
         self._first = 0 if saved else first
         self._position = self._first
         self._highest = 0  # the highest Lamport time that was noted from the log
@@ -72,7 +82,10 @@ class Lookahead:
         if is_late and waited < MAX_SETTLE and now < deadline and taken.position > self._settled:
             self._settled, self._deadline = taken.position, deadline
             await asyncio.sleep(SETTLE)
+            await self._catch_up.keeper.up_to_date()
             return False
+        if is_late and (rival := self._catch_up.rival_of(taken.event)):
+            self.latest.note_rank(rival.name, rival.rank)
         self._deadline = None
         return True
 

@@ -36,7 +36,7 @@ from gossip.wire.receipt import ReceiptState
 from gossip.wire.report import Run
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Callable, Iterable, Sequence
 
     from gossip.api.handlers.cursors import ReaderState
     from gossip.api.handlers.high_water import HighWaterMarks
@@ -71,18 +71,27 @@ class _Span(NamedTuple):
 class RunRecord:
     """The runs of one handler. `key` names it in the `table`, and `saved` is its progress file.
 
+    `counts` says whether a run belongs to the present pool.
+
     Attributes:
         marks: the high-water marks, for the progress file.
         ran: the rank of the last run of some names, for the same file.
         passed: the events up to this position are handled, delayed, or not for this handler.
     """
 
-    def __init__(self, table: RunTable, key: str, saved: ReaderState) -> None:
+    def __init__(
+        self,
+        table: RunTable,
+        key: str,
+        saved: ReaderState,
+        counts: Callable[[Run], bool] = lambda _: True,
+    ) -> None:
         self.key = key
         self.marks = saved.high_water_marks
         self.ran = saved.ran
         self.passed = 0
         self._table = table
+        self._counts = counts
         self._saved = saved
         self._saved_marks = dict(saved.high_water_marks)
         self._earlier: dict[tuple[str, str], Run] = {}  # see `earlier_run`
@@ -102,7 +111,9 @@ class RunRecord:
                 continue
             run = self._run_with(name, rank)
             if run is None and self._follows_last(name, rank):
-                self._table.add(_unknown(self._outline(name, rank)))
+                self._table.add(
+                    _unknown(self._outline(name, rank))._replace(moves=self._saved.moves)
+                )
                 has_changed = True
             elif run is not None and self._has_lost_its_end(run):
                 self._table.correct(_unknown(run))
@@ -125,7 +136,7 @@ class RunRecord:
     def _follows_last(self, name: str, rank: Rank) -> bool:
         """Whether a run that the table lacks was lost with the file's end, and not just too old."""
         last = self._table.last(name)
-        if all(rank >= run.rank for run in last.values()):
+        if all(rank >= run.rank or run.moves < self._saved.moves for run in last.values()):
             return True
         own = last.get(self.key)  # a handler without `latest` also runs older events
         if own is None or not own.cursor or not has_begun(own):
@@ -144,7 +155,7 @@ class RunRecord:
                 continue
             if run.cursor and _position(run.cursor) >= oldest:
                 self._earlier[run.name, run.id] = run
-            if self._table.last(run.name).get(self.key) is run:
+            if self._table.last(run.name).get(self.key) is run and self._counts(run):
                 last.append((run.name, run.rank))
         self.ran = self._ran_after(last, options)
 
@@ -227,7 +238,7 @@ class RunRecord:
             has_ended = run.handler == self.key and run.state is not ReceiptState.RUNNING
             if has_ended and is_same(run.rank) and _is_spent(run, options):
                 return False
-        return not (runs and is_newer(runs[-1].rank))
+        return not (runs and self._counts(runs[-1]) and is_newer(runs[-1].rank))
 
     # How did it end?
 

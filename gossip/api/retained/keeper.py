@@ -1,13 +1,10 @@
 """Keeps the retained events of one member: stores them, shares them and offers them to handlers.
 
-    start with stored events --> IN DOUBT --it is the same pool--> SURE
-                                     `--it is another: drop them--^
-    start without --> SURE
-
-In doubt, a member shares nothing and accepts nothing; see `gossip.api.retained.home`.
+The keeper does not judge which pool this is. After a move, its owner calls `set_aside`.
 
 Handlers are *offered* an event only `SETTLE` after it has arrived. By then its ordinary copy has
-usually run, and a member that was away has heard whether it is outdated or forgotten.
+usually run, and a member that was away has heard whether it is outdated or forgotten. For the same
+reason, stored events are offered only when the member has met another, or has waited in vain.
 
 While the table is empty and no member shows a digest, there is no task, timer or file.
 """
@@ -18,18 +15,19 @@ import asyncio
 import logging
 from collections import Counter, deque
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, NamedTuple
+from math import inf
+from typing import TYPE_CHECKING, Any, NamedTuple
 
-from gossip.api.retained.home import MAX_REMEMBERED, Doubt, Home, identity_of, remembered
+from gossip.api.retained.aside import Aside
+from gossip.api.retained.histories import date_for, interleaved, joint_id
+from gossip.api.retained.home import Home
 from gossip.api.retained.spreading import Spreading
 from gossip.api.retained.table import MAX_RETAINED, Table, checksum_of, selects, tombstone
-from gossip.errors import GossipError, LimitError, WireError
+from gossip.errors import LimitError, WireError
 from gossip.events import MemberStatus
-from gossip.serf.retained import Summary
 from gossip.system.log_values import Value
 from gossip.system.record_file import WholeFile
 from gossip.system.tasks import Tasks
-from gossip.wire.report import Question, Report
 from gossip.wire.retained import (
     RETAINED_QUERY,
     STORED_QUERY,
@@ -49,7 +47,9 @@ if TYPE_CHECKING:
     from gossip.api.retained.table import Key
     from gossip.consul_events import Service
     from gossip.events import Member, QueryReceived
+    from gossip.serf.retained import Summary
     from gossip.system.machine import Machine
+    from gossip.wire.report import Question, Report
     from gossip.wire.retained import EventSelector
 
 __all__ = ["Keeper"]
@@ -58,18 +58,14 @@ log = logging.getLogger(__name__)
 
 SETTLE = 1.0
 """Seconds from the arrival of an event until handlers are offered it."""
-HEARING = 3.0
-"""Seconds in which a redirected member meets the pool before it decides whether that is its own."""
-ALONE_WAIT = 45.0
+ALONE_WAIT, ALWAYS_ALONE_WAIT = 45.0, 3.0
 """Seconds that a restarted member waits for its pool before it offers the stored events."""
+FETCH_WAIT = 5.0
+"""Seconds that a reader waits for a comparison."""
 MAX_WAIT = 2.0
 """Seconds that a caller waits for the disk and for other members."""
 PAUSES = (1.0, 2.0, 4.0, 0.0)
 """Seconds after each failed attempt to fetch. After the last, the next push/pull starts anew."""
-MAX_EXAMINED = 16
-"""Strangers that are asked how long they have run."""
-SEEN_INTERVAL = 600.0
-"""Seconds between updates of `Home.seen_at` while nothing else changes."""
 MAX_FETCHES = 4
 """Members from which this one fetches at a time."""
 
@@ -85,10 +81,18 @@ def _checksum_bytes(entry: RetainedEvent) -> bytes:
     return checksum_of(entry).to_bytes(8)
 
 
+async def _flush(file: WholeFile[Any]) -> None:
+    file.try_again()  # the user may have just freed the disk
+    await file.written()
+    if file.error:
+        raise file.error
+
+
 class Keeper:
     """The retained events of one cluster. Without a `path`, they are kept in memory only.
 
     Attributes:
+        aside: the events from before a move, which are neither shared nor offered.
         services: returns this member's services, for the selectors. Call `recheck` when they change.
         listeners: each is set by `recheck`.
         version: counts the calls of `recheck`.
@@ -99,6 +103,7 @@ class Keeper:
         self, cluster: PoolInsight, reports: Reports, path: Path | None, stats: Counter[str]
     ) -> None:
         self.table = Table()
+        self.aside = Aside(self.table, path and path.with_name(f"{path.name}.aside"))
         self.services: Callable[[], Iterable[Service]] = tuple
         self.listeners: list[asyncio.Event] = []
         self.version = 0
@@ -109,9 +114,10 @@ class Keeper:
         self._file = WholeFile(path, _Line, self._lines)
         self._has_file = path is not None
         self._home = Home()
-        self._restored: list[RetainedEvent] = []
-        self._doubt: Doubt | None = None
-        self._seeds: set[int] = set()  # of this start
+        self._restored: list[RetainedEvent] = []  # until this member has met another
+        self._stopped_at = inf  # `Home.seen_at` of the previous start
+        self._first_ltime = 0  # the Lamport clock at this start
+        self._is_setting_aside = False
         self._offered: set[RetainedEvent] = set()
         self._reserved: Counter[Key] = Counter()
         self._warned: set[str] = set()
@@ -124,6 +130,7 @@ class Keeper:
         self._spreader: Spreading | None = None
         reports.answer(RETAINED_QUERY, self._answer)
         reports.answer(STORED_QUERY, self._answer_stored)
+        reports.sources.append(self._report)
 
     # Called by the cluster
 
@@ -131,6 +138,7 @@ class Keeper:
         """Load the events of the previous start."""
         self._file.keeps_copy = bool(self._cluster.config.event_retention)
         await self._file.load(self._take_line)
+        await self.aside.open(stores_payloads=self._file.keeps_copy)
         self.table.merge(self._restored)
         if self._restored and not self._cluster.config.event_retention:
             self._file.rewrite()  # an earlier start was allowed to store payloads
@@ -141,8 +149,8 @@ class Keeper:
         self._context = context
         if self._restored:
             self._home = self._home._replace(pool=self._home.pool or self._new_pool_id())
-            self._doubt = Doubt(self._home, self._realm())
             self._advertise()
+            self._stopped_at, self._first_ltime = self._home.seen_at, self._cluster.event_time
             self._run_once(self._offer_if_alone)
 
     async def close(self) -> None:
@@ -151,18 +159,7 @@ class Keeper:
             self._save()
         self._context = None
         await self._tasks.cancel()
-        await self._file.close()
-
-    def note_seeds(self, seeds: Iterable[str]) -> None:
-        """Note the seeds of a join that begins."""
-        hashes = set(map(checksum_of, seeds))
-        if hashes <= self._seeds:
-            return
-        if len(self._seeds) < MAX_REMEMBERED:
-            self._seeds |= hashes
-        if self._doubt is not None:
-            self._doubt.note_seeds(hashes)
-        self._remember_pool()
+        await asyncio.gather(self.aside.file.close(), self._file.close())
 
     def note_join(self, name: str) -> None:
         """Note a member that has joined or returned."""
@@ -172,22 +169,69 @@ class Keeper:
 
     def see(self, summary: Summary) -> None:
         """Act on what another member's push/pull said."""
-        if self._doubt is not None:
-            self._doubt.note(summary)
-            if summary.digest == self.table.digest:
-                self._file.end_loss()  # we have shared nothing yet, so the damage cost no entry
-            if self._doubt.is_vouched_for:
-                self._end_doubt(self._doubt)
-            else:
-                self._run_once(self._decide)
-        elif summary.digest and (summary.pool, summary.digest) != self._opening()[:2]:
+        self._end_waiting(summary.digest)
+        if summary.digest and (summary.pool, summary.digest) != self._opening()[:2]:
             self._differing = summary.sender
             self._begin_fetch(summary.sender)
-        elif self.table.digest:
-            if summary.digest:
-                self._differing = ""
-            if abs(self._machine.wall() - self._home.seen_at) > SEEN_INTERVAL:
-                self._save()
+        elif summary.digest:
+            self._differing = ""
+
+    def _end_waiting(self, their_digest: int) -> None:
+        """Note that a restarted member has met another."""
+        if self._restored:
+            if their_digest == self.table.digest:
+                self._file.end_loss()  # we have shared nothing yet, so the damage cost no entry
+            self._restored = []
+            self._after_change()
+
+    # After a move
+
+    async def set_aside(self, reason: str, *, with_runs: bool = True) -> bool:
+        """Move the table to `aside`. Return False if the next start must do so again.
+
+        Call it after `open` and before the first join. `with_runs` says that the handlers' runs are
+        from another pool too, and must be said before the handlers start.
+        """
+        if not (self.table.digest or with_runs):
+            return not (self.aside.file.error or self._file.error)
+        for event in self.table.events():
+            text = "retained event set aside name=%s id=%s reason=%s"
+            log.warning(text, Value(event.name), event.id, Value(reason))
+        self.aside.take_table(reason, self._home.pool, with_runs=with_runs)
+        self._home, self._restored, self._offered, self._stopped_at = Home(), [], set(), inf
+        if self._context is not None:
+            self._advertise()
+        self._is_setting_aside = True
+        await self.aside.file.written()
+        self._is_setting_aside = False
+        if self.aside.file.error:
+            return False
+        self._file.rewrite()
+        await self._file.written()
+        return not self._file.error
+
+    async def adopt(self) -> list[RetainedEvent]:
+        """Give the pool the events that are aside, and return them. Raise as `discard` does."""
+        await self.up_to_date()
+        events = self.aside.events
+        self.aside.adopt_runs()
+        for batch in self.aside.batches:
+            # Their history may go on elsewhere, so this pool must not take its ID.
+            await self._change(*interleaved(self.table.entries(), batch.entries))
+        if self.aside.batches:
+            await _flush(self._file)
+        await self.discard()
+        return events
+
+    async def discard(self) -> list[RetainedEvent]:
+        """Delete the events that are aside, and return them. Raise `OSError` if a write fails."""
+        events = self.aside.events
+        self.aside.clear()
+        await _flush(self.aside.file)
+        return events
+
+    def _report(self, _question: Question, report: Report) -> Report:
+        return report._replace(set_aside=report.set_aside or self.aside.reason)
 
     # Changing the table
 
@@ -219,7 +263,7 @@ class Keeper:
         key = event.name, event.selector
         held = self.table.get(key)
         if held is None or held.rank != event.rank:
-            now = max(round(float(self._machine.wall()), 3), 0.0)
+            now = date_for(event, self.table.entries(), float(self._machine.wall()))
             await self._change(event._replace(origin=self._cluster.config.name, fired_at=now))
         held = self.table.get(key)
         return held is not None and held.id == event.id
@@ -265,9 +309,9 @@ class Keeper:
             return "this member's disk is slow"
         return "this member keeps events in memory only"
 
-    async def _change(self, entry: RetainedEvent) -> None:
-        """Merge an entry of our own. The caller may end the process next, so wait for its copies."""
-        self._merge(self._home.pool or self._new_pool_id(), [entry])
+    async def _change(self, *entries: RetainedEvent) -> None:
+        """Merge entries of our own. The caller may end the process next, so wait for their copies."""
+        self._merge(self._home.pool or self._new_pool_id(), entries)
         self._file.end_loss()  # the user has acted
         with suppress(TimeoutError):
             async with asyncio.timeout(MAX_WAIT):
@@ -278,20 +322,39 @@ class Keeper:
     def _merge(self, pool: int, entries: Iterable[RetainedEvent]) -> None:
         before = self._home.pool, self.table.digest
         latest = self._cluster.event_time + self._cluster.config.max_ltime_jump
-        plausible = (one for one in entries if max(one.ltime, one.forgotten) <= latest)
-        for event in self.table.merge(plausible):
+        new = [one for one in entries if max(one.ltime, one.forgotten) <= latest]
+        held = self.table.entries()
+        if held and pool != self._home.pool:
+            new = list(interleaved(held, list(map(self._after_outage, new))))
+        for event in self.table.merge(new):
             self._warn_dropped(event, f"the pool has more than {MAX_RETAINED}")
-        if pool and self.table.digest:
-            self._home = self._home._replace(pool=min(pool, self._home.pool or pool))
+        if self.table.digest:
+            pool = joint_id(self._home.pool, pool)
+            self._home = self._home._replace(pool=pool, lifted=self._lifted_among(held))
         if (self._home.pool, self.table.digest) != before:
             self._after_change()
+
+    def _after_outage(self, entry: RetainedEvent) -> RetainedEvent:
+        """Lift an entry that was made after our stop above our unretained events too."""
+        if entry.fired_at <= self._stopped_at:
+            return entry
+        return entry._replace(ltime=max(entry.ltime, self._first_ltime))
+
+    def _lifted_among(self, former: Iterable[RetainedEvent]) -> tuple[tuple[str, int], ...]:
+        """Return `Home.lifted` after a merge into the `former` entries."""
+        lifted = []
+        for entry in map(self.unlifted, former):
+            now = self.table.get((entry.name, entry.selector))
+            if now and (now.id, now.fired_at) == (entry.id, entry.fired_at) and now != entry:
+                lifted.append((entry.id, entry.ltime))
+        return tuple(lifted)
 
     def _after_change(self) -> None:
         self._warned.clear()
         self._advertise()
         self._save()
         self._run_once(self._offer)
-        if self._doubt is None and self.table.digest:
+        if self.table.digest:
             self._run_once(self._tell_pool)
 
     def _warn_dropped(self, event: RetainedEvent, reason: str) -> None:
@@ -305,9 +368,7 @@ class Keeper:
     async def up_to_date(self) -> bool:
         """Wait a while for a comparison that is due, as after a join. Return False if it still is."""
         try:
-            async with asyncio.timeout(HEARING + MAX_WAIT):
-                if self._doubt and (deciding := self._jobs.get(self._decide.__name__)):
-                    await asyncio.wait([deciding])
+            async with asyncio.timeout(FETCH_WAIT):
                 if self._fetches:
                     await asyncio.wait(self._fetches.values())
         except TimeoutError:
@@ -327,6 +388,10 @@ class Keeper:
         own = self._cluster.local_member()
         offers = list(services)
         return next((event for event in reversed(events) if selects(event, own, offers)), None)
+
+    def unlifted(self, event: RetainedEvent) -> RetainedEvent:
+        """Return an event with the Lamport time at which this member first held it."""
+        return event._replace(ltime=dict(self._home.lifted).get(event.id, event.ltime))
 
     def is_offered(self, event: RetainedEvent) -> bool:
         """Whether handlers may run an event yet."""
@@ -360,15 +425,15 @@ class Keeper:
         return set(self.table.events()) - unconfirmed
 
     async def _offer_if_alone(self) -> None:
-        await asyncio.sleep(ALONE_WAIT if self._home.peers else HEARING)
-        if self._doubt is not None and not self._doubt.is_redirected:
+        await asyncio.sleep(ALONE_WAIT if self._home.peers else ALWAYS_ALONE_WAIT)
+        if self._restored:
             self._offered = set(self.table.events())
             self.recheck()
 
     # Other members
 
     def _opening(self) -> Comparison:
-        return Comparison(self._home.pool, self.table.digest if self._doubt is None else 0)
+        return Comparison(self._home.pool, self.table.digest)
 
     def _advertise(self) -> None:
         pool, digest, *_ = self._opening()
@@ -377,7 +442,7 @@ class Keeper:
 
     async def _answer(self, query: QueryReceived) -> bytes | None:
         try:
-            return self._respond(query.source, decode_comparison(query.payload)).encode()
+            return self._respond(decode_comparison(query.payload)).encode()
         except WireError as error:
             self._stats[f"messages_refused_{error.layer}"] += 1
             return None
@@ -387,13 +452,12 @@ class Keeper:
         stored = (_checksum_bytes(line.event) for line in self._file.stored if line.event)
         return query.payload if query.payload in stored else b""
 
-    def _respond(self, sender: str, theirs: Comparison) -> Comparison:
-        if self._doubt is not None:
-            self.see(Summary(sender, theirs.pool, theirs.digest))
-        if self._doubt is not None:
-            return self._opening()
-        if theirs.digest:
+    def _respond(self, theirs: Comparison) -> Comparison:
+        self._end_waiting(theirs.digest)
+        # Two histories keep their IDs until their entries have been compared.
+        if theirs.entries or (theirs.digest and theirs.digest == self.table.digest):
             self._merge(theirs.pool, theirs.entries)
+            self.aside.drop_returned(self._home.pool)
         if theirs.entries:  # equal digests prove nothing: a newcomer has only what we gave it
             self._file.end_loss()
         if theirs.digest == self.table.digest:
@@ -423,13 +487,14 @@ class Keeper:
 
     async def _welcome(self) -> None:
         """Tell a new successor, which may have joined through a member that shows no digest."""
-        await asyncio.sleep(SETTLE)
-        own = self._cluster.config.name
-        successor = min(self._capable(), key=lambda name: (name < own, name), default="")
-        if successor in self._joined and self._doubt is None:
-            self._begin_fetch(successor)
-        self._joined.clear()
-        self._remember_pool()
+        while self._joined:
+            await asyncio.sleep(SETTLE)
+            joined, self._joined = self._joined, set()
+            if self.table.digest and self._home.with_hashes_of(self._cluster) != self._home:
+                self._save()
+            own = self._cluster.config.name
+            if silent := await self._spreading().welcome(own, self._capable(), joined):
+                self._begin_fetch(silent)
 
     def _spreading(self) -> Spreading:
         if self._spreader is None:
@@ -446,84 +511,15 @@ class Keeper:
     def _capable(self) -> list[str]:
         return [one.name for one in self._alive() if self._cluster.gives_receipts(one.name)]
 
-    # Which pool this is
-
-    async def _decide(self) -> None:
-        """Examine a pool that has not vouched for us. Without a result, the next summary tries again."""
-        doubt = self._doubt
-        if doubt is None:
-            return
-        if doubt.is_redirected:
-            await asyncio.sleep(HEARING)
-        others = self._alive()
-        strangers = doubt.strangers(others)
-        uptimes = await asyncio.gather(*map(self._uptime_of, strangers[:MAX_EXAMINED]))
-        is_home = doubt.is_home(uptimes, self._reports.uptime, self._machine.wall())
-        theirs: tuple[RetainedEvent, ...] = ()
-        if is_home and len(strangers) == len(others) and (holders := doubt.holders()):
-            try:
-                theirs = await self._spreading().read(holders[-1])
-            except GossipError:
-                del doubt.met[holders[-1]]
-                return
-        if self._doubt is None or not others:
-            return
-        if not is_home:
-            self._drop_restored()
-        names = {entry.name for entry in self._restored}
-        rivals = (entry for entry in theirs if entry.name in names)
-        self._merge(0, doubt.successors(rivals, self._cluster.event_time))
-        self._end_doubt(doubt)
-
-    async def _uptime_of(self, member: str) -> float | None:
-        report = await self._reports.ask(member, Question(""))
-        return report.uptime if isinstance(report, Report) else None
-
-    def _end_doubt(self, doubt: Doubt) -> None:
-        self._doubt = None
-        self._restored = []
-        self._after_change()
-        for summary in doubt.met.values():
-            self._begin_fetch(summary.sender)  # it saw no digest of ours, so it will not ask
-
-    def _drop_restored(self) -> None:
-        restored = set(self._restored)
-        for entry in self.table.entries():
-            if entry.forgotten or entry in restored:
-                self.table.remove((entry.name, entry.selector))
-            if entry in restored and not entry.forgotten:
-                self._warn_dropped(entry, "this member seems to be in another pool now")
-        self._home = Home(self._new_pool_id() if self.table.digest else 0)
-
-    def _remember_pool(self) -> None:
-        """Store new seeds and peers, by which the next start recognizes the pool."""
-        if self._current_home() != self._home:
-            self._save()
-
-    def _current_home(self) -> Home:
-        home = self._home
-        if self._doubt is not None or not self.table.digest:
-            return home
-        seeds = remembered(home.seeds, self._seeds)
-        peers = remembered(home.peers, map(identity_of, self._others()))
-        return home._replace(realm=self._realm(), seeds=seeds, peers=peers)
-
-    def _save(self) -> None:
-        if self._doubt is None:
-            self._home = self._current_home()._replace(seen_at=float(self._machine.wall()))
-        self._file.rewrite()  # unlike an append, this is synced, and removes old payloads
-
-    def _realm(self) -> int:
-        keyring = self._cluster.node.keyring
-        primary = keyring.keys[:1] if keyring else ()
-        return checksum_of(
-            (primary, self._cluster.config.label, self._cluster.config.tags.get("dc"))
-        )
-
     def _new_pool_id(self) -> int:
         return checksum_of((self._cluster.config.name, self._machine.nonce()))
 
     # The file, and tasks
+
+    def _save(self) -> None:
+        now = float(self._machine.wall())
+        self._home = self._home.with_hashes_of(self._cluster)._replace(seen_at=now)
+        self._file.rewrite()  # unlike an append, this is synced, and removes old payloads
 
     def _take_line(self, line: _Line) -> None:
         self._home = line.home or self._home
@@ -533,6 +529,8 @@ class Keeper:
     def _lines(self) -> list[_Line]:
         if not self._cluster.config.event_retention:
             return []
+        if self._is_setting_aside or (self.aside.batches and self.aside.file.error):
+            return self._file.stored  # this may be the only copy of what is aside
         entries = self.table.entries() or self._restored  # the latter while the file is loaded
         return [_Line(home=self._home), *(_Line(event=entry) for entry in entries)]
 

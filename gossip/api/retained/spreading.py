@@ -20,7 +20,6 @@ if TYPE_CHECKING:
     from random import Random
 
     from gossip.api.reports import Reports
-    from gossip.wire.retained import RetainedEvent
 
 __all__ = ["Spreading"]
 
@@ -48,7 +47,7 @@ class Spreading:
         self,
         reports: Reports,
         opening: Callable[[], Comparison],
-        respond: Callable[[str, Comparison], Comparison],
+        respond: Callable[[Comparison], Comparison],
         dice: Random,
     ) -> None:
         self._reports = reports
@@ -65,10 +64,17 @@ class Spreading:
         searches = (self._compare_with_first(candidates) for _ in range(SUCCESSORS))
         await asyncio.gather(*searches, *map(self.compare_with, shortcuts))
 
-    async def read(self, member: str) -> tuple[RetainedEvent, ...]:
-        """Return a member's entries without giving it ours. Raise `GossipError`."""
-        request = Comparison(0, 0, known=()).encode()
-        return decode_comparison(await self._reports.call(member, RETAINED_QUERY, request)).entries
+    async def welcome(self, own: str, others: Iterable[str], joined: set[str]) -> str:
+        """Compare with the first successor that retains events, if that may be one that has `joined`.
+
+        Return its name if it has not answered.
+        """
+        ring = sorted(others, key=lambda name: (name < own, name))[:MAX_PASSED_OVER]
+        while not joined.isdisjoint(ring):
+            name = ring.pop(0)
+            if (has_worked := await self.compare_with(name)) is not None:
+                return "" if has_worked else name
+        return ""
 
     async def find_disk(self, others: list[str], checksum: bytes) -> bool:
         """Return True as soon as one of some random members has an entry on its disk."""
@@ -106,7 +112,7 @@ class Spreading:
             for _ in range(2):
                 answer = await self._reports.call(member, RETAINED_QUERY, ours.encode())
                 theirs = decode_comparison(answer)
-                ours = self._respond(member, theirs)
+                ours = self._respond(theirs)
                 if theirs.known is None:
                     break
         except (AskUnsupportedError, NoHandlerError):

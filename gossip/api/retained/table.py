@@ -123,8 +123,8 @@ def checksum_of(value: object) -> int:
 
 
 def tombstone(event: RetainedEvent, ltime: int) -> RetainedEvent:
-    """Return the entry that forgets an event at a Lamport time."""
-    return event._replace(payload=b"", origin="", fired_at=0.0, forgotten=ltime)
+    """Return the entry that forgets an event at a Lamport time. It keeps the event's date."""
+    return event._replace(payload=b"", origin="", forgotten=ltime)
 
 
 def as_fired(event: RetainedEvent) -> FiredEvent:

@@ -15,7 +15,7 @@ from tests.support.agents import eventually, running
 @pytest.fixture(autouse=True)
 def no_waits(monkeypatch):
     monkeypatch.setattr(keeper, "SETTLE", 0)
-    monkeypatch.setattr(keeper, "HEARING", 0)
+    monkeypatch.setattr(keeper, "ALWAYS_ALONE_WAIT", 0)
 
 
 async def receipts(one):

@@ -18,7 +18,7 @@ FORGET = "/v1/event/retained/deploy"
 @pytest.fixture(autouse=True)
 def no_waits(monkeypatch):
     monkeypatch.setattr(keeper, "SETTLE", 0)
-    monkeypatch.setattr(keeper, "HEARING", 0)
+    monkeypatch.setattr(keeper, "ALWAYS_ALONE_WAIT", 0)
 
 
 async def listed(agent):

@@ -40,9 +40,10 @@ exit status: 1 when a bug was overlooked.
 
 def planted(options: argparse.Namespace) -> int:
     """Look for every planted bug."""
+    from simulations.deployments.moves.planted import MOVE_BUGS  # noqa: PLC0415 - as below
     from simulations.deployments.planted import BUGS  # noqa: PLC0415 - it loads the agent
 
-    bugs = (*PLANTED, *BUGS)
+    bugs = (*PLANTED, *BUGS, *MOVE_BUGS)
     missed = []
     found = []
     progress = Progress(len(bugs), "bugs")

@@ -5,5 +5,5 @@
     the truth       `history`
     the judges      `rules`, with the models in `verdict` and `retention`. `planted` tests them
 
-The truth and the judges import nothing from the product.
+The truth and the judges import nothing from the product. `moves` has stories about two pools.
 """

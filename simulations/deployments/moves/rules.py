@@ -33,7 +33,7 @@ def judge_pool(pool: Pool, views: Sequence[View]) -> Iterator[str]:
     for view in views:
         if view.retained and view.retained not in pool.events:
             yield f"D6 {view.host.name} retains {view.retained} of another datacenter or key"
-        yield from _deleted_or_hidden(pool, view, views)
+        yield from _deleted_or_hidden(view, views)
         yield from _unpredicted(view, stored)
     yield from _undone_in_silence(views, stored)
     yield from _needless_alarm(pool, views)
@@ -43,15 +43,15 @@ def _is_older(event: Event | None, other: Event) -> bool:
     return event is None or event.made_at < other.made_at
 
 
-def _deleted_or_hidden(pool: Pool, view: View, views: Sequence[View]) -> Iterator[str]:
+def _deleted_or_hidden(view: View, views: Sequence[View]) -> Iterator[str]:
     name = view.host.name
     for event in view.host.disk.brought:
-        is_back = event in pool.events and not _is_older(view.retained, event)
+        is_outdated = not _is_older(view.retained, event)  # so an adoption would change nothing
         # A later event of the same pool replaces it, also while both are aside.
         is_aside = any(
             one.origin == event.origin and not _is_older(one, event) for one in view.aside
         )
-        if not (is_back or is_aside):
+        if not (is_outdated or is_aside):
             yield f"D7 {name} has brought {event}, and does not list it as set aside"
     for other in views:
         if view.aside and not other.objection:
@@ -77,8 +77,11 @@ def _unpredicted(view: View, stored: Event | None) -> Iterator[str]:
     name = view.host.name
     if stored and not stored.is_concurrent and _is_older(view.retained, stored):
         yield f"D9 {name} retains {view.retained or 'nothing'} instead of {stored}"
-    if view.retained and _is_older(last_made(view.host.deployments), view.retained):
-        yield f"D9 {name} has not run the retained {view.retained}"
+    last = next(reversed(view.host.deployments), None)
+    # Only retained events are ordered between two histories. Of others, receipts must tell.
+    is_reported = last and not last.is_retained and view.objection
+    if view.retained and _is_older(last, view.retained) and not is_reported:
+        yield f"D9 {name} last ran {last or 'nothing'} instead of the retained {view.retained}"
 
 
 def _needless_alarm(pool: Pool, views: Sequence[View]) -> Iterator[str]:

@@ -56,6 +56,7 @@ class Run(NamedTuple):
             that the sender made of it.
         is_unknown: the handler has had the event, but how that ended was not stored. The `state` is
             then `failed`, and `id` may be that of a rollout.
+        fired_at: the Unix time of the event on the clock of the member `origin`, or 0.
         moves: how often the member had moved to another pool before this run.
     """
 
@@ -76,6 +77,8 @@ class Run(NamedTuple):
     cursor: str = ""
     selector: EventSelector | None = None
     is_unknown: bool = False
+    fired_at: float = 0.0
+    origin: str = ""
     moves: int = 0
 
     @property
@@ -199,6 +202,8 @@ class Report(NamedTuple):
         too_slow: such a check whose long TTL is beyond `Question.patience`. It is not `unchecked`.
         set_aside: why it keeps events that somebody must adopt or discard, if it does.
         before_move: takes the place of `last` if that run was made in another pool.
+        previous: of its successful runs before `last`, the one whose event was fired last. It is
+            reported only with `wants_latest`.
     """
 
     now: float
@@ -220,6 +225,7 @@ class Report(NamedTuple):
     too_slow: CriticalCheck | None = None
     set_aside: str = ""
     before_move: Run | None = None
+    previous: Run | None = None
 
     def without_stderr(self) -> Report:
         """Return the report without what its handlers printed."""

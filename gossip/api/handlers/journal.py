@@ -187,6 +187,8 @@ class RunJournal:
                 cursor="" if taken.is_retained else self._cluster.feed.cursor(taken.position - 1),
                 selector=taken.selector or meant_for(event),
                 is_unknown=is_unknown,
+                fired_at=float(taken.logged.fired_at or 0),
+                origin=taken.logged.origin or "",
                 moves=self._aside.moves,
             )
             runs.append(self._for_disk(self._table.add(run)))
@@ -213,17 +215,26 @@ class RunJournal:
         """Add the runs to a report, and what the member's `handlers` take."""
         name = question.name
         idle_for = self.activity.idle_for(name, asyncio.get_running_loop().time())
+        wants_latest = any(name in options.latest for options in handlers)
         last = self._last(name)
         if last is not None and not self._counts(last):
             report, last = report._replace(before_move=last._replace(stderr="")), None
         return report._replace(
             has_handler=any(name in options.names or "" in options.names for options in handlers),
-            wants_latest=any(name in options.latest for options in handlers),
+            wants_latest=wants_latest,
             is_behind=any(reader.is_behind(name) for reader in self.readers),
             last=last,
+            previous=self._previous(last) if last and wants_latest else None,
             asked=self._summary(self._table.of(name, question.event)),
             idle_for=min(idle_for, report.uptime),
         )
+
+    def _previous(self, last: Run) -> Run | None:
+        """Return `Report.previous`, by which receipts notice that a deployment was undone."""
+        others = (run for run in self._table if run.name == last.name and run.id != last.id)
+        good = (run for run in others if run.state is ReceiptState.HANDLED and self._counts(run))
+        found = max(good, key=lambda run: (run.fired_at, run.at), default=None)
+        return found and found._replace(stderr="")
 
     def _last(self, name: str) -> Run | None:
         """Return the last run of a name. It is no success while the handlers are at different events."""

@@ -56,6 +56,8 @@ class Run(NamedTuple):
             that the sender made of it.
         is_unknown: the handler has had the event, but how that ended was not stored. The `state` is
             then `failed`, and `id` may be that of a rollout.
+        fired_at: the Unix time of the event on the clock of the member `origin`, or 0.
+        moves: how often the member had moved to another pool before this run.
     """
 
     name: str
@@ -75,6 +77,9 @@ class Run(NamedTuple):
     cursor: str = ""
     selector: EventSelector | None = None
     is_unknown: bool = False
+    fired_at: float = 0.0
+    origin: str = ""
+    moves: int = 0
 
     @property
     def receipt(self) -> Receipt:
@@ -195,6 +200,10 @@ class Report(NamedTuple):
             It is 0 during a run. Release 0.5.0 does not report it.
         unchecked: a check without a good result from the end of `Question.healthy`, or later.
         too_slow: such a check whose long TTL is beyond `Question.patience`. It is not `unchecked`.
+        set_aside: why it keeps events that somebody must adopt or discard, if it does.
+        before_move: takes the place of `last` if that run was made in another pool.
+        previous: of its successful runs before `last`, the one whose event was fired last. It is
+            reported only with `wants_latest`.
     """
 
     now: float
@@ -214,6 +223,9 @@ class Report(NamedTuple):
     idle_for: float | None = None
     unchecked: CriticalCheck | None = None
     too_slow: CriticalCheck | None = None
+    set_aside: str = ""
+    before_move: Run | None = None
+    previous: Run | None = None
 
     def without_stderr(self) -> Report:
         """Return the report without what its handlers printed."""

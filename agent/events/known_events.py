@@ -69,6 +69,7 @@ class KnownEvents:
         self._place_unknown_runs()
         found = [*self._rollouts(), *self._retained(), *await self._logged(), *self._last_runs()]
         found += self._vague_runs({one.version.id for one in found})
+        self._count_runs_before_moves({one.version.id for one in found})
         turns = dict(self._last_turns())
         await self._apply_service_filters([*found, *turns.values()])
         members = {member.name: member for member in known_members(self._cluster)}
@@ -110,6 +111,12 @@ class KnownEvents:
                     placed = run._replace(age=rollout.age, rollout=rollout.id)
                     self._runs[member] = placed
                     self._reports[member] = self._reports[member]._replace(last=placed)
+
+    def _count_runs_before_moves(self, known: set[str]) -> None:
+        """Let a run from another pool count if this pool has the same event. It will not run again."""
+        for member, report in self._reports.items():
+            if report.before_move and report.before_move.rank[1] in known:
+                self._reports[member] = report._replace(last=report.before_move)
 
     def _rollouts(self) -> Iterator[Deployment]:
         retained = {one.version.id: one.selector for one in self._retained()}

@@ -7,17 +7,21 @@ newest event may have stopped it, because machines also leave for good, and stay
 from __future__ import annotations
 
 import asyncio
+import time
 from base64 import b64decode
 from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
 from agent.events.absence import AWAY, known_members, left_within, status_of
+from agent.events.aside import SET_ASIDE
 from agent.events.deployments import dissenters
 from agent.events.known_events import KnownEvents
 from agent.events.selectors import Selector
+from agent.events.undone import undone_run
 from agent.events.verdict import MISSING, NEVER_RAN, NO_HANDLER, Demand, Sighting, judge
 from gossip.api.reports import MAX_ASKED, NoReport
 from gossip.events import MemberStatus
+from gossip.swim.evidence import State
 from gossip.wire.receipt import ReceiptState
 from gossip.wire.report import Question, Report, RolloutOptions
 
@@ -44,6 +48,7 @@ MAX_SHOWN = 48
 """Bytes of a payload in the text of a problem."""
 LEFT_IN_ROLLOUT = "it left after its turn in the rollout"
 DISSENTS = "other members under the same selector have another payload"
+UNDONE = "a successful deployment was replaced by one that was made before it"
 _UNKNOWN_GATE = RolloutOptions(size=1, healthy=0.001)
 """A command of 0.5.0 may have stopped at its gate, so the checks must at least pass now."""
 _WITHOUT_FAULT = {ReceiptState.HANDLED, NEVER_RAN, NO_HANDLER}
@@ -57,6 +62,7 @@ class LastRun(NamedTuple):
         is_behind: it has neither the retained event that selects it, nor a newer one that does.
         is_ahead: it has a newer payload than a new machine like it would get.
         is_unselected: no known event selects it now, so its run shows no deployment.
+        is_undone: its run has replaced a successful one whose event was made later.
     """
 
     verdict: Verdict
@@ -65,17 +71,28 @@ class LastRun(NamedTuple):
     is_behind: bool = False
     is_ahead: bool = False
     is_unselected: bool = False
+    is_undone: bool = False
 
 
 class LastRuns(NamedTuple):
-    """The state of each member, and the rollout that stopped among them, if one did."""
+    """The state of each member, and the rollout that stopped among them, if one did.
+
+    `aside` has the reason of each member that has set retained events aside, selected or not.
+    """
 
     members: dict[str, LastRun]
     unfinished: Rollout | None
+    aside: dict[str, str]
 
     @property
     def reason(self) -> str:
         """Why the members cannot be said to have what they should, or an empty string."""
+        if any(last.is_undone for last in self.members.values()):
+            return UNDONE
+        return self._fault or (SET_ASIDE if self.aside else "")
+
+    @property
+    def _fault(self) -> str:
         wrong = [last for last in self.members.values() if not last.verdict.is_right]
         events = {last.run.rank[1] for last in self.members.values() if last.run}
         if any(last.verdict.state not in _WITHOUT_FAULT for last in wrong):
@@ -105,6 +122,7 @@ class Survey:
         self._observer = observer
         self._question = question
         self._answers: dict[str, Report | NoReport] = {}
+        self._reports: dict[str, Report] = {}
         self._dissenters: set[str] = set()
         self._targets: set[Deployment] = set()
         self._replaced: set[Deployment] = set()  # at all of their members that have handlers
@@ -113,6 +131,7 @@ class Survey:
         """Ask the members that meet some valid conditions, and judge them."""
         selector = Selector.of_stored(conditions)
         selected, reports = await self._ask(selector)
+        self._reports = reports
         known = KnownEvents(self._cluster, self._records, self._question.name, selected, reports)
         standings = await known.standings()
         await asyncio.gather(*map(self._allow_for_order, standings.values()))
@@ -126,7 +145,8 @@ class Survey:
         members = dict(zip(standings, judged, strict=True))
         stopped = [one for one in known.deployments if one.is_unfinished and one in self._targets]
         members |= self._unlisted(stopped, selector)
-        return LastRuns(members, stopped[0].rollout if stopped else None)
+        aside = {name: report.set_aside for name, report in reports.items() if report.set_aside}
+        return LastRuns(members, stopped[0].rollout if stopped else None, aside)
 
     async def _ask(self, selector: Selector) -> tuple[list[Member], dict[str, Report]]:
         """Return the selected members, and the reports of them and of some others.
@@ -190,8 +210,11 @@ class Survey:
         if run is None and not report.has_handler:
             return self._judge_without_handler(standing)
         wanted = standing.missed() or standing.lacked()
+        undone = undone_run(report, self._reports, self._alive_for)
         shortfall = ""
-        if wanted is not None:
+        if undone is not None:
+            shortfall = f"it has replaced {undone.rank[1]}, which was made later; deploy again"
+        elif wanted is not None:
             shortfall = _shortfall(wanted, standing)
         elif report.is_behind:  # it may know a retained event that this agent does not
             shortfall = "a handler has yet to finish the retained event"
@@ -206,7 +229,12 @@ class Survey:
             is_behind=is_behind,
             is_ahead=_is_ahead(standing),
             is_unselected=not standing.selecting,
+            is_undone=undone is not None,
         )
+
+    def _alive_for(self, name: str) -> float:
+        change = self._cluster.last_changes().get(name)
+        return time.monotonic() - change.at if change and change.after is State.ALIVE else 0.0
 
     async def _sight(self, standing: Standing, state: str) -> tuple[Sighting, float]:
         """Return the sighting of a member that has reported, and how long it must have been healthy.

@@ -250,3 +250,24 @@ def test_no_rollout_is_younger_than_its_event(value):
     event = decode_event(pack_current({"ID": ID, "n": "deploy", "ro": value}), 7)
 
     assert event.rollout is None or 0 < event.rollout.age <= 7
+
+
+async def test_a_deployment_that_an_earlier_one_replaces_is_reported_until_the_next(
+    one, monkeypatch
+):
+    monkeypatch.setattr("agent.events.undone.SIMULTANEOUS", 0.0)
+    for _ in range(5):
+        await fire(one, "other")
+    await fire(one, "deploy?retain", b"v1")
+    async with running("new") as new, handling(new, "latest:deploy=sleep 0.2"):
+        for payload in (b"v2", b"v3"):
+            await fire(new, "deploy?receipts=handled", payload)
+        await new.agent.join(one.gossip)
+        async with asyncio.timeout(20):
+            while "made before it" not in (answer := await last_runs(new))["Reason"]:
+                await asyncio.sleep(0.05)
+        assert (answer["Complete"], answer["Members"]["new"]["Payload"]) == (False, "djE=")
+
+        await fire(new, "deploy?receipts=handled", b"v3")
+
+        assert (await last_runs(new))["Complete"]

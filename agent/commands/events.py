@@ -44,10 +44,12 @@ def run(context: Context) -> int:
     query: dict[str, object] = {}
     if name := context.flags.text("name"):
         query["name"] = name
-    if context.flags.on("retained"):
-        from agent.commands.support.retained import list_retained  # noqa: PLC0415 - rarely needed
+    if any(map(context.flags.on, ("retained", "adopt", "discard"))):
+        from agent.commands.support import retained  # noqa: PLC0415 - rarely needed
 
-        return list_retained(context, query)
+        if context.flags.on("retained"):
+            return retained.list_retained(context, query)
+        return retained.adopt_or_discard(context)
     after = context.flags.text("after")
     if not after and "after" in context.flags.values:  # as from a variable that is not set
         raise UsageError([f"flag -after: it needs a cursor, now or {OLDEST}"])
@@ -239,6 +241,12 @@ COMMAND = Command(
             value="cursor",
         ),
         Flag("retained", "List the retained events instead, which new machines get."),
+        Flag(
+            "adopt",
+            "Give the pool the retained events that this agent has set aside after a move. "
+            "Handlers may run them, so list them first with -retained.",
+        ),
+        Flag("discard", "Delete the retained events that this agent has set aside."),
         Flag("detailed", "Show the origin also if the output is not a terminal."),
         Flag("time", "Show when each event was fired also if the output is not a terminal."),
         *HTTP_FLAGS,

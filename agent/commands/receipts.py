@@ -150,7 +150,9 @@ COMMAND = Command(
     "in their data directories, so it works at any agent, days later and after restarts.\n\n"
     "Exits with 0 if at least one member has run such an event, each has handled the newest one "
     "that selects it, members under one selector have the same payload, and none is down, silent, "
-    "missing, or unhealthy in a rollout. Otherwise it exits with 2, and with 1 on an error.",
+    "missing, or unhealthy in a rollout. Otherwise it exits with 2, and with 1 on an error. "
+    "It also exits with 2 while a member has set retained events aside, and if a successful "
+    "deployment was replaced by one that was made before it.",
     flags=(
         *SELECTOR_FLAGS,
         Flag("datacenter", "Ask the members of this datacenter.", value="name", aliases=("dc",)),

@@ -31,6 +31,7 @@ __all__ = [
     "reads",
     "run_authorized",
     "writes",
+    "writes_all",
 ]
 
 
@@ -74,6 +75,12 @@ def reads(resource: str, name: Callable[[Call], str] = lambda _: "") -> Access:
 def writes(resource: str, name: Callable[[Call], str] = lambda _: "") -> Access:
     """Require the permission to write one resource."""
     return _requiring(lambda call: Need(resource, Policy.WRITE, name(call)), f"{resource}:write")
+
+
+def writes_all(resource: str) -> Access:
+    """Require the permission to write every resource of a kind."""
+    need = Need(resource, Policy.WRITE, tree=True)
+    return _requiring(lambda _: need, f"{resource}:write for all names")
 
 
 def _requiring(need: Callable[[Call], Need], text: str) -> Access:

@@ -73,10 +73,11 @@ def record_firing(call: Call, ident: str, step: str = "") -> None:
     record_token(call, f"rollout step taken step={step}" if step else "event fired", ident)
 
 
-def record_token(call: Call, what: str, ident: str) -> None:
-    """Like `record_firing`, for any action on that event. `what` begins the line in the log."""
+def record_token(call: Call, what: str, ident: str, event: str = "") -> None:
+    """Like `record_firing`, for any action on that event or on `event`. `what` begins the log line."""
     if call.own_token is None:
         return
+    event = event or call.rest
     name = call.own_token.definition.name
-    log.info("%s name=%s id=%s token_name=%s", what, Value(call.rest), ident, name)
-    call.monitor.incidents.ledger.mark(call.rest, token=name)
+    log.info("%s name=%s id=%s token_name=%s", what, Value(event), ident, name)
+    call.monitor.incidents.ledger.mark(event, token=name)

@@ -32,6 +32,8 @@ OURS = frozenset(
         "/v1/agent/stream",
         "/v1/event/feed",
         "/v1/event/receipts/",
+        "/v1/event/aside/adopt",
+        "/v1/event/aside/discard",
         "/v1/event/retained",
         "/v1/event/retained/",
         "/v1/event/stream",

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from agent.acl.needs import may_read
 from agent.acl.rights import Need
 from agent.config.rule_language import Policy
+from agent.events.aside import ADVICE
 from agent.model.entries import Status, folded
 from agent.monitoring.conclusions import (
     DATACENTER_PROBLEMS,
@@ -86,7 +87,13 @@ class Outages:
 
     def lesser(self) -> list[Finding]:
         """Return the findings that rank just below a failed member."""
-        return [*self._critical(), *self._handlers(), *self._receivers(), *self._unknown()]
+        return [
+            *self._critical(),
+            *self._handlers(),
+            *self._aside(),
+            *self._receivers(),
+            *self._unknown(),
+        ]
 
     def deliberate(self) -> list[Finding]:
         """Return the finding about maintenance mode, which ranks last."""
@@ -177,6 +184,15 @@ class Outages:
         )
         step = f"Read the log of {node}. Repair or end the handler, or give it a timeout."
         yield Finding("handler", headline, reason, step, named)
+
+    def _aside(self) -> Iterator[Finding]:
+        if reason := self._agent.cluster.keeper.aside.reason:
+            yield Finding(
+                "aside",
+                f"{self._agent.config.node_name} has set retained events aside",
+                f"They may be from another pool, so no handler gets them: {reason}.",
+                ADVICE,
+            )
 
     def _receivers(self) -> Iterator[Finding]:
         if problems := self._report.receivers:

@@ -35,6 +35,8 @@ Shows: TypeAlias = "Callable[[str], bool] | None"
 
 SCORE_DELAY = 10.0
 """Seconds before a health score is shown. Packet loss gives healthy members a brief one."""
+REFUSAL_SHOWN = 120.0
+"""Seconds for which a refused name or node ID is named. Each state exchange repeats the refusal."""
 _COUNTED = (State.ALIVE, State.SUSPECT, State.LEAVING, State.LEFT, State.FAILED)
 
 
@@ -107,7 +109,7 @@ class Overview:
         """Return all findings, the most serious first."""
         cut = self._reach.finding
         findings = (
-            cut,
+            self._with_own_cause(cut) if cut and cut.state == "isolated" else cut,
             *self._reach.credible(self._outages.severe()),
             None if cut else self._failed(),
             self._absentees.missing(),
@@ -232,24 +234,44 @@ class Overview:
     def _differ(self) -> Finding | None:
         if not self._agreement or not (differ := self._agreement["Differ"]):
             return None
-        return Finding(
+        finding = Finding(
             "differ",
             f"{members_that(len(differ), 'sees', 'see')} something else",
             self._agreement["Text"],
             f"If it lasts for a minute, compare the members here and on {differ[0]['Name']}.",
         )
+        return self._with_refusal(finding)
 
     def _alone(self) -> Finding | None:
         if self._size > 1 or self._shows is not None:
             return None
         join = "gossip join -wan" if self._pool.name == "wan" else "gossip join"
         left = self._counts[State.LEFT]
-        return Finding(
+        finding = Finding(
             "alone",
             f"{self._own} is the only member{'' if left else ' so far'}",
             f"{members_that(left, 'has', 'have')} left." if left else "",
             f"On another agent, run `{join} {join_host_port(*self._cluster.local_address)}`.",
         )
+        return self._with_own_cause(finding)
+
+    def _with_own_cause(self, alone: Finding) -> Finding:
+        """Add what keeps this agent from a pool although the network works."""
+        if self._cluster.ignores_configured_key:
+            cause = "It uses its stored keyring, which lacks the configured key."
+            step = "If the pool has that key, stop this agent, delete serf/*.keyring, and start it."
+            alone = alone._replace(
+                reason=f"{cause} {alone.reason}".rstrip(), next=f"{step} {alone.next}"
+            )
+        return self._with_refusal(alone)
+
+    def _with_refusal(self, finding: Finding) -> Finding:
+        at, problem = self._pool.last_refusal
+        # The text names members, which the token may not be allowed to read.
+        if not problem or self._shows is not None or time.monotonic() - at > REFUSAL_SHOWN:
+            return finding
+        reason = f"{self._own} has refused a member. {problem}. {finding.reason}"
+        return finding._replace(reason=reason.rstrip())
 
     def _well(self) -> Finding:
         alive, leaving = self._counts[State.ALIVE], self._counts[State.LEAVING]

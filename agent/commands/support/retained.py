@@ -1,4 +1,4 @@
-"""``gossip events -retained`` and ``gossip event -forget``."""
+"""``gossip events -retained``, ``-adopt`` and ``-discard``, and ``gossip event -forget``."""
 
 from __future__ import annotations
 
@@ -16,10 +16,11 @@ if TYPE_CHECKING:
 
     from agent.commands.support.base import Context
 
-__all__ = ["forget", "list_retained"]
+__all__ = ["adopt_or_discard", "forget", "list_retained"]
 
 PATH = "/v1/event/retained"
 INCOMPLETE = 2
+_HEADER = ("LTime", "ID", "Retained", "Name", "Selector", "Payload")
 _FOR_FIRING = (
     "batch", "coalesce", "dry-run", "handled", "healthy", "id", "large", "max-failures",
     "payload-file", "retain", "serf", "wait",
@@ -28,25 +29,56 @@ _FOR_FIRING = (
 
 def list_retained(context: Context, query: dict[str, object]) -> int:
     """Print the retained events, and return the exit status."""
-    _refuse(context, "retained", ("after", "follow"))
+    _refuse(context, "retained", ("adopt", "after", "discard", "follow"))
     with heading("Error listing events"):
         answer = _request(context, "GET", PATH, query)
     try:
         rows = [_row(event) for event in answer["Events"]]
+        aside = [_row(event) for event in answer.get("Aside", ())]
         reason = answer["Reason"]
     except (KeyError, TypeError):
         raise CommandError("Error listing events: the answer is malformed") from None
     if context.json:
         context.print_json(answer["Events"])
     elif rows:
-        context.print(columns([("LTime", "ID", "Retained", "Name", "Selector", "Payload"), *rows]))
+        context.print(columns([_HEADER, *rows]))
     elif not reason:
         context.note("No event is retained.")
+    if aside:  # on stderr, or a script would take them for the pool's
+        for line in columns([_HEADER, *aside]).splitlines():
+            context.note(f"Set aside: {line}")
     for warning in answer.get("Warnings", ()):
         context.note(printable(warning))
     if reason:
         context.note(printable(f"The list may be out of date: {reason}."))
     return INCOMPLETE if reason else 0
+
+
+def adopt_or_discard(context: Context) -> int:
+    """Adopt or discard the events that the agent has set aside, and return the exit status."""
+    action, opposite = ("adopt", "discard") if context.flags.on("adopt") else ("discard", "adopt")
+    _refuse(context, action, (opposite, "after", "follow", "name"))
+    with heading(f"Error {action}ing events"):
+        try:
+            events = (
+                context.client().request("PUT", f"/v1/event/aside/{action}", {}).json()["Events"]
+            )
+            rows = [_row(event) for event in events]
+        except ApiError as error:
+            if error.status != 404:
+                raise
+            raise ApiError(
+                "only a gossip-agent from 0.6.0 on sets events aside", status=404
+            ) from None
+        except (KeyError, TypeError):
+            raise ApiError("the answer is malformed") from None
+    if context.json:
+        context.print_json(events)
+    elif rows:
+        context.print(f"{action.capitalize()}ed:\n{columns([_HEADER, *rows])}")
+    else:
+        context.note("This agent has no events set aside.")
+    return 0
 
 
 def forget(context: Context, name: str, args: list[str], query: dict[str, object]) -> int:

@@ -15,7 +15,7 @@ from agent.http.access import in_path, reads
 from agent.http.api.event import moment
 from agent.http.api.fire_options import event_selector, read_selection
 from agent.http.api.fire_selection import may_read, require_node_read
-from agent.http.api.retained import doubt_about_pool, dropped_warnings, render_retained
+from agent.http.api.retained import doubt_about_pool, render_retained, retained_warnings
 from agent.http.api.rollout import observer_for
 from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
 from gossip.wire.user_event import MILLISECONDS_MAX
@@ -69,7 +69,7 @@ async def last_runs(call: Call) -> Reply:
             "Retained": list(map(render_retained, agent.cluster.keeper.table.events(call.rest))),
             "Behind": [name for name in names if found.members[name].is_behind],
             "Ahead": [name for name in names if found.members[name].is_ahead],
-            **dropped_warnings(call, call.rest),
+            **retained_warnings(call, found.aside),
         }
     )
 

@@ -1,4 +1,7 @@
-"""``/v1/event/retained``: list and forget the events that the pool keeps for new members."""
+"""``/v1/event/retained``: list and forget the events that the pool keeps for new members.
+
+``/v1/event/aside`` adopts or discards those that this agent has brought from another pool.
+"""
 
 from __future__ import annotations
 
@@ -8,20 +11,24 @@ from base64 import b64encode
 from typing import TYPE_CHECKING, Any
 
 from agent.events.answers import NOT_JOINED
+from agent.events.aside import ADVICE, SET_ASIDE
 from agent.events.retained import flags_of, storage_warning
 from agent.events.selectors import FILTERS, MEMBER_SELECTORS
-from agent.http.access import in_path, lists, writes
+from agent.http.access import in_path, lists, may_read, writes, writes_all
 from agent.http.admission import record_token
 from agent.http.api.event import moment
 from agent.http.api.fire_options import event_selector, read_selection
 from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
 from agent.http.error_responses import HttpError
 from agent.logs.lines import Value
+from agent.pools.phrases import some_names
 
 if TYPE_CHECKING:
+    from collections.abc import Awaitable, Iterable, Mapping
+
     from gossip.wire.retained import RetainedEvent
 
-__all__ = ["doubt_about_pool", "dropped_warnings", "render_retained", "routes"]
+__all__ = ["doubt_about_pool", "render_retained", "retained_warnings", "routes"]
 
 log = logging.getLogger(__name__)
 
@@ -49,18 +56,69 @@ def routes() -> tuple[Route, ...]:
             forwards=Forwards.DATACENTER,
             combines=(*FILTERS, *MEMBER_SELECTORS),
         ),
+        Route("/v1/event/aside/adopt", Methods.UPDATE, adopt, writes_all("event")),
+        Route("/v1/event/aside/discard", Methods.UPDATE, discard, writes_all("event")),
     )
 
 
 async def retained(call: Call) -> Reply:
     """List the [retained events](retained-events.md), or with ``?name=`` those of one name."""
+    keeper = call.agent.cluster.keeper
     reason = await doubt_about_pool(call)
-    if not reason and call.agent.cluster.keeper.loss():
+    if not reason and keeper.loss():
         reason = MAY_HAVE_LOST
-    events = call.agent.cluster.keeper.table.events(call.get("name") or None)
-    shown = [render_retained(one) for one in events if call.shows is None or call.shows(one)]
-    warnings = dropped_warnings(call, call.get("name"))
-    return Reply({"Events": shown, "Complete": not reason, "Reason": reason} | warnings)
+    answer = {"Events": _listed(call, keeper.table.events())}
+    aside = {}
+    if keeper.aside.reason:
+        reason = reason or SET_ASIDE
+        answer["Aside"] = _listed(call, keeper.aside.events)
+        aside[call.agent.config.node_name] = keeper.aside.reason
+    warnings = retained_warnings(call, aside)
+    return Reply({**answer, "Complete": not reason, "Reason": reason, **warnings})
+
+
+def _listed(call: Call, events: Iterable[RetainedEvent]) -> list[dict[str, Any]]:
+    named = (event for event in events if call.get("name") in {"", event.name})
+    return [render_retained(event) for event in filter(call.shows, named)]
+
+
+async def adopt(call: Call) -> Reply:
+    """Give the pool the retained events that this agent has [set aside](machines.md), and list them."""
+    _refuse_parameters(call)
+    if reason := await doubt_about_pool(call):
+        raise HttpError(503, reason)
+    return await asyncio.shield(_resolve(call, call.agent.cluster.keeper.adopt(), "adopted"))
+
+
+async def discard(call: Call) -> Reply:
+    """Delete the retained events that this agent has set aside, and list them."""
+    _refuse_parameters(call)
+    return await asyncio.shield(_resolve(call, call.agent.cluster.keeper.discard(), "discarded"))
+
+
+def _refuse_parameters(call: Call) -> None:
+    """A client that means some events, or another datacenter, must not change all of them here."""
+    is_elsewhere = call.get("dc") not in {"", call.agent.config.datacenter}
+    if is_elsewhere or any(map(call.all, ("name", *FILTERS, *MEMBER_SELECTORS))):
+        raise HttpError(400, "This applies to all events that are set aside, at this agent only")
+
+
+async def _resolve(call: Call, change: Awaitable[list[RetainedEvent]], verb: str) -> Reply:
+    try:
+        events = await change
+    except OSError as error:
+        text = f"The events were {verb}, but a restart may undo that: {error}"
+        raise HttpError(500, text) from None
+    for event in events:
+        _record(call, f"retained event {verb}", event)
+    return Reply({"Events": list(map(render_retained, events))})
+
+
+def _record(call: Call, what: str, event: RetainedEvent) -> None:
+    if call.own_token:
+        record_token(call, what, event.id, event.name)
+    else:
+        log.info("%s name=%s id=%s", what, Value(event.name), event.id)
 
 
 async def forget(call: Call) -> Reply:
@@ -79,10 +137,7 @@ async def _forget(call: Call) -> Reply:
         if others := [flags_of(one.selector) or "none" for one in keeper.table.events(call.rest)]:
             text += f". The selectors of this name are: {'; '.join(others)}"
         raise HttpError(404, text)
-    if call.own_token:
-        record_token(call, "retained event forgotten", event.id)
-    else:
-        log.info("retained event forgotten name=%s id=%s", Value(event.name), event.id)
+    _record(call, "retained event forgotten", event)
     warning = await storage_warning(keeper, event)
     return Reply(render_retained(event) | ({"Warning": warning} if warning else {}))
 
@@ -94,16 +149,16 @@ async def doubt_about_pool(call: Call) -> str:
     return "" if await call.agent.cluster.keeper.up_to_date() else NOT_FETCHED
 
 
-def dropped_warnings(call: Call, only: str) -> dict[str, list[str]]:
-    """Return the field that names what this agent has dropped or lost, until it is retained again."""
-    keeper = call.agent.cluster.keeper
-    warnings = [
-        f'This agent has dropped the retained event "{name}": {reason}.'
-        for name, reason in dict(keeper.dropped).items()
-        if only in {"", name} and not keeper.table.events(name)
-        if call.rights is None or call.rights.reads("event", name)
-    ]
-    if loss := keeper.loss():
+def retained_warnings(call: Call, aside: Mapping[str, str]) -> dict[str, list[str]]:
+    """Return the field that says what this agent has lost, and why members have events `aside`."""
+    warnings = []
+    for reason in sorted(set(aside.values())):
+        names = sorted(name for name in aside if aside[name] == reason and may_read(call, name))
+        where = (
+            f"{some_names(names)}: {reason}" if names else "a member that the token may not read"
+        )
+        warnings.append(f"Retained events are set aside at {where}. {ADVICE}")
+    if loss := call.agent.cluster.keeper.loss():
         warnings.append(f"This agent may have lost retained events: {loss}. Retain them again.")
     return {"Warnings": warnings} if warnings else {}
 

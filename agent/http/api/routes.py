@@ -36,7 +36,7 @@ MODULES: dict[str, tuple[str, ...]] = {
     "record": ("/v1/agent/record",),
     "event_feed": ("/v1/event/feed",),
     "last_runs": ("/v1/event/receipts",),
-    "retained": ("/v1/event/retained",),
+    "retained": ("/v1/event/retained", "/v1/event/aside"),
     "rollout": ("/v1/internal/rollout",),
     "stream": ("/v1/agent/stream", "/v1/agent/members/stream", "/v1/event/stream"),
     "overview": ("/v1/agent/overview", "/v1/agent/agreement", "/v1/internal/overview"),

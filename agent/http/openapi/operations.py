@@ -132,6 +132,8 @@ OPERATIONS: dict[str, list[Operation]] = {
             "forgetRetained", (_EVENT, *_SELECTORS), {JSON: ref("RetainedEvent")}, rest="{name}"
         )
     ],
+    "/v1/event/aside/adopt": [Operation("adoptEvents", (), {JSON: ref("AsideEvents")})],
+    "/v1/event/aside/discard": [Operation("discardEvents", (), {JSON: ref("AsideEvents")})],
     "/v1/event/stream": [Operation("streamEvents", (_NAME, _DETAILED, *_RESUME), _STREAM)],
     "/v1/agent/members": [
         Operation(

@@ -121,7 +121,12 @@ SCHEMAS: dict[str, Schema] = {
         },
         Warnings=TEXTS,
     ),
-    "RetainedEvents": _object({"Events": array(ref("RetainedEvent")), **_VERDICT}, Warnings=TEXTS),
+    "RetainedEvents": _object(
+        {"Events": array(ref("RetainedEvent")), **_VERDICT},
+        Warnings=TEXTS,
+        Aside=array(ref("RetainedEvent")),
+    ),
+    "AsideEvents": _object({"Events": array(ref("RetainedEvent"))}),
     "RetainedEvent": _object(
         {
             **{key: _EVENT[key] for key in ("ID", "Name", "Payload", "LTime")},

@@ -105,6 +105,7 @@ CASES = [
     Case("GET internal/rollout/plan/deploy", "node:read"),
     Case("PUT internal/rollout/step/deploy", "event:write", body={"Step": "start", "ID": "1" * 32}),
     *(Case(f"GET event/{path}", "event:read", "deploy") for path in ("list", "feed", "retained")),
+    *(Case(f"PUT event/aside/{action}", "event:write") for action in ("adopt", "discard")),
     Case("DELETE event/retained/other", "event:write"),
     Case("PUT catalog/register", "node:write", body=NODE | {"Check": {"Name": "c"}}),
     Case("PUT catalog/register", "service:write", body=NODE | {"Service": {"Service": "db"}}),

@@ -408,3 +408,9 @@ def test_a_large_payload_comes_from_a_file(fake, gossip, tmp_path):
 def test_wrong_flags_fire_nothing(fake, gossip, flags):
     assert gossip("event", *flags, "x").code == 1
     assert fake.requests == []
+
+
+@pytest.mark.parametrize("other", ["-discard", "-retained", "-name=deploy", "-name=", "-follow"])
+def test_adopting_takes_no_other_choice(fake: FakeAgent, gossip: Any, other: str) -> None:
+    assert "cannot be combined" in gossip("events", "-adopt", other).err
+    assert not fake.requests

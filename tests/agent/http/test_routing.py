@@ -174,6 +174,8 @@ METHODS = {
     "/v1/event/feed": "GET,HEAD",
     "/v1/event/list": "GET,HEAD",
     "/v1/event/receipts/": "GET,HEAD",
+    "/v1/event/aside/adopt": "PUT",
+    "/v1/event/aside/discard": "PUT",
     "/v1/event/retained": "GET,HEAD",
     "/v1/event/retained/": "DELETE",
     "/v1/event/stream": "GET,HEAD",

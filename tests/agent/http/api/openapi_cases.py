@@ -95,6 +95,8 @@ async def test_ordinary_requests_get_described_responses(agent):
     assert (await checked(agent, "/v1/event/receipts/{name}", name="deploy"))["Members"]
     assert (await checked(agent, "/v1/event/retained"))["Events"]
     await checked(agent, "/v1/event/retained/{name}", name="deploy")
+    await checked(agent, "/v1/event/aside/adopt")
+    await checked(agent, "/v1/event/aside/discard")
     assert await checked(agent, "/v1/event/list")
     assert await checked(agent, "/v1/event/list", "detailed")
     assert (await checked(agent, "/v1/event/feed"))["Entries"]

@@ -157,6 +157,35 @@ HOW_TOS = [
         "gossip event -forget -where=app=web deploy\n",
     ),
     HowTo(
+        "machines",
+        "Images, backups and moving a machine",
+        shows={
+            "gossip events -retained": "(?s)Set aside: .*deploy +- +v1.*-adopt.*status 2",
+            "gossip events -discard": "(?s)Discarded:.*v1",
+            "gossip receipts": "(?s)set aside at web-3.*status 2",
+            "cat ran-1": r"\Av1\s*\z",
+            "cat ran-2": r"\Av1\s*\z",
+            "cat ran-3": r"\Av2-test\s*v1\s*\z",
+        },
+        after="cat ran-1\ncat ran-2\ncat ran-3\n",
+    ),
+    HowTo(
+        "encryption",
+        "Replace a leaked key",
+        before="""gossip keygen >key
+gossip agent -node=one -bind=10.0.0.1 -data-dir=data-1 -encrypt-file=key
+# on 10.0.0.2
+gossip agent -node=two -bind=10.0.0.2 -data-dir=data-2 -encrypt-file=key -retry-join=10.0.0.1
+gossip event -retain deploy v1
+""",
+        shows={
+            "gossip events -retained |": "(?s)Set aside: .*v1.*status 2",
+            "gossip events -adopt": "(?s)Adopted:.*v1",
+            "gossip events -name": "v1",
+        },
+        after="# on 10.0.0.1\ngossip events -name=deploy -retained\n",
+    ),
+    HowTo(
         "deploy-from-ci",
         "Set it up",
         shows={

@@ -20,8 +20,8 @@ FIRST_HOST = "10.0.0.1"
 _ON = re.compile(r"# on (10\.\d+\.\d+\.\d+)\b")
 _ADDRESS = re.compile(r"\b10\.\d+\.\d+\.\d+\b")
 _READ = re.compile(
-    r"(gossip|serf|consul) (members|info|catalog|rtt|events|watch|query|reachability|explain|top"
-    r"|inspect|kv (get|export)|keyring -list|(acl|session) (list|info))\b"
+    r"(gossip|serf|consul) (members|info|catalog|rtt|watch|query|reachability|explain|top|inspect"
+    r"|events(?! -adopt| -discard)|kv (get|export)|keyring -list|(acl|session) (list|info))\b"
     r"|curl (?!(.* )?(-\w*X ?(?!GET)\w|-\w*[dT]\b|--data|--json|--request))"
     r"|(cat|grep|tail) "
 )

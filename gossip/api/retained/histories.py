@@ -9,17 +9,26 @@ the later event: it raises its Lamport time. The result spreads like any entry, 
 from __future__ import annotations
 
 from heapq import merge
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
     from gossip.wire.retained import RetainedEvent
 
-__all__ = ["date_for", "interleaved", "joint_id"]
+__all__ = ["Stop", "date_for", "interleaved", "joint_id"]
 
 MAX_SKEW = 3600.0
 """Seconds. A date that lies further ahead is plainly wrong, and later events do not inherit it."""
+_LAST_ID = "~"
+"""Sorts after the ID of any event."""
+
+
+class Stop(NamedTuple):
+    """The Unix time and the Lamport clock at which this member last stopped."""
+
+    at: float
+    ltime: int
 
 
 def joint_id(ours: int, theirs: int) -> int:
@@ -38,9 +47,12 @@ def date_for(event: RetainedEvent, held: Iterable[RetainedEvent], now: float) ->
 
 
 def interleaved(
-    ours: Sequence[RetainedEvent], theirs: Sequence[RetainedEvent]
+    ours: Sequence[RetainedEvent], theirs: Sequence[RetainedEvent], stop: Stop | None = None
 ) -> Iterator[RetainedEvent]:
-    """Yield both sides' entries of the names in `theirs`, lifted where needed. Each keeps its order."""
+    """Yield both sides' entries of the names in `theirs`, lifted where needed. Each keeps its order.
+
+    What they retained after our `stop` is also lifted above the events that we did not retain.
+    """
     for name in dict.fromkeys(entry.name for entry in theirs):
         left = {(one.selector, one.id): one for one in ours if one.name == name}
         right = {(one.selector, one.id): one for one in theirs if one.name == name}
@@ -51,6 +63,8 @@ def interleaved(
         sides = (sorted(side.values(), key=lambda one: one.rank) for side in (left, right))
         floor = (0, "")
         for entry in merge(*sides, key=lambda one: (one.fired_at, one.rank)):
+            if stop and entry.fired_at > stop.at and (entry.selector, entry.id) in right:
+                floor = max(floor, (stop.ltime - 1, _LAST_ID))
             lifted = entry._replace(ltime=floor[0] + 1) if entry.rank < floor else entry
             floor = lifted.rank
             yield lifted

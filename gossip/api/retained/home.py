@@ -10,9 +10,16 @@ from gossip.swim.claims import ID_TAG
 if TYPE_CHECKING:
     from gossip.api.insight import PoolInsight
 
-__all__ = ["Home"]
+__all__ = ["Home", "Lifted"]
 
 MAX_PEERS = 1024
+
+
+class Lifted(NamedTuple):
+    """An event, and its Lamport time before it was lifted."""
+
+    id: str
+    ltime: int
 
 
 class Home(NamedTuple):
@@ -26,14 +33,14 @@ class Home(NamedTuple):
         realm: a hash of the gossip key, the label and the datacenter.
         peers: a hash of each other member. It is empty if this one was always alone.
         seen_at: a Unix time at which this member still ran. After a clean stop, that of the stop.
-        lifted: the ID and first Lamport time of each event that was lifted while it was held here.
+        lifted: the events that were lifted while this member held them.
     """
 
     pool: int = 0
     realm: int = 0
     peers: tuple[int, ...] = ()
     seen_at: float = 0.0
-    lifted: tuple[tuple[str, int], ...] = ()
+    lifted: tuple[Lifted, ...] = ()
 
     def with_hashes_of(self, cluster: PoolInsight) -> Home:
         """Return the record with the current realm, and with any new peers."""

@@ -15,12 +15,11 @@ import asyncio
 import logging
 from collections import Counter, deque
 from contextlib import contextmanager, suppress
-from math import inf
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from gossip.api.retained.aside import Aside
-from gossip.api.retained.histories import date_for, interleaved, joint_id
-from gossip.api.retained.home import Home
+from gossip.api.retained.histories import Stop, date_for, interleaved, joint_id
+from gossip.api.retained.home import Home, Lifted
 from gossip.api.retained.spreading import Spreading
 from gossip.api.retained.table import MAX_RETAINED, Table, checksum_of, selects, tombstone
 from gossip.errors import LimitError, WireError
@@ -115,8 +114,7 @@ class Keeper:
         self._has_file = path is not None
         self._home = Home()
         self._restored: list[RetainedEvent] = []  # until this member has met another
-        self._stopped_at = inf  # `Home.seen_at` of the previous start
-        self._first_ltime = 0  # the Lamport clock at this start
+        self._stop: Stop | None = None
         self._is_setting_aside = False
         self._offered: set[RetainedEvent] = set()
         self._reserved: Counter[Key] = Counter()
@@ -150,7 +148,7 @@ class Keeper:
         if self._restored:
             self._home = self._home._replace(pool=self._home.pool or self._new_pool_id())
             self._advertise()
-            self._stopped_at, self._first_ltime = self._home.seen_at, self._cluster.event_time
+            self._stop = Stop(self._home.seen_at, self._cluster.event_time)
             self._run_once(self._offer_if_alone)
 
     async def close(self) -> None:
@@ -198,7 +196,7 @@ class Keeper:
             text = "retained event set aside name=%s id=%s reason=%s"
             log.warning(text, Value(event.name), event.id, Value(reason))
         self.aside.take_table(reason, self._home.pool, with_runs=with_runs)
-        self._home, self._restored, self._offered, self._stopped_at = Home(), [], set(), inf
+        self._home, self._restored, self._offered, self._stop = Home(), [], set(), None
         if self._context is not None:
             self._advertise()
         self._is_setting_aside = True
@@ -325,7 +323,7 @@ class Keeper:
         new = [one for one in entries if max(one.ltime, one.forgotten) <= latest]
         held = self.table.entries()
         if held and pool != self._home.pool:
-            new = list(interleaved(held, list(map(self._after_outage, new))))
+            new = list(interleaved(held, new, self._stop))
         for event in self.table.merge(new):
             self._warn_dropped(event, f"the pool has more than {MAX_RETAINED}")
         if self.table.digest:
@@ -334,19 +332,13 @@ class Keeper:
         if (self._home.pool, self.table.digest) != before:
             self._after_change()
 
-    def _after_outage(self, entry: RetainedEvent) -> RetainedEvent:
-        """Lift an entry that was made after our stop above our unretained events too."""
-        if entry.fired_at <= self._stopped_at:
-            return entry
-        return entry._replace(ltime=max(entry.ltime, self._first_ltime))
-
-    def _lifted_among(self, former: Iterable[RetainedEvent]) -> tuple[tuple[str, int], ...]:
+    def _lifted_among(self, former: Iterable[RetainedEvent]) -> tuple[Lifted, ...]:
         """Return `Home.lifted` after a merge into the `former` entries."""
         lifted = []
         for entry in map(self.unlifted, former):
             now = self.table.get((entry.name, entry.selector))
             if now and (now.id, now.fired_at) == (entry.id, entry.fired_at) and now != entry:
-                lifted.append((entry.id, entry.ltime))
+                lifted.append(Lifted(entry.id, entry.ltime))
         return tuple(lifted)
 
     def _after_change(self) -> None:

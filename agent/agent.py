@@ -38,6 +38,7 @@ from agent.pools.dev_timings import warn_when_joined
 from agent.pools.force_leave import find_member
 from agent.pools.merge import address_problem, lan_problem
 from agent.pools.own_absence import OwnAbsence
+from agent.pools.owner import describe_files, retire_former_names
 from agent.pools.pool import Pool
 from agent.pools.seeds import SeedSettings
 from agent.pools.servers import Servers, raft_may_lead, server_of
@@ -280,7 +281,8 @@ class Agent:
         if self.leading is not None:
             await self.leading.open()
         await self.local.start()
-        await self.rollouts.open()
+        describe_files(self.pools, self.config, self.node_id)
+        self.cluster.directory.on_claimed = self.rollouts.open
         before_bind()
         events = self.cluster.subscribe(limit=BACKLOG, kinds=_FOLLOWED)  # before a rejoin
         if self.config.dev:
@@ -289,6 +291,8 @@ class Agent:
             pool.cluster.on_address_lost = self._lose_address
             await pool.start()
             self._tasks.spawn(self._resend_after_changes(pool.cluster))
+            if pool.cluster.directory.former_names:
+                self._tasks.spawn(retire_former_names(pool.cluster, self.node_id))
         if self.wan and not self.config.ports.serf_wan:  # the port is known only after binding
             await self.announce(self.config)
         await self.absence.resume()

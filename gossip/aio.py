@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Self
 from gossip.api.admission import Admission
 from gossip.api.answering import MAX_ANSWERING, Answering
 from gossip.api.asking import Asking
+from gossip.api.directory.directory import Directory, Files
 from gossip.api.event_feed import EventFeed
 from gossip.api.firing import Firing, Sent
 from gossip.api.insight import PoolInsight
@@ -111,7 +112,9 @@ class Cluster(PoolInsight):
         event_log: file that stores recent user events with their payloads. After a restart no event
             is repeated, and cursors stay valid. None keeps the log in memory only. The handlers of
             `on_event` keep their places in a folder beside it, whose name adds ``.cursors``.
-            Retained events are in a file whose name adds ``.retained``.
+            Retained events are in a file whose name adds ``.retained``. One that adds ``.owner``
+            records whose files these are; without an event log it is beside the snapshot. A start
+            with another label or an unrelated key sets them aside; see `set_aside_events`.
         keyring_file: file that stores the keys, as in Serf and Consul. An existing file overrides
             the configured keys; a missing one is created from them. None keeps keys in memory only.
         workers: makes this one of a service's worker processes. `start` then takes a free port and
@@ -142,8 +145,7 @@ class Cluster(PoolInsight):
             raise TypeError(f"config is {type(config).__name__}, not a gossip.Config")
         if not 1 <= index(handler_threads) <= MAX_ANSWERING:
             raise ConfigError(f"handler_threads {handler_threads} is not from 1 to {MAX_ANSWERING}")
-        if DATA_TAG in config.tags:
-            config = config.replace(tags=without_digest(config.tags))
+        config = _without_data_tag(config)
         super().__init__(config, feed or EventFeed(judges=self._receipt))
         self._admit = None if admit is None else Admission(admit)
         self._rng = rng
@@ -153,10 +155,9 @@ class Cluster(PoolInsight):
         self._driver = Driver(self._clock, self._stats, self._publish)
         self._meter = self._driver.meter
         self._own_address = OwnAddress(self._machine, config.bind, self._driver.wake)
-        self._snapshot_path = None if snapshot is None else Path(snapshot)
+        files = _files(snapshot, event_log, keyring_file)
         self._snapshot: SnapshotWriter | None = None
         self._history = JoinHistory()
-        self._event_log_path = None if event_log is None else Path(event_log)
         self._cursors_path = (
             None if event_log is None or feed else Path(f"{Path(event_log)}.cursors")
         )
@@ -165,9 +166,7 @@ class Cluster(PoolInsight):
         self._publisher = Publisher(self.feed, self._subscriptions)
         self.feed.on_wanted = self._driver.wake
         self._keyring_file = (
-            KeyringFile(Path(keyring_file), self._clock, self._driver.wake)
-            if keyring_file
-            else None
+            KeyringFile(files.keyring, self._clock, self._driver.wake) if files.keyring else None
         )
         self.joiner = Joiner(self._usable, self._driver.wake)
         """Carries out `join` and `retry_join`. The agent configures it directly."""
@@ -199,8 +198,10 @@ class Cluster(PoolInsight):
         """Set before `start`: whether other members may `ask` this one. The agent turns it off."""
         self.reports = self._new_reports()
         """What members say about their runs, services and checks. It is for the agent."""
-        self.keeper = self._new_keeper()
+        self.keeper = self._new_keeper(files.event_log)
         """Keeps the retained events. The agent uses it directly."""
+        self.directory = Directory(self, self.keeper, files)
+        """Knows whose the files are. The agent adds its own before `start`."""
         self._notices = NoticeLog(self._clock, self._stats)
         self._data = MemberData(
             config.name, self.member, self._announce_tags, self._asking.ask, self._stats
@@ -254,10 +255,12 @@ class Cluster(PoolInsight):
         machine = self._machine = machine_of(self.config.name)
         machine.on_kill(self._stop)
         try:
-            keyring = await self._keyring()
+            stored_keys = await self._open_directory()
             event_log = await self._load_files(machine)  # before anything is sent or received
-            await self._load_cursors()
             await self.keeper.open()
+            await self.directory.claim()
+            keyring = await self._keyring(stored_keys)  # a new file would hide an unclaimed move
+            await self._load_cursors()
             port = await self._bind(machine)
             if self._closed:
                 raise GossipError("the cluster was closed while it started")
@@ -296,6 +299,9 @@ class Cluster(PoolInsight):
             self._recorder.attach(self._node, self._clock())
         self._context = copy_context()
         self.keeper.start(machine, self._context)
+        self.joiner.on_seeds = self.directory.note_seeds
+        if self.directory.seeds is not None:
+            self.directory.note_seeds(self.directory.seeds)
         self._start_handlers()
         self.joiner.start(self._node, self._history, machine)
         self._start_calls()
@@ -340,6 +346,7 @@ class Cluster(PoolInsight):
         await self.joiner.close()
         await self._asking.close()
         await self._answering.close()
+        await self.directory.close()
         await self.keeper.close()
         await self.reports.close()
         await self.query_handlers.close()
@@ -380,6 +387,11 @@ class Cluster(PoolInsight):
         from gossip.api.keys import KeyManager  # noqa: PLC0415 - rarely needed
 
         return KeyManager(self)
+
+    @property
+    def ignores_configured_key(self) -> bool:
+        """Whether the keyring in use lacks the configured key, as after a rotation."""
+        return bool(self.config.keys) and self.config.keys[0] not in self.gossip_keys()
 
     async def join(self, addresses: Sequence[str], *, ignore_old_events: bool = True) -> int:
         """Join the pool of any of these nodes.
@@ -548,6 +560,37 @@ class Cluster(PoolInsight):
             return False
         await self.keeper.confirm_stored(*key)
         return True
+
+    def set_aside_events(self) -> list[RetainedEvent]:
+        """Return the retained events that this member has brought from what may be another pool.
+
+        They reach neither handlers nor other members until `adopt_events`.
+        """
+        self._usable()
+        return self.keeper.aside.events
+
+    def set_aside_reason(self) -> str:
+        """Say why `set_aside_events` has events. Empty if it has none."""
+        self._usable()
+        return self.keeper.aside.reason
+
+    async def adopt_events(self) -> list[RetainedEvent]:
+        """Have the pool retain `set_aside_events`, and return them.
+
+        Raises:
+            OSError: the change could not be stored.
+        """
+        self._usable()
+        return await self.keeper.adopt()
+
+    async def discard_events(self) -> list[RetainedEvent]:
+        """Delete this member's `set_aside_events`, and return them.
+
+        Raises:
+            OSError: the change could not be stored.
+        """
+        self._usable()
+        return await self.keeper.discard()
 
     async def deliver(
         self,
@@ -919,21 +962,30 @@ class Cluster(PoolInsight):
             self.reports.sources.append(self._event_handlers.report)
         return self._event_handlers
 
+    async def _open_directory(self) -> tuple[bytes, ...]:
+        """Set aside the files of another member or pool. Return the stored keys that still count."""
+        stored_keys = await self._keyring_file.read() if self._keyring_file else ()
+        change = await self.directory.open(stored_keys)
+        if self.directory.files.keyring is None:
+            self._keyring_file = None
+        return () if change.replaces_keyring else stored_keys
+
     async def _load_files(self, machine: Machine) -> EventLog:
         """Open the snapshot and the event log's file, if there are any. Return the log."""
-        if (path := self._snapshot_path) is not None:
+        if (path := self.directory.files.snapshot) is not None:
             self._snapshot = await SnapshotWriter.open(
                 path,
                 self._stats,
                 rejoin_after_leave=self.config.rejoin_after_leave,
                 machine=machine,
             )
+            self._snapshot.snapshot.drop_names(self.directory.former_names)
             self._snapshot.meter = self._meter
             self._snapshot.snapshot.set_epoch(machine.wall() - self._clock())
             self._history = self._snapshot.history
         event_log = self.feed.new_log(self.config, machine.nonce())
-        if self._event_log_path is not None:
-            await self._publisher.open(self._event_log_path, event_log, self._stats, machine)
+        if (path := self.directory.files.event_log) is not None:
+            await self._publisher.open(path, event_log, self._stats, machine)
         if self._snapshot is not None:
             self._snapshot.log = self._publisher.writer
         return event_log
@@ -958,10 +1010,10 @@ class Cluster(PoolInsight):
         self.keeper.recheck()
         self._driver.wake()
 
-    async def _keyring(self) -> Keyring | None:
+    async def _keyring(self, stored_keys: tuple[bytes, ...]) -> Keyring | None:
         keys = self.config.keys
         if self._keyring_file is not None:
-            keys = await self._keyring_file.open(keys)
+            keys = await self._keyring_file.choose(stored_keys, keys)
             self.config.replace(keys=keys)  # validates the keys against the other settings
         return Keyring(keys) if keys else None
 
@@ -987,8 +1039,8 @@ class Cluster(PoolInsight):
         )
         return Reports(asking, answering, is_leaving=lambda: self._left is not None)
 
-    def _new_keeper(self) -> Keeper:
-        path = self._event_log_path and Path(f"{self._event_log_path}.retained")
+    def _new_keeper(self, event_log: Path | None) -> Keeper:
+        path = event_log and Path(f"{event_log}.retained")
         return Keeper(self, self.reports, path, self._stats)
 
     def _start_calls(self) -> None:
@@ -1025,6 +1077,7 @@ class Cluster(PoolInsight):
             self._asking.member_failed(event.member.name)
         elif isinstance(event, MemberJoined):
             self.keeper.note_join(event.member.name)
+            self.directory.note_join(event.member.name)
 
     def _publish(self, node: Node) -> None:
         """Deliver the node's output to subscribers, handlers and waiting callers."""
@@ -1035,6 +1088,7 @@ class Cluster(PoolInsight):
             self._journal_changes.check()
         if notices := node.take_notices():
             self._notices.write(notices)
+            self.directory.note_keys(self.gossip_keys())  # each change of keys has a notice
         for summary in node.take_summaries():
             self.keeper.see(summary)
         self._check_changes()
@@ -1047,6 +1101,22 @@ class Cluster(PoolInsight):
         if self._snapshot is not None:
             self._snapshot.snapshot.set_epoch(self._machine.wall() - self._clock())
             self._snapshot.schedule_write()
+
+
+def _without_data_tag(config: Config) -> Config:
+    return config.replace(tags=without_digest(config.tags)) if DATA_TAG in config.tags else config
+
+
+def _files(
+    snapshot: Path | str | None, event_log: Path | str | None, keyring: Path | str | None
+) -> Files:
+    beside = event_log or snapshot
+    return Files(
+        record=Path(f"{Path(beside)}.owner") if beside else None,
+        snapshot=None if snapshot is None else Path(snapshot),
+        event_log=None if event_log is None else Path(event_log),
+        keyring=Path(keyring) if keyring else None,
+    )
 
 
 def _name_of(member: str | Member) -> str:

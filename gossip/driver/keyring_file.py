@@ -99,14 +99,19 @@ class KeyringFile:
         self._tasks = Tasks(logger)
         self._write: asyncio.Future[None] | None = None
 
-    async def open(self, configured: Sequence[bytes]) -> tuple[bytes, ...]:
-        """Return the file's keys. If there is no file, save and return the configured keys.
+    async def read(self) -> tuple[bytes, ...]:
+        """Return the file's keys, or none without a file. Raise `ConfigError` if it is unusable."""
+        return await asyncio.to_thread(self._read) or ()
+
+    async def choose(
+        self, keys: tuple[bytes, ...], configured: Sequence[bytes]
+    ) -> tuple[bytes, ...]:
+        """Return the `keys` that were read. Without any, save and return the configured keys.
 
         Raises:
-            ConfigError: the file cannot be used.
+            ConfigError: the file cannot be written.
         """
-        keys = await asyncio.to_thread(self._read)
-        if keys is None:
+        if not keys:
             if configured:
                 await self._create(configured)
             return tuple(configured)

@@ -42,7 +42,7 @@ from gossip.wire.address import is_usable, join_host_port, parse_ip
 from gossip.wire.serf import UserEvent
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Collection, Iterable
 
     from gossip.events import Emitted, Member
     from gossip.serf.lamport import LamportClock
@@ -182,6 +182,13 @@ class Snapshot:
         else:
             self._remember_failed(name, address)
         return True
+
+    def drop_names(self, names: Collection[str]) -> None:
+        """Remove the former names of a renamed node, which would otherwise look for itself."""
+        for name in names:
+            self._record_gone(name)
+            self.failures.remove_peer(name)
+        self.failures.former = [name for name in self.failures.former if name not in names]
 
     # Called by the node
 

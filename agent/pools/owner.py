@@ -1,0 +1,67 @@
+"""The agent's part in `gossip.api.directory`: its identity, its files and its former names."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from gossip.errors import GossipError
+from gossip.events import MemberStatus
+from gossip.swim.claims import ID_TAG
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from agent.config.schema import AgentConfig
+    from agent.pools.pool import Pool
+    from gossip.aio import Cluster
+
+__all__ = ["describe_files", "retire_former_names"]
+
+
+def describe_files(pools: Iterable[Pool], config: AgentConfig, node_id: str) -> None:
+    """Tell the pools' clusters what to compare at their start, and what to set aside.
+
+    Each pool has its own keyring, and so its own record. The records are at the top of the data
+    directory, because people delete ``serf/`` or ``events/`` when they move a machine.
+    """
+    folder, events = config.local_dir, config.events_dir
+    if folder is None or events is None:
+        return
+    for pool in pools:
+        directory = pool.cluster.directory
+        directory.node_id = node_id
+        if pool.name == "wan":
+            directory.files = directory.files._replace(record=folder / "owner-wan")
+            continue
+        directory.datacenter = config.datacenter
+        directory.seeds = pool.seeds.addresses
+        directory.files = directory.files._replace(
+            record=folder / "owner",
+            of_pool=(events / "rollouts",),
+            of_handlers=(events / "cursors", events / "outcomes", events / "handlers"),
+        )
+
+
+async def retire_former_names(cluster: Cluster, node_id: str) -> None:
+    """Force this agent's former names to leave, if the pool still waits for them.
+
+    Otherwise they would stay failed or expected back, and fail every deployment.
+    """
+    names = list(cluster.directory.former_names)
+    while names:
+        seen = cluster.members_version
+        for name in [name for name in names if _is_former_self(cluster, name, node_id)]:
+            names.remove(name)
+            with suppress(TimeoutError, GossipError):  # it stays queued, or the agent is stopping
+                await cluster.force_leave(name)
+        if await cluster.members_changed(seen) == seen:
+            return  # closed
+
+
+def _is_former_self(cluster: Cluster, name: str, node_id: str) -> bool:
+    departure = cluster.departure(name)
+    member = departure.member if departure else cluster.member(name)
+    if member is None or member.tags.get(ID_TAG) != node_id or not cluster.has_joined:
+        return False
+    return member.status in {MemberStatus.FAILED, MemberStatus.LEFT}

@@ -1,0 +1,1 @@
+"""Whose files a member starts with. `owner` has the rules, and `directory` applies them."""

@@ -1,0 +1,137 @@
+"""Compares a starting member with the one that wrote its files. It does no I/O.
+
+People copy disks, rename containers and move machines. Only settings count as evidence of that, so
+the result depends neither on time nor on the members that this one meets. Several rows can apply.
+
+    renamed      another name                          its former names are no peers
+    copied       another node ID                       a new member, without the original's past
+    moved        another datacenter or label,          nothing of the old pool may reach the new one
+                 or no key in common
+    redirected   no key, and only new seeds            it may have moved; see `is_redirected`
+
+A stored keyring overrides the configured key, which is outdated after every rotation. The exception
+is a *new key*, one that the files have never known, on a member that was also copied or moved.
+With the stored keyring, a staging clone would join production.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+__all__ = ["Change", "Owner", "compare", "is_redirected", "remembered", "successor"]
+
+MAX_REMEMBERED = 256
+"""Limit on the stored keys, on the seeds and on the former names. The oldest are dropped."""
+
+
+class Owner(NamedTuple):
+    """A member and its pool. Keys and seeds are fingerprints, since a seed may hold a secret too.
+
+    Attributes:
+        node_id: empty in the library, where a copy cannot be told from a renamed member.
+        datacenter: empty in the library, and in the WAN pool, which spans datacenters.
+        keys: in a record, all keys held in this pool. At a start, those of the stored keyring.
+        configured: the keys of the configuration.
+        verifies: with a key, it rejects plain text.
+        seeds: the addresses and sources through which it has sought this pool.
+    """
+
+    name: str
+    node_id: str = ""
+    datacenter: str = ""
+    label: str = ""
+    keys: tuple[str, ...] = ()
+    configured: tuple[str, ...] = ()
+    verifies: bool = True
+    seeds: tuple[str, ...] = ()
+    former_names: tuple[str, ...] = ()
+
+
+class Change(NamedTuple):
+    """How a start differs from the record.
+
+    Attributes:
+        move: why this is another pool. Empty if it is the same.
+        replaces_keyring: the configured keys count, instead of the stored ones.
+    """
+
+    is_renamed: bool = False
+    is_copied: bool = False
+    move: str = ""
+    replaces_keyring: bool = False
+
+
+def compare(record: Owner, start: Owner) -> Change:
+    """Tell what has happened to the files since their record was written."""
+    known = {*record.keys, *record.configured, *start.keys}
+    has_new_key = bool(start.keys and start.configured) and known.isdisjoint(start.configured)
+    has_new_name = start.name != record.name
+    is_copied = False
+    if record.node_id and start.node_id:
+        # The clone of a whole disk still has the original's node ID.
+        is_copied = start.node_id != record.node_id or (has_new_name and has_new_key)
+
+    move = ""
+    if start.datacenter != record.datacenter:
+        move = f'its datacenter has changed from "{record.datacenter}" to "{start.datacenter}"'
+    elif start.label != record.label:
+        move = "its label has changed"
+    elif (is_copied and has_new_key) or not _shares_a_key(record, start):
+        move = "its gossip key has changed"
+    return Change(
+        is_renamed=has_new_name and not is_copied,
+        is_copied=is_copied,
+        move=move,
+        replaces_keyring=has_new_key and bool(move),
+    )
+
+
+def _shares_a_key(record: Owner, start: Owner) -> bool:
+    if start.keys and not _has_new_seeds(record, start.seeds):
+        # An earlier release rotates keys without updating the record. An unknown keyring is
+        # therefore taken for another pool's only if the seeds are new as well.
+        return True
+    keys = start.keys or start.configured
+    if keys and record.keys:
+        return not set(keys).isdisjoint(record.keys)
+    # A running pool turns encryption on or off through a step in which it accepts plain text.
+    return not (keys and start.verifies) and not (record.keys and record.verifies)
+
+
+def _has_new_seeds(record: Owner, seeds: tuple[str, ...]) -> bool:
+    return bool(seeds) and set(seeds).isdisjoint(record.seeds)
+
+
+def is_redirected(record: Owner, seeds: tuple[str, ...], own: tuple[str, ...]) -> bool:
+    """Whether a member that had no key starts with none of its earlier seeds.
+
+    This is weak evidence of a move, since seeds are also replaced within a pool. It is not part of
+    `compare`, because a program names its seeds only after the start, when it joins.
+
+    A pool's first member had no seeds. Seeds that include its `own` address lead to its own pool.
+    """
+    if not record.seeds:
+        record = record._replace(seeds=own)
+    return not record.keys and _has_new_seeds(record, seeds)
+
+
+def successor(record: Owner, start: Owner, change: Change) -> Owner:
+    """Return the record that replaces the old one once the change has been dealt with."""
+    keys = start.configured if change.replaces_keyring else start.keys or start.configured
+    owner = start._replace(keys=keys)
+    if change.move:
+        return owner
+    if keys:
+        owner = owner._replace(keys=remembered(record.keys, keys))
+    if set(start.configured).isdisjoint(keys):
+        # An ignored key stays new, because a clone may get its key first and its name later.
+        owner = owner._replace(configured=record.configured)
+    if not change.is_copied:  # the original is a real peer of its copy
+        names = remembered(record.former_names, (record.name,))
+        owner = owner._replace(former_names=tuple(one for one in names if one != start.name))
+    return owner._replace(seeds=record.seeds)
+
+
+def remembered(stored: tuple[str, ...], current: tuple[str, ...]) -> tuple[str, ...]:
+    """Append the items that are not stored yet."""
+    return tuple(dict.fromkeys((*stored, *current)))[-MAX_REMEMBERED:]

@@ -263,9 +263,11 @@ async def test_a_deployment_that_an_earlier_one_replaces_is_reported_until_the_n
         for payload in (b"v2", b"v3"):
             await fire(new, "deploy?receipts=handled", payload)
         await new.agent.join(one.gossip)
+        answer = {"Reason": ""}
         async with asyncio.timeout(20):
-            while "made before it" not in (answer := await last_runs(new))["Reason"]:
+            while "made before it" not in answer["Reason"]:
                 await asyncio.sleep(0.05)
+                answer = await last_runs(new)
         assert (answer["Complete"], answer["Members"]["new"]["Payload"]) == (False, "djE=")
 
         await fire(new, "deploy?receipts=handled", b"v3")

@@ -170,7 +170,10 @@ class Standing:
 
     def missed(self) -> Deployment | None:
         """Return the newest deployment for which it breaks rule 1."""
-        newer = (one for one in self.selecting if not self.last or self.last.is_before(one.version))
+        last = self.last
+        if last and self.retained and last.is_same(self.retained.version):  # it may be lifted
+            last = last._replace(age=max(last.age, self.retained.version.age))
+        newer = (one for one in self.selecting if not last or last.is_before(one.version))
         return next(filter(self._owes, newer), None)
 
     def lacked(self) -> Deployment | None:

@@ -193,7 +193,8 @@ async def test_members_that_move_one_by_one_carry_nothing_along(
         await fleet.start(name, "other")
         await asyncio.sleep(60)
         assert await fleet.retained(name) == await fleet.retained("other") == theirs
-    assert "seems to be in another pool" in caplog.text
+        assert [event.payload for event in fleet[name].set_aside_events()] == [b"v1"]
+    assert "retained event set aside" in caplog.text
 
 
 def move_seed(monkeypatch, fleet, name):
@@ -223,15 +224,15 @@ async def test_what_new_machines_retained_during_an_outage_is_not_undone(
         assert (fleet.ran[name], fleet.ran["new"]) == (["v1", "v2", "v3"], ["v3"])
 
 
-async def test_an_unchanged_seed_that_leads_to_an_older_pool_carries_nothing(
+async def test_an_unchanged_seed_that_leads_to_another_label_carries_nothing(
     gossip_cluster, tmp_path, monkeypatch
 ):
     fleet = await a_fleet(gossip_cluster, tmp_path)
-    await fleet.start("production")
+    await fleet.start("production", label="production")
     await fleet.stop(*"abc")
     move_seed(monkeypatch, fleet, "production")
     for name in "bc":
-        await fleet.start(name, "a")
+        await fleet.start(name, "a", label="production")
         await asyncio.sleep(60)
     assert await fleet.retained("production") == fleet.ran["production"] == []
 

@@ -71,7 +71,7 @@ class EventFeed:
         self.judges = judges
         self._on_hidden = on_hidden
         self._hidden: deque[tuple[UserEvent, str]] = deque()  # until `report`
-        self._listeners: set[asyncio.Event] = set()
+        self._listeners: dict[asyncio.Event, None] = {}  # ordered, for reproducible runs
         self._entries: Entries | None = None
         self._start = 0
         self._released: Extent = 0, 0
@@ -200,12 +200,12 @@ class EventFeed:
 
     def listen(self, listener: asyncio.Event) -> None:
         """Set an event whenever entries are released, until `unlisten`."""
-        self._listeners.add(listener)
+        self._listeners[listener] = None
         self._want()
 
     def unlisten(self, listener: asyncio.Event) -> None:
         """Undo `listen`."""
-        self._listeners.discard(listener)
+        self._listeners.pop(listener, None)
 
     @contextmanager
     def awaited(self) -> Iterator[None]:

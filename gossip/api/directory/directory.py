@@ -80,6 +80,7 @@ class Directory:
         self._change = Change()
         self._previous: Owner | None = None  # the old record, until the seeds are compared with it
         self._may_save = False  # only while nothing remains to be set aside
+        self._had_retained = False  # at the start
         self._file = RecordFile(None, Owner, list)
         self._tasks = Tasks(log)
 
@@ -136,6 +137,7 @@ class Directory:
 
     async def claim(self) -> None:
         """Replace the record. The keeper must be open, and the handlers must not be yet."""
+        self._had_retained = bool(self._keeper.table.digest)
         self._may_save = True
         if self._change.move:
             self._previous = None
@@ -176,8 +178,9 @@ class Directory:
             own = _fingerprints((host, join_host_port(host, port)))
             if is_redirected(previous, given, own):
                 known = ()
-                self._may_save = False
-                self._tasks.spawn(self._set_retained_aside())  # it runs before any seed answers
+                if self._had_retained:
+                    self._may_save = False
+                    self._tasks.spawn(self._set_retained_aside())  # it runs before a seed answers
         self._update(self._owner._replace(seeds=remembered(known, given)))
 
     async def _set_retained_aside(self) -> None:

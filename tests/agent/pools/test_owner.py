@@ -1,0 +1,89 @@
+"""Agents whose data directory was renamed, copied or moved."""
+
+import asyncio
+import shutil
+from base64 import b64encode
+
+import pytest
+
+from agent.config.schema import Ports
+from gossip import MemberStatus
+from tests.support.agents import eventually, running
+
+pytestmark = pytest.mark.virtual_time
+
+ID = "6a2bc537-0000-4000-8000-000000000001"
+PRODUCTION, STAGING = (b64encode(letter * 16).decode() for letter in (b"p", b"s"))
+
+
+async def join(one, other):
+    await one.agent.join("{}:{}".format(*other.agent.cluster.local_address))
+
+
+@pytest.mark.parametrize("leaves", [False, True])
+async def test_a_renamed_agent_does_not_look_for_itself(tmp_path, leaves):
+    for name in ("old", "new", "new", "newer"):
+        async with running(name, node_id=ID, data_dir=str(tmp_path)) as one:
+            assert not one.agent.seeds.isolated
+            assert not one.agent.seeds.is_joining
+            await asyncio.sleep(1)
+            if leaves:
+                await one.agent.leave()
+
+
+@pytest.mark.parametrize("is_expected", [False, True])
+async def test_the_pool_does_not_wait_for_a_former_name(tmp_path, is_expected):
+    async with running("peer") as peer:
+        cluster = peer.agent.cluster
+        async with running("old", node_id=ID, data_dir=str(tmp_path)) as old:
+            await join(old, peer)
+            if is_expected:
+                await old.agent.absence.promise_return(600)
+                await old.agent.leave()
+        await eventually(lambda: cluster.count(MemberStatus.ALIVE) == 1, within=120)
+        await asyncio.sleep(10)
+        assert bool(peer.agent.lan.absences.expected()) == is_expected
+        async with running("new", node_id=ID, data_dir=str(tmp_path)) as new:
+            await join(new, peer)
+            await asyncio.sleep(5)
+            for one in (new, peer):
+                assert not one.agent.cluster.count(MemberStatus.FAILED)
+                assert not one.agent.lan.absences.expected()
+
+
+async def test_a_copy_gets_no_earlier_event_and_none_of_the_runs(tmp_path):
+    image = tmp_path / "image"
+    async with running("peer") as peer, running("web", data_dir=str(tmp_path / "web")) as web:
+        await join(web, peer)
+        await peer.put("/v1/event/fire/before")
+        await asyncio.sleep(2)
+        shutil.copytree(tmp_path / "web", image)
+        (image / "events/outcomes").touch()
+        await peer.put("/v1/event/fire/reboot")
+        await asyncio.sleep(10)
+        async with running("copy", data_dir=str(image)) as copy:
+            await join(copy, peer)
+            await asyncio.sleep(10)
+            assert (await copy.get("/v1/event/list")).json == []
+    assert (image / "events/outcomes.aside-1").exists()
+
+
+@pytest.mark.parametrize("node_id", [ID, ""])
+async def test_a_clone_with_its_own_key_uses_it_in_both_pools(tmp_path, node_id):
+    server = {"server": True, "bootstrap": True, "data_dir": str(tmp_path)}
+    server["ports"] = Ports(http=0, serf_lan=0, serf_wan=0)
+    async with running("web", node_id=ID, encrypt=PRODUCTION, **server) as web:
+        await web.agent.cluster.fire("deploy", b"v1", retain=True)
+    async with running("clone", node_id=node_id, encrypt=STAGING, **server) as clone:
+        assert [pool.cluster.gossip_keys() for pool in clone.agent.pools] == [(b"s" * 16,)] * 2
+        assert not any(pool.seeds.isolated for pool in clone.agent.pools)
+        assert clone.agent.cluster.set_aside_events()
+    assert PRODUCTION in (tmp_path / "serf/local.keyring.aside-1").read_text()
+
+
+async def test_a_join_at_run_time_is_no_change_of_seeds(tmp_path):
+    async with running(data_dir=str(tmp_path)) as one:
+        await one.agent.cluster.fire("deploy", b"v1", retain=True)
+    async with running(data_dir=str(tmp_path)) as one, running("empty") as empty:
+        await join(one, empty)
+        await eventually(empty.agent.cluster.keeper.table.events)

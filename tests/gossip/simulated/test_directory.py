@@ -1,0 +1,132 @@
+"""Clusters that start with the files of another pool, in virtual time."""
+
+import asyncio
+import errno
+from base64 import b64encode
+
+import pytest
+
+from gossip import Cluster, Config, ConfigError
+
+pytestmark = pytest.mark.gossip_cluster(nodes=1, seed=1)
+
+OLD, NEW = b"o" * 16, b"n" * 16
+
+
+class Machines:
+    def __init__(self, world, folder):
+        self.world = world
+        self.folder = folder
+        self.ran = []
+
+    async def start(self, name, seed=None, **settings):
+        async def deploy(event):
+            self.ran.append(f"{name} {event.payload.decode()}")
+
+        files = {one: self.folder / name / one for one in ("snapshot", "event_log", "keyring_file")}
+        with self.world.on(name):
+            cluster = Cluster(Config.lan(name, **settings), **files)
+            cluster.on_event("deploy", deploy, latest=True)
+            await cluster.start()
+            if seed:
+                await cluster.join([seed.local_member().addr])
+        await asyncio.sleep(10)
+        return cluster
+
+    async def deployed(self, **settings):
+        """Start the member a, and retain v1."""
+        cluster = await self.start("a", **settings)
+        await cluster.fire("deploy", b"v1", retain=True)
+        await asyncio.sleep(5)
+        return cluster
+
+
+@pytest.fixture
+def machines(gossip_cluster, tmp_path):
+    return Machines(gossip_cluster, tmp_path)
+
+
+@pytest.mark.parametrize("settings", [{"label": "other"}, {"keys": (NEW,)}])
+async def test_a_moved_member_brings_nothing_until_it_is_adopted(machines, tmp_path, settings):
+    await (await machines.deployed()).close()
+    logged = (tmp_path / "a/event_log").read_bytes()
+    a = await machines.start("a", await machines.start("b", **settings), **settings)
+    assert machines.ran == ["a v1"]
+    assert (tmp_path / "a/event_log.aside-1").read_bytes() == logged
+    assert "has changed" in a.set_aside_reason()
+
+    assert [event.payload for event in await a.adopt_events()] == [b"v1"]
+    await asyncio.sleep(10)
+    assert machines.ran == ["a v1", "b v1"]
+    await a.close()
+    await machines.start("a", **settings)
+    assert not list(tmp_path.glob("a/*.aside-2"))
+
+
+async def test_new_seeds_set_only_the_retained_events_aside(machines, tmp_path):
+    await (await machines.deployed()).close()
+    a = await machines.start("a", await machines.start("b"))
+    assert not await a.retained()
+    assert not list(tmp_path.glob("a/*.aside-1"))
+    assert len(await a.discard_events()) == 1
+    assert not a.set_aside_events()
+
+
+async def test_a_member_that_brought_no_event_may_retain_one_before_it_joins(machines):
+    await (await machines.start("a")).close()
+    a = await machines.deployed()
+    await a.join([(await machines.start("b")).local_member().addr])
+    assert await a.retained()
+
+
+async def test_the_record_follows_a_rotation_and_holds_no_secret(machines, tmp_path):
+    seed = await machines.start("b", keys=(OLD,))
+    a = await machines.deployed(seed=seed, keys=(OLD,))
+    await a.keys.install(NEW)
+    await a.keys.use(NEW)
+    await a.keys.remove(OLD)
+    assert a.ignores_configured_key
+    await a.close()
+    (tmp_path / "a/keyring_file").unlink()
+    a = await machines.start("a", keys=(NEW,))
+    assert not a.ignores_configured_key
+    assert not list(tmp_path.glob("a/*.aside-1"))
+    record = (tmp_path / "a/event_log.owner").read_bytes()
+    for secret in (NEW, b64encode(NEW), seed.local_member().addr.encode()):
+        assert secret not in record
+
+
+@pytest.mark.parametrize("content", [None, b"", b"damaged\n"])
+async def test_files_without_a_record_are_taken_as_they_are(machines, tmp_path, content):
+    await (await machines.deployed()).close()
+    record = tmp_path / "a/event_log.owner"
+    record.unlink()
+    if content is not None:
+        record.write_bytes(content)
+    assert await (await machines.start("a", label="other")).retained()
+    assert b"other" in record.read_bytes()
+
+
+@pytest.mark.parametrize(
+    "broken", ["gossip.system.record_file.write_private", "pathlib.Path.rename"]
+)
+async def test_the_next_start_completes_a_move_on_a_full_disk(machines, monkeypatch, broken):
+    def refuse(*_):
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    await (await machines.deployed()).close()
+    b = await machines.start("b", label="other")
+    with monkeypatch.context() as patch:
+        patch.setattr(broken, refuse)
+        await (await machines.start("a", b, label="other")).close()
+    a = await machines.start("a", b, label="other")
+    assert [event.payload for event in a.set_aside_events()] == [b"v1"]
+    assert machines.ran == ["a v1"]
+
+
+async def test_the_files_of_a_running_member_are_left_alone(machines, tmp_path):
+    await machines.deployed()
+    with pytest.raises(ConfigError, match="another node uses it"):
+        await machines.start("a", label="other")
+    assert not list(tmp_path.glob("a/*aside*"))
+    assert b"other" not in (tmp_path / "a/event_log.owner").read_bytes()

@@ -77,7 +77,7 @@ def _unpredicted(view: View, stored: Event | None) -> Iterator[str]:
     name = view.host.name
     if stored and not stored.is_concurrent and _is_older(view.retained, stored):
         yield f"D9 {name} retains {view.retained or 'nothing'} instead of {stored}"
-    last = next(reversed(view.host.deployments), None)
+    last = view.host.installed
     # Only retained events are ordered between two histories. Of others, receipts must tell.
     is_reported = last and not last.is_retained and view.objection
     if view.retained and _is_older(last, view.retained) and not is_reported:
@@ -87,7 +87,7 @@ def _unpredicted(view: View, stored: Event | None) -> Iterator[str]:
 def _needless_alarm(pool: Pool, views: Sequence[View]) -> Iterator[str]:
     newest = last_made(one for one in pool.events if one.is_deployment)
     is_correct = all(
-        view.host.deployments[-1:] == [newest] and view.retained is newest and not view.aside
+        view.host.installed is newest and view.retained is newest and not view.aside
         for view in views
     )
     for view in views:

@@ -136,6 +136,10 @@ class Site:
         """Ask an agent what ``gossip events -retained`` and ``gossip receipts`` ask."""
         listing = await self.request(host, "GET", "/v1/event/retained")
         receipts = await self.commands.receipts(host.name, "")
+        for name, member in receipts["Members"].items():
+            if not member.get("Right", True):
+                facts = name, member["State"], member.get("Problem", "")
+                self.fleet.note(f"    receipts at {host.name}: {' '.join(facts)}")
         return View(
             host,
             retained=last_made(self._listed(listing["Events"])),
@@ -152,6 +156,8 @@ class Site:
         fleet.loop.network.mend("partition")
         for host in self.hosts.values():
             await self.start(host)
+        for pool in self.pools.values():
+            await self._join_strays(pool)
         deadline = fleet.now + PATIENCE
         while problem := self._wrong_members():
             if fleet.now > deadline:
@@ -164,6 +170,15 @@ class Site:
         for pool in self.pools.values():
             await self._judge(pool)
         self.is_calm = True
+
+    async def _join_strays(self, pool: Pool) -> None:
+        """People run ``gossip join`` where the only seed was taken away before it had answered."""
+        first, *others = self.hosts_of(pool)
+        names = {host.name for host in self.hosts_of(pool)}
+        for host in others:
+            if host.seeds.isdisjoint(names) and first.node_name not in self._members(host):
+                address = self.fleet.loop.machines[first.name].ip
+                await self.request(host, "PUT", f"/v1/agent/join/{address}")
 
     def _members(self, host: Host) -> dict[str, MemberStatus]:
         members = self.fleet.monitor(host.name).agent.cluster.members()

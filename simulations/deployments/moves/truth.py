@@ -96,6 +96,11 @@ class Host:
         """The deployments of its pool that it has run, in order."""
         return [one for one in self.disk.runs if one.is_deployment and one in self.pool.events]
 
+    @property
+    def installed(self) -> Event | None:
+        """The deployment that it ran last, in any pool."""
+        return next((one for one in reversed(self.disk.runs) if one.is_deployment), None)
+
 
 @dataclass(frozen=True, slots=True)
 class View:

@@ -78,10 +78,23 @@ def _unpredicted(view: View, stored: Event | None) -> Iterator[str]:
     if stored and not stored.is_concurrent and _is_older(view.retained, stored):
         yield f"D9 {name} retains {view.retained or 'nothing'} instead of {stored}"
     last = view.host.installed
-    # Only retained events are ordered between two histories. Of others, receipts must tell.
-    is_reported = last and not last.is_retained and view.objection
-    if view.retained and _is_older(last, view.retained) and not is_reported:
+    if view.retained is None:
+        return
+    is_own = last and last.origin in {view.host.pool.name, view.retained.origin}
+    if is_own and not _is_older(last, view.retained):
+        return
+    if not (view.objection and _cannot_follow(view.host, view.retained)):
         yield f"D9 {name} last ran {last or 'nothing'} instead of the retained {view.retained}"
+
+
+def _cannot_follow(host: Host, retained: Event) -> bool:
+    """Whether only another deployment can mend a member, so that status 2 is all it can give."""
+    last = host.installed
+    if last is None:
+        return False
+    if last.origin != retained.origin:
+        return retained in host.disk.runs  # before a move, and no event runs twice
+    return not last.is_retained  # only retained events are ordered between two histories
 
 
 def _needless_alarm(pool: Pool, views: Sequence[View]) -> Iterator[str]:

@@ -172,11 +172,12 @@ class Site:
         self.is_calm = True
 
     async def _join_strays(self, pool: Pool) -> None:
-        """People run ``gossip join`` where the only seed was taken away before it had answered."""
+        """People run ``gossip join`` at a stray member whose seeds they have all taken away."""
         first, *others = self.hosts_of(pool)
         names = {host.name for host in self.hosts_of(pool)}
         for host in others:
-            if host.seeds.isdisjoint(names) and first.node_name not in self._members(host):
+            is_joined = self._members(host).get(first.node_name) is MemberStatus.ALIVE
+            if host.seeds.isdisjoint(names) and not is_joined:
                 address = self.fleet.loop.machines[first.name].ip
                 await self.request(host, "PUT", f"/v1/agent/join/{address}")
 

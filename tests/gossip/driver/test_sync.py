@@ -251,3 +251,14 @@ def test_exception_in_with_block_exits_promptly() -> None:
         raise ZeroDivisionError
 
     assert cluster.closed
+
+
+def test_events_from_under_another_label_can_be_adopted(tmp_path) -> None:
+    with SyncCluster(config("one", label="old"), event_log=tmp_path / "log") as cluster:
+        cluster.fire("deploy", b"v1", retain=True)
+    with SyncCluster(config("one", label="new"), event_log=tmp_path / "log") as cluster:
+        (event,) = cluster.set_aside_events()
+        assert "label" in cluster.set_aside_reason()
+
+        assert cluster.adopt_events() == cluster.retained() == [event]
+        assert cluster.discard_events() == []

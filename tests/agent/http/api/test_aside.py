@@ -72,6 +72,17 @@ async def test_an_adoption_that_is_not_stored_is_an_error(moved, tmp_path, monke
     assert (await moved.put("/v1/event/aside/adopt")).status == 500
 
 
+async def test_a_run_from_before_a_move_counts_only_if_the_new_pool_has_its_event(one, tmp_path):
+    settings = {"data_dir": str(tmp_path)}
+    async with running("a", datacenter="old", **settings) as a, handling(a, "latest:deploy=true"):
+        event = await fire(a, "deploy?receipts=handled", b"v1")
+    async with running("a", **settings) as a, handling(a, "latest:deploy=true"):
+        assert (await last_runs(a))["Members"]["a"]["State"] == "none"
+        await fire(one, f"deploy?id={event['ID']}", b"v1")
+        await join(a, one)
+        assert (await last_runs(one))["Members"]["a"]["State"] == "handled"
+
+
 async def test_a_lone_agent_says_that_its_stored_keyring_wins(tmp_path):
     for key, is_ignored in (("A" * 32, False), ("B" * 32, True)):
         async with running(data_dir=str(tmp_path), encrypt=key) as agent:

@@ -14,7 +14,9 @@ if TYPE_CHECKING:
 
 __all__ = ["CHANGES", "changes_of", "draw"]
 
-LEADS = (0, 0, 0, 1, 6, 6, 50)
+FALSE_START = 1
+"""A machine with this lead starts twice, and must remember what its first start has noticed."""
+LEADS = (0, 0, 0, FALSE_START, 6, 6, 50)
 """Seconds between two starts. After 45 s, a lone member stops waiting for its pool."""
 
 
@@ -44,7 +46,7 @@ class _Author:
         self._settle()
         if rng.random() < 0.3:
             self._deploy(rng.choice(self._own))
-        if rng.random() < 0.6:
+        if rng.random() < 0.6 or changes[-1] == "leak":
             self.steps.append(steps.Adopt(self._pool))
         self.steps += map(steps.Discard, HOSTS)
         # The pool must be fit for ordinary life again.
@@ -92,7 +94,11 @@ class _Author:
         rng.shuffle(self._stopped)
         if self._stopped and rng.random() < 0.4:
             self.steps.append(steps.Isolate(tuple(self._stopped[:2])))
-        self.steps += (steps.Start(name, rng.choice(LEADS)) for name in self._stopped)
+        for name in self._stopped:
+            lead = rng.choice(LEADS)
+            self.steps.append(steps.Start(name, lead))
+            if lead == FALSE_START:
+                self.steps += steps.PowerCut(name), steps.Start(name, lead)
         self._stopped.clear()
         self.steps.append(steps.Calm())
 

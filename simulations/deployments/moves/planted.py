@@ -13,7 +13,16 @@ from simulations.campaign.planted import Planted
 from simulations.campaign.planted.experiments import CALM
 from simulations.campaign.planted.mistakes import nothing, replacing
 from simulations.deployments.moves.steps import (
-    Calm, ChangeKey, Deploy, Fire, Isolate, Move, PowerCut, Start, Step, Wipe,
+    Calm,
+    ChangeKey,
+    Deploy,
+    Fire,
+    Isolate,
+    Move,
+    PowerCut,
+    Start,
+    Step,
+    Wipe,
 )  # fmt: skip
 from simulations.deployments.moves.story import Story, play
 

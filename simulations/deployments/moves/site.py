@@ -200,7 +200,9 @@ class Site:
         """People remove the machines that they took away. A former name needs no command."""
         hosts = self.hosts_of(pool)
         for name in sorted(pool.departed - {host.node_name for host in hosts}):
-            await self.fleet.force_leave(name, at=hosts[0].name, prune=True)
+            for host in hosts:  # a member may miss a prune, and no push/pull repeats it
+                if host is hosts[0] or name in self._members(host):
+                    await self.fleet.force_leave(name, at=host.name, prune=True)
         pool.departed.clear()
 
     async def _judge(self, pool: Pool) -> None:

@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from gossip.events import MemberStatus
+from gossip.swim.claims import ID_TAG
 from gossip.swim.evidence import State
 
 if TYPE_CHECKING:
@@ -22,8 +23,18 @@ ROUNDING = 2.0
 
 
 def known_members(cluster: Cluster) -> list[Member]:
-    """Return the listed members, and those that left before this agent started."""
-    return cluster.members() + [departure.member for departure in cluster.departures()]
+    """Return the listed members, and those that left before this agent started.
+
+    The former name of a renamed member is left out, since that member answers under its new one.
+    """
+    members = cluster.members() + [departure.member for departure in cluster.departures()]
+    running = {one.tags.get(ID_TAG) for one in members if one.status is MemberStatus.ALIVE}
+    running -= {None, ""}
+    return [
+        one
+        for one in members
+        if one.status is not MemberStatus.LEFT or one.tags.get(ID_TAG) not in running
+    ]
 
 
 def status_of(cluster: Cluster, name: str) -> MemberStatus:

@@ -294,14 +294,13 @@ class Cluster(PoolInsight):
             await self._stop()
             raise
         self._history.resume(self._node)
+        self.directory.start(self._node)
+        self.joiner.on_seeds = self.directory.note_seeds
         self.feed.open(event_log)
         if self._recorder is not None:
             self._recorder.attach(self._node, self._clock())
         self._context = copy_context()
         self.keeper.start(machine, self._context)
-        self.joiner.on_seeds = self.directory.note_seeds
-        if self.directory.seeds is not None:
-            self.directory.note_seeds(self.directory.seeds)
         self._start_handlers()
         self.joiner.start(self._node, self._history, machine)
         self._start_calls()

@@ -372,6 +372,13 @@ class InboundExchange(Exchange):
         self._fail("silent connection evicted at the connection limit", now)
 
     def _handle(self, message: Message, now: float) -> None:
+        quarantine = self._membership.quarantine
+        if quarantine and not quarantine.accepts(message, self.address[0]):
+            self._fail("this node has just moved from another datacenter", now)
+        else:
+            self._answer(message, now)
+
+    def _answer(self, message: Message, now: float) -> None:
         membership = self._membership
         match message:
             case PushPull() if not membership.state_exchange.is_for_us(message):

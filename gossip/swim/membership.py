@@ -59,6 +59,7 @@ if TYPE_CHECKING:
     from gossip.config import Config
     from gossip.swim.delegate import Delegate
     from gossip.swim.exchange import Exchange, PushPullExchange
+    from gossip.swim.quarantine import Quarantine
     from gossip.wire.address import Address
     from gossip.wire.packet import PacketCodec
     from gossip.wire.stream import StreamCodec
@@ -92,6 +93,8 @@ class Membership(Outbox):
 
     pings_read = 0
     """Counts the pings from other members among `messages_read`."""
+    quarantine: Quarantine | None = None
+    """Set for a while after a move to another datacenter."""
 
     def __init__(
         self,
@@ -165,8 +168,11 @@ class Membership(Outbox):
         self.prober.start(now)
         self.state_exchange.start(now)
 
-    def receive_packet(self, data: bytes, source: Address, now: float) -> None:
+    def receive_packet(self, data: bytes, source: Address, now: float) -> None:  # noqa: C901 - a further call would slow every packet
         """Process a datagram. Invalid content is counted and dropped."""
+        if self.quarantine and not self.quarantine.hears(source):
+            self.stats["packets_for_another_name"] += 1
+            return
         try:
             parts = self.packet_codec.decode(data)
         except WireError as error:

@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from gossip.api.directory.owner import Change, Owner, compare, is_redirected, remembered, successor
 from gossip.errors import ConfigError
+from gossip.swim.quarantine import Quarantine
 from gossip.system.files import sync_folder
 from gossip.system.locked_file import InUseError, LockedFile
 from gossip.system.log_values import Value
@@ -34,6 +35,7 @@ if TYPE_CHECKING:
 
     from gossip.api.insight import PoolInsight
     from gossip.api.retained.keeper import Keeper
+    from gossip.serf.node import Node
 
 __all__ = ["Directory", "Files"]
 
@@ -80,6 +82,7 @@ class Directory:
         self._change = Change()
         self._previous: Owner | None = None  # the old record, until the seeds are compared with it
         self._may_save = False  # only while nothing remains to be set aside
+        self._has_new_datacenter = False
         self._had_retained = False  # at the start
         self._file = RecordFile(None, Owner, list)
         self._tasks = Tasks(log)
@@ -115,6 +118,7 @@ class Directory:
             record = self._previous = self._stored[-1]
             self._change = compare(record, start)
         self._owner = successor(record, start, self._change)
+        self._has_new_datacenter = record.datacenter != start.datacenter
         if self._change.is_renamed:
             log.info("this member was renamed former=%s", Value(record.name))
         if self._change.is_copied or self._change.move:
@@ -147,6 +151,13 @@ class Directory:
             await self._file.written()
         if self.on_claimed is not None and self.files.of_pool:
             await self.on_claimed()
+
+    def start(self, node: Node) -> None:
+        """Prepare a node that has had no input yet."""
+        if self._has_new_datacenter:
+            node.membership.quarantine = Quarantine(node.membership, node.local_time)
+        if self.seeds is not None:
+            self.note_seeds(self.seeds)
 
     async def close(self) -> None:
         """Write what is left. Idempotent."""

@@ -7,7 +7,9 @@ from base64 import b64encode
 import pytest
 
 from agent.config.schema import Ports
+from agent.events.absence import known_members
 from gossip import MemberStatus
+from gossip.swim.quarantine import DURATION
 from tests.support.agents import eventually, running
 
 pytestmark = pytest.mark.virtual_time
@@ -49,6 +51,25 @@ async def test_the_pool_does_not_wait_for_a_former_name(tmp_path, is_expected):
             for one in (new, peer):
                 assert not one.agent.cluster.count(MemberStatus.FAILED)
                 assert not one.agent.lan.absences.expected()
+                assert {known.name for known in known_members(one.agent.cluster)} == {"new", "peer"}
+
+
+async def test_a_quick_move_to_another_datacenter_bridges_no_pools(tmp_path):
+    async with running("stays") as stays, running("other", datacenter="dc2") as other:
+        async with running(data_dir=str(tmp_path)) as one:
+            await join(one, stays)
+            await asyncio.sleep(5)
+            ports = Ports(http=0, serf_lan=one.agent.cluster.local_address[1])
+        async with running(data_dir=str(tmp_path), datacenter="dc2", ports=ports) as one:
+            await join(one, other)
+            await stays.agent.cluster.fire("deploy", b"v1")
+            await asyncio.sleep(60)
+            assert await one.agent.cluster.record(anonymous=True)
+            await asyncio.sleep(DURATION)
+            assert stays.agent.cluster.count(MemberStatus.ALIVE) == 1
+            assert not list(other.agent.cluster.feed.events())
+            assert other.agent.cluster.count(MemberStatus.ALIVE) == 2
+            assert one.agent.cluster.node.membership.quarantine is None
 
 
 async def test_a_copy_gets_no_earlier_event_and_none_of_the_runs(tmp_path):

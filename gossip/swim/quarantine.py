@@ -1,0 +1,59 @@
+"""Keeps a node that has moved to another datacenter from bridging the two pools.
+
+With the same key, name and address, nothing on the wire tells the old pool that the node is gone. It
+would stay alive there, and pass the events of each pool to the other. So it hears only the members
+that it has admitted, until the old pool has given it up. A list of its old peers would not do,
+because that pool may get new members meanwhile.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from gossip.swim.members import NodeInfo, Status
+from gossip.wire.address import format_address, is_usable
+from gossip.wire.messages import Ping, PushPull
+
+if TYPE_CHECKING:
+    from gossip.swim.membership import Membership
+    from gossip.wire.address import Address
+    from gossip.wire.messages import Message
+
+__all__ = ["Quarantine"]
+
+DURATION = 120.0
+"""Seconds in which a pool declares a silent member dead, and stops gossiping to it. It must end,
+because behind NAT a member's packets do not come from the address that it advertises."""
+
+
+class Quarantine:
+    """Screens the input of one `Membership`, whose `quarantine` it is for `DURATION`."""
+
+    def __init__(self, membership: Membership, now: float) -> None:
+        self._membership = membership
+        membership.timers.call_at(now + DURATION, self._end)
+
+    def _end(self, _now: float) -> None:
+        self._membership.quarantine = None
+
+    def hears(self, source: Address) -> bool:
+        """Whether a datagram comes from a member."""
+        return any(one.info.address == source for one in self._membership.table)
+
+    def accepts(self, message: Message, host: str) -> bool:
+        """Whether to answer the first message of a connection from a host."""
+        match message:
+            case PushPull():
+                return message.join or self._is_admissible(message)  # a join is screened anyway
+            case Ping() if is_usable(message.source_addr, message.source_port):
+                return self.hears(format_address(message.source_addr, message.source_port))
+        return any(one.info.address[0] == host for one in self._membership.table)
+
+    def _is_admissible(self, state: PushPull) -> bool:
+        delegate = self._membership.delegate
+        members = [
+            delegate.describe(NodeInfo(one.name, one.addr, one.port, one.meta, one.vsn), one.state)
+            for one in state.nodes
+            if one.state == Status.ALIVE and is_usable(one.addr, one.port)
+        ]
+        return not delegate.admit(members)

@@ -166,12 +166,14 @@ class Copy(_AtHost):
         clone.disk.brought = list(source.disk.brought)
         clone.disk.inherited = source.disk.inherited.union(source.disk.runs)
         clone.disk.may_ask = source.disk.may_ask
-        if clone.pool is source.pool or not self.keeps_id:
-            (site.fleet.disks.folder(self.to) / "node-id").unlink(missing_ok=True)
         if clone.pool is not source.pool:
             clone.disk.note_move()
             if clone.key in source.pool.former_keys:
                 site.replace_key(clone)  # a key that is merely outdated overrides no keyring
+        if clone.pool is source.pool or not self.keeps_id:
+            (site.fleet.disks.folder(self.to) / "node-id").unlink(missing_ok=True)
+        elif clone.key in {source.pool.key, *source.pool.former_keys}:
+            clone.disk.runs += source.disk.runs  # nothing tells it from its renamed, moved original
 
 
 # Events

@@ -47,6 +47,8 @@ class Quarantine:
                 return message.join or self._is_admissible(message)  # a join is screened anyway
             case Ping() if is_usable(message.source_addr, message.source_port):
                 return self.hears(format_address(message.source_addr, message.source_port))
+        if host in {"127.0.0.1", "::1"}:  # the source for all members on loopback addresses
+            return True
         return any(one.info.address[0] == host for one in self._membership.table)
 
     def _is_admissible(self, state: PushPull) -> bool:

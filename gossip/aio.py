@@ -294,8 +294,7 @@ class Cluster(PoolInsight):
             await self._stop()
             raise
         self._history.resume(self._node)
-        self.directory.start(self._node)
-        self.joiner.on_seeds = self.directory.note_seeds
+        self.directory.start(self._node, self.joiner)
         self.feed.open(event_log)
         if self._recorder is not None:
             self._recorder.attach(self._node, self._clock())

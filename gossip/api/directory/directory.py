@@ -18,7 +18,16 @@ from contextlib import ExitStack, suppress
 from itertools import count
 from typing import TYPE_CHECKING, NamedTuple
 
-from gossip.api.directory.owner import Change, Owner, compare, is_redirected, remembered, successor
+from gossip.api.directory.old_peers import dial_peers, read_peers
+from gossip.api.directory.owner import (
+    Change,
+    Owner,
+    compare,
+    has_new_seeds,
+    is_redirected,
+    remembered,
+    successor,
+)
 from gossip.errors import ConfigError
 from gossip.swim.quarantine import Quarantine
 from gossip.system.files import sync_folder
@@ -35,7 +44,9 @@ if TYPE_CHECKING:
 
     from gossip.api.insight import PoolInsight
     from gossip.api.retained.keeper import Keeper
+    from gossip.api.retry import Joiner
     from gossip.serf.node import Node
+    from gossip.wire.address import Address
 
 __all__ = ["Directory", "Files"]
 
@@ -83,6 +94,7 @@ class Directory:
         self._previous: Owner | None = None  # the old record, until the seeds are compared with it
         self._may_save = False  # only while nothing remains to be set aside
         self._has_new_datacenter = False
+        self._old_peers: dict[str, Address] = {}
         self._had_retained = False  # at the start
         self._file = RecordFile(None, Owner, list)
         self._tasks = Tasks(log)
@@ -122,6 +134,10 @@ class Directory:
         if self._change.is_renamed:
             log.info("this member was renamed former=%s", Value(record.name))
         if self._change.is_copied or self._change.move:
+            if self.files.snapshot and not has_new_seeds(record, start.seeds):
+                self._old_peers = await asyncio.to_thread(
+                    read_peers, self.files.snapshot, rejoin_after_leave=config.rejoin_after_leave
+                )
             await self._set_files_aside(record.name)
         return self._change
 
@@ -152,10 +168,13 @@ class Directory:
         if self.on_claimed is not None and self.files.of_pool:
             await self.on_claimed()
 
-    def start(self, node: Node) -> None:
+    def start(self, node: Node, joiner: Joiner) -> None:
         """Prepare a node that has had no input yet."""
         if self._has_new_datacenter:
             node.membership.quarantine = Quarantine(node.membership, node.local_time)
+        if self._old_peers:
+            self._tasks.spawn(dial_peers(self._cluster, joiner, self._old_peers))
+        joiner.on_seeds = self.note_seeds
         if self.seeds is not None:
             self.note_seeds(self.seeds)
 

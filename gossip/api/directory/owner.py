@@ -18,7 +18,15 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-__all__ = ["Change", "Owner", "compare", "is_redirected", "remembered", "successor"]
+__all__ = [
+    "Change",
+    "Owner",
+    "compare",
+    "has_new_seeds",
+    "is_redirected",
+    "remembered",
+    "successor",
+]
 
 MAX_REMEMBERED = 256
 """Limit on the stored keys, on the seeds and on the former names. The oldest are dropped."""
@@ -87,7 +95,7 @@ def compare(record: Owner, start: Owner) -> Change:
 
 
 def _shares_a_key(record: Owner, start: Owner) -> bool:
-    if start.keys and not _has_new_seeds(record, start.seeds):
+    if start.keys and not has_new_seeds(record, start.seeds):
         # An earlier release rotates keys without updating the record. An unknown keyring is
         # therefore taken for another pool's only if the seeds are new as well.
         return True
@@ -98,7 +106,8 @@ def _shares_a_key(record: Owner, start: Owner) -> bool:
     return not (keys and start.verifies) and not (record.keys and record.verifies)
 
 
-def _has_new_seeds(record: Owner, seeds: tuple[str, ...]) -> bool:
+def has_new_seeds(record: Owner, seeds: tuple[str, ...]) -> bool:
+    """Whether there are seeds, and the record has none of them."""
     return bool(seeds) and set(seeds).isdisjoint(record.seeds)
 
 
@@ -112,7 +121,7 @@ def is_redirected(record: Owner, seeds: tuple[str, ...], own: tuple[str, ...]) -
     """
     if not record.seeds:
         record = record._replace(seeds=own)
-    return not record.keys and _has_new_seeds(record, seeds)
+    return not record.keys and has_new_seeds(record, seeds)
 
 
 def successor(record: Owner, start: Owner, change: Change) -> Owner:

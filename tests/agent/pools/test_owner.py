@@ -83,7 +83,7 @@ async def test_a_copy_gets_no_earlier_event_and_none_of_the_runs(tmp_path):
         await peer.put("/v1/event/fire/reboot")
         await asyncio.sleep(10)
         async with running("copy", data_dir=str(image)) as copy:
-            await join(copy, peer)
+            await eventually(lambda: copy.agent.cluster.has_joined)
             await asyncio.sleep(10)
             assert (await copy.get("/v1/event/list")).json == []
     assert (image / "events/outcomes.aside-1").exists()
@@ -108,3 +108,18 @@ async def test_a_join_at_run_time_is_no_change_of_seeds(tmp_path):
     async with running(data_dir=str(tmp_path)) as one, running("empty") as empty:
         await join(one, empty)
         await eventually(empty.agent.cluster.keeper.table.events)
+
+
+@pytest.mark.parametrize("change", [{"datacenter": "dc2"}, {"encrypt": STAGING}])
+async def test_a_pool_without_seeds_meets_again_after_moving_whole(tmp_path, change):
+    def start(port, **settings):
+        ports = Ports(http=0, serf_lan=port)
+        return running(f"m{port}", data_dir=str(tmp_path / str(port)), ports=ports, **settings)
+
+    async with start(7001) as one, start(7002) as two:
+        await join(one, two)
+        await asyncio.sleep(1)
+    async with start(7001, **change) as one:
+        assert not one.agent.seeds.is_joining
+        async with start(7002, **change):
+            await eventually(lambda: one.agent.cluster.count(MemberStatus.ALIVE) == 2)

@@ -2,7 +2,9 @@
 
 import asyncio
 import errno
+import shutil
 from base64 import b64encode
+from pathlib import Path
 
 import pytest
 
@@ -130,3 +132,11 @@ async def test_the_files_of_a_running_member_are_left_alone(machines, tmp_path):
         await machines.start("a", label="other")
     assert not list(tmp_path.glob("a/*aside*"))
     assert b"other" not in (tmp_path / "a/event_log.owner").read_bytes()
+
+
+@pytest.mark.parametrize("key", [OLD, NEW])
+async def test_files_of_the_first_format_open(machines, tmp_path, caplog, key):
+    shutil.copytree(Path(__file__).parents[2] / "data/moved-1", tmp_path / "a").chmod(0o700)
+    a = await machines.start("a", label="new", keys=(key,))
+    assert [event.payload for event in a.set_aside_events()] == [b"v1"]
+    assert ("starts as a newcomer" in caplog.text) == (key == NEW)

@@ -49,6 +49,7 @@ MAX_SHOWN = 48
 LEFT_IN_ROLLOUT = "it left after its turn in the rollout"
 DISSENTS = "other members under the same selector have another payload"
 UNDONE = "a successful deployment was replaced by one that was made before it"
+OUTRANKED = "its event was made after the retained one, which outranks it; deploy again"
 _UNKNOWN_GATE = RolloutOptions(size=1, healthy=0.001)
 """A command of 0.5.0 may have stopped at its gate, so the checks must at least pass now."""
 _WITHOUT_FAULT = {ReceiptState.HANDLED, NEVER_RAN, NO_HANDLER}
@@ -214,6 +215,8 @@ class Survey:
         shortfall = ""
         if undone is not None:
             shortfall = f"it has replaced {undone.rank[1]}, which was made later; deploy again"
+        elif wanted is not None and self._has_passed(report, wanted):
+            shortfall = OUTRANKED
         elif wanted is not None:
             shortfall = _shortfall(wanted, standing)
         elif report.is_behind:  # it may know a retained event that this agent does not
@@ -222,7 +225,7 @@ class Survey:
             shortfall = DISSENTS
         sighting, healthy = await self._sight(standing, run.state if run else NEVER_RAN)
         verdict = judge(sighting, Demand(healthy=healthy, shortfall=shortfall))
-        is_behind = report.is_behind or _is_behind(standing)
+        is_behind = report.is_behind or (_is_behind(standing) and shortfall != OUTRANKED)
         return LastRun(
             verdict,
             run,
@@ -230,6 +233,18 @@ class Survey:
             is_ahead=_is_ahead(standing),
             is_unselected=not standing.selecting,
             is_undone=undone is not None,
+        )
+
+    def _has_passed(self, report: Report, wanted: Deployment) -> bool:
+        """Whether a retained event was lifted above a later one, at which the member stays."""
+        run = report.last
+        if run is None or report.is_behind or not report.wants_latest:
+            return False
+        return any(
+            event.id == wanted.version.id
+            and event.rank > run.rank
+            and event.fired_at < run.fired_at
+            for event in self._cluster.keeper.table.events(run.name)
         )
 
     def _alive_for(self, name: str) -> float:

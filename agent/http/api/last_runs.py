@@ -69,7 +69,7 @@ async def last_runs(call: Call) -> Reply:
             "Retained": list(map(render_retained, agent.cluster.keeper.table.events(call.rest))),
             "Behind": [name for name in names if found.members[name].is_behind],
             "Ahead": [name for name in names if found.members[name].is_ahead],
-            **retained_warnings(call, found.aside),
+            **retained_warnings(call, call.rest, found.aside),
         }
     )
 

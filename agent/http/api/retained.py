@@ -73,7 +73,7 @@ async def retained(call: Call) -> Reply:
         reason = reason or SET_ASIDE
         answer["Aside"] = _listed(call, keeper.aside.events)
         aside[call.agent.config.node_name] = keeper.aside.reason
-    warnings = retained_warnings(call, aside)
+    warnings = retained_warnings(call, call.get("name"), aside)
     return Reply({**answer, "Complete": not reason, "Reason": reason, **warnings})
 
 
@@ -149,16 +149,22 @@ async def doubt_about_pool(call: Call) -> str:
     return "" if await call.agent.cluster.keeper.up_to_date() else NOT_FETCHED
 
 
-def retained_warnings(call: Call, aside: Mapping[str, str]) -> dict[str, list[str]]:
-    """Return the field that says what this agent has lost, and why members have events `aside`."""
-    warnings = []
+def retained_warnings(call: Call, only: str, aside: Mapping[str, str]) -> dict[str, list[str]]:
+    """Return the field that names what this agent has dropped or lost, and what members have `aside`."""
+    keeper = call.agent.cluster.keeper
+    warnings = [
+        f'This agent has dropped the retained event "{name}": {reason}.'
+        for name, reason in dict(keeper.dropped).items()
+        if only in {"", name} and not keeper.table.events(name)
+        if call.rights is None or call.rights.reads("event", name)
+    ]
     for reason in sorted(set(aside.values())):
         names = sorted(name for name in aside if aside[name] == reason and may_read(call, name))
         where = (
             f"{some_names(names)}: {reason}" if names else "a member that the token may not read"
         )
         warnings.append(f"Retained events are set aside at {where}. {ADVICE}")
-    if loss := call.agent.cluster.keeper.loss():
+    if loss := keeper.loss():
         warnings.append(f"This agent may have lost retained events: {loss}. Retain them again.")
     return {"Warnings": warnings} if warnings else {}
 

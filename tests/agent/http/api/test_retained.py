@@ -10,6 +10,7 @@ from gossip.api.retained import keeper
 from gossip.system import record_file
 from tests.agent.acl.test_own_tokens import CI, STRONG, TOKENS
 from tests.agent.http.api.test_fire import ID, fire
+from tests.agent.watches.test_event_handlers import handling
 from tests.support.agents import eventually, running
 
 FORGET = "/v1/event/retained/deploy"
@@ -196,3 +197,29 @@ async def test_a_new_machine_does_not_end_the_warning_but_deleting_the_copy_does
         path.with_name("log.retained.damaged").unlink()
         await eventually(lambda: not agent.agent.cluster.keeper.loss())
         assert (await listed(agent))["Complete"]
+
+
+# Two pools that meet
+
+
+async def test_an_event_that_is_crowded_out_is_named(one, monkeypatch):
+    monkeypatch.setattr("gossip.api.retained.table.MAX_RETAINED", 1)
+    await fire(one, "deploy?retain", b"v1")
+    await fire(one, "other?retain", b"v1")
+    for route in ("retained", "receipts/deploy"):
+        (warning,) = (await one.get(f"/v1/event/{route}")).json["Warnings"]
+        assert 'has dropped the retained event "deploy"' in warning
+    assert "Warnings" not in (await one.get("/v1/event/receipts/other")).json
+
+
+async def test_a_member_that_is_past_a_lifted_event_is_not_told_to_go_back(one):
+    for _ in range(5):
+        await fire(one, "deploy?retain", b"v1")
+    async with running("new") as new, handling(new, "latest:deploy=true"):
+        await fire(new, "deploy?retain&receipts=handled", b"v2")
+        await fire(new, "deploy?receipts=handled", b"v3")
+        await join(new, one)
+        await eventually(lambda: new.agent.cluster.keeper.table.events()[0].ltime > 5)
+        answer = (await new.get("/v1/event/receipts/deploy")).json
+    assert "made after the retained one" in answer["Members"]["new"]["Problem"]
+    assert (answer["Complete"], answer["Behind"]) == (False, [])

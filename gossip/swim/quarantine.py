@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from gossip.wire.address import Address
     from gossip.wire.messages import Message
 
-__all__ = ["Quarantine"]
+__all__ = ["DURATION", "Quarantine"]
 
 DURATION = 120.0
 """Seconds in which a pool declares a silent member dead, and stops gossiping to it. It must end,

@@ -60,3 +60,8 @@ def test_a_seed_repeats_exactly():
     first, second = (play(draw(5)).fleet.record.actions for _ in range(2))
 
     assert first == second
+
+
+@pytest.mark.slow
+def test_d6_a_moved_machine_that_starts_twice_bridges_no_pools():
+    assert play(draw(199)).violations == []

@@ -29,7 +29,7 @@ from gossip.api.directory.owner import (
     successor,
 )
 from gossip.errors import ConfigError
-from gossip.swim.quarantine import Quarantine
+from gossip.swim.quarantine import DURATION, Quarantine
 from gossip.system.files import sync_folder
 from gossip.system.locked_file import InUseError, LockedFile
 from gossip.system.log_values import Value
@@ -93,7 +93,6 @@ class Directory:
         self._change = Change()
         self._previous: Owner | None = None  # the old record, until the seeds are compared with it
         self._may_save = False  # only while nothing remains to be set aside
-        self._has_new_datacenter = False
         self._old_peers: dict[str, Address] = {}
         self._had_retained = False  # at the start
         self._file = RecordFile(None, Owner, list)
@@ -130,7 +129,6 @@ class Directory:
             record = self._previous = self._stored[-1]
             self._change = compare(record, start)
         self._owner = successor(record, start, self._change)
-        self._has_new_datacenter = record.datacenter != start.datacenter
         if self._change.is_renamed:
             log.info("this member was renamed former=%s", Value(record.name))
         if self._change.is_copied or self._change.move:
@@ -170,8 +168,9 @@ class Directory:
 
     def start(self, node: Node, joiner: Joiner) -> None:
         """Prepare a node that has had no input yet."""
-        if self._has_new_datacenter:
+        if self._owner.in_quarantine:
             node.membership.quarantine = Quarantine(node.membership, node.local_time)
+            self._tasks.spawn(self._note_end_of_quarantine())
         if self._old_peers:
             self._tasks.spawn(dial_peers(self._cluster, joiner, self._old_peers))
         joiner.on_seeds = self.note_seeds
@@ -184,6 +183,10 @@ class Directory:
         await self._file.close()
 
     # While the member runs
+
+    async def _note_end_of_quarantine(self) -> None:
+        await asyncio.sleep(DURATION)
+        self._update(self._owner._replace(in_quarantine=False))
 
     def note_keys(self, keys: Iterable[bytes]) -> None:
         """Follow a rotation, so that a later start with only the new key is no move."""

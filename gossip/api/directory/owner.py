@@ -42,6 +42,7 @@ class Owner(NamedTuple):
         configured: the keys of the configuration.
         verifies: with a key, it rejects plain text.
         seeds: the addresses and sources through which it has sought this pool.
+        in_quarantine: its old datacenter may still take it for a member.
     """
 
     name: str
@@ -53,6 +54,7 @@ class Owner(NamedTuple):
     verifies: bool = True
     seeds: tuple[str, ...] = ()
     former_names: tuple[str, ...] = ()
+    in_quarantine: bool = False
 
 
 class Change(NamedTuple):
@@ -127,7 +129,8 @@ def is_redirected(record: Owner, seeds: tuple[str, ...], own: tuple[str, ...]) -
 def successor(record: Owner, start: Owner, change: Change) -> Owner:
     """Return the record that replaces the old one once the change has been dealt with."""
     keys = start.configured if change.replaces_keyring else start.keys or start.configured
-    owner = start._replace(keys=keys)
+    in_quarantine = record.in_quarantine or record.datacenter != start.datacenter
+    owner = start._replace(keys=keys, in_quarantine=in_quarantine)
     if change.move:
         return owner
     if keys:

@@ -19,6 +19,7 @@ from gossip.errors import ConfigError
 from gossip.events import MemberStatus
 from gossip.serf.leave import Lifecycle
 from gossip.serf.tags import BACK_TAG, encode_own_tags, is_capable, tags_of
+from gossip.swim.claims import ID_TAG
 from gossip.swim.evidence import Way
 from gossip.swim.slices import CHANGES, Job
 from gossip.wire.failures import Failure
@@ -114,10 +115,19 @@ class Awaited:
         self._stamp(now)
         if not self._peers or self._node.lifecycle is not Lifecycle.ALIVE:
             return
+        self._forget_renamed()
         job = Job(Way.SNAPSHOT)
         step = self._drop if self._may_have_missed_leaves() else self._presume_failed
         job.walk(list(self._peers), step, CHANGES)
         self._node.membership.slices.add(job, now)
+
+    def _forget_renamed(self) -> None:
+        """A peer whose node ID is back under another name has not failed."""
+        alive = self._node.members.with_status(MemberStatus.ALIVE)
+        running = {tags_of(member.info.meta).get(ID_TAG) for member in alive} - {None, ""}
+        for peer in list(self._peers.values()):
+            if tags_of(peer.meta).get(ID_TAG) in running:
+                self.forget(peer.name)
 
     def _may_have_missed_leaves(self) -> bool:
         """Whether the pool cannot say who left while this node was down."""

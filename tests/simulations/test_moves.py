@@ -65,3 +65,8 @@ def test_a_seed_repeats_exactly():
 @pytest.mark.slow
 def test_d6_a_moved_machine_that_starts_twice_bridges_no_pools():
     assert play(draw(199)).violations == []
+
+
+@pytest.mark.slow
+def test_d10_a_rename_during_a_power_cut_leaves_no_failed_member():
+    assert play(draw(286)).violations == []

@@ -6,13 +6,21 @@ from simulations.campaign.planted.hunt import hunt, planted
 from simulations.deployments.moves.__main__ import main
 from simulations.deployments.moves.draw import CHANGES, changes_of, draw
 from simulations.deployments.moves.planted import MOVE_BUGS
-from simulations.deployments.moves.steps import Deploy, Move, Stop
+from simulations.deployments.moves.steps import Copy, Deploy, Fire, Isolate, Move, Start, Stop, Wipe
 from simulations.deployments.moves.story import Story, play
 
 
 @pytest.mark.parametrize("change", ["clone", "leak"])
 def test_no_rule_is_broken_in_a_random_story(change):
     assert play(draw(1, [change])).violations == []
+
+
+@pytest.mark.slow
+def test_a_copy_that_first_meets_a_rebuilt_seed_repeats_no_event():
+    copy = Fire("p0", "job", 3), Deploy("p0", "v1"), Copy("p0", "new", "prod")
+    rebuild = Wipe("p0"), Isolate(("p0", "new")), Start("p0"), Start("new")
+
+    assert play(Story([*copy, *rebuild], has_one_seed=True)).violations == []
 
 
 @pytest.mark.slow

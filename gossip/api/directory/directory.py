@@ -18,7 +18,7 @@ from contextlib import ExitStack, suppress
 from itertools import count
 from typing import TYPE_CHECKING, NamedTuple
 
-from gossip.api.directory.old_peers import dial_peers, read_peers
+from gossip.api.directory.old_peers import dial_peers, read_snapshot
 from gossip.api.directory.owner import (
     Change,
     Owner,
@@ -95,6 +95,7 @@ class Directory:
         self._may_save = False  # only while nothing remains to be set aside
         self._has_new_datacenter = False
         self._old_peers: dict[str, Address] = {}
+        self._copied_at = 0  # the Lamport time of the original's last event
         self._had_retained = False  # at the start
         self._file = RecordFile(None, Owner, list)
         self._tasks = Tasks(log)
@@ -134,12 +135,21 @@ class Directory:
         if self._change.is_renamed:
             log.info("this member was renamed former=%s", Value(record.name))
         if self._change.is_copied or self._change.move:
-            if self.files.snapshot and not has_new_seeds(record, start.seeds):
-                self._old_peers = await asyncio.to_thread(
-                    read_peers, self.files.snapshot, rejoin_after_leave=config.rejoin_after_leave
-                )
+            await self._read_old_snapshot(dials=not has_new_seeds(record, start.seeds))
             await self._set_files_aside(record.name)
         return self._change
+
+    async def _read_old_snapshot(self, *, dials: bool) -> None:
+        if self.files.snapshot is None:
+            return
+        rejoins = self._cluster.config.rejoin_after_leave
+        peers, event_time = await asyncio.to_thread(
+            read_snapshot, self.files.snapshot, rejoin_after_leave=rejoins
+        )
+        if dials:
+            self._old_peers = peers
+        if not self._change.move:
+            self._copied_at = event_time
 
     async def _set_files_aside(self, original: str) -> None:
         reasons = [f'it is a copy of "{original}"'] if self._change.is_copied else []
@@ -172,6 +182,9 @@ class Directory:
         """Prepare a node that has had no input yet."""
         if self._has_new_datacenter:
             node.membership.quarantine = Quarantine(node.membership, node.local_time)
+        if self._copied_at and node.witness(node.event_clock, self._copied_at):
+            # A newcomer skips what its first peer has seen, but that may be a rebuilt, empty seed.
+            node.user_events.ordering.copied_at = self._copied_at
         if self._old_peers:
             self._tasks.spawn(dial_peers(self._cluster, joiner, self._old_peers))
         joiner.on_seeds = self.note_seeds

@@ -1,4 +1,4 @@
-"""Dials the peers of a snapshot that was set aside.
+"""Reads a snapshot that is about to be set aside, and dials its peers.
 
 A pool that was joined by hand has no other way to meet again after it has changed its key, label or
 datacenter as a whole. A peer that has stayed behind refuses the join. Unlike in `gossip.serf.rejoin`,
@@ -23,16 +23,18 @@ if TYPE_CHECKING:
     from gossip.api.retry import Joiner
     from gossip.wire.address import Address
 
-__all__ = ["dial_peers", "read_peers"]
+__all__ = ["dial_peers", "read_snapshot"]
 
 
-def read_peers(path: Path, *, rejoin_after_leave: bool) -> dict[str, Address]:
-    """Return the peers that a start with this snapshot would dial. Blocks."""
+def read_snapshot(path: Path, *, rejoin_after_leave: bool) -> tuple[dict[str, Address], int]:
+    """Return the peers that a start with it would dial, and the time of its last event. Blocks."""
     try:
-        snapshot = Snapshot.replay(path.read_bytes(), rejoin_after_leave=rejoin_after_leave)
+        data = path.read_bytes()
     except OSError:
-        return {}
-    return snapshot.alive | snapshot.failed
+        return {}, 0
+    snapshot = Snapshot.replay(data, rejoin_after_leave=rejoin_after_leave)
+    before_any_leave = Snapshot.replay(data, rejoin_after_leave=True)
+    return snapshot.alive | snapshot.failed, before_any_leave.event_clock
 
 
 async def dial_peers(cluster: PoolInsight, joiner: Joiner, peers: dict[str, Address]) -> None:

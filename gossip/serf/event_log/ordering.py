@@ -53,6 +53,9 @@ class Ordering:
         holes: by series; read only.
     """
 
+    copied_at = 0
+    """On a copy of another member's disk: the Lamport time of the original's last event."""
+
     def __init__(
         self,
         node: Node,
@@ -188,7 +191,8 @@ class Ordering:
     def _advance(self, event: UserEvent, stamp: Stamp, last_at: float, now: float) -> None:
         series, seq, _, origin = stamp
         self._runs.advance(series, origin, seq, last_at)
-        self._deliver(event, now)
+        if not 0 < event.ltime <= self.copied_at:
+            self._deliver(event, now)
 
     def _deliver_held(self, series: bytes, hole: Hole, now: float) -> None:
         """Deliver the held events that follow the head, and close the hole if none is missing."""

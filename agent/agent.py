@@ -38,7 +38,7 @@ from agent.pools.dev_timings import warn_when_joined
 from agent.pools.force_leave import find_member
 from agent.pools.merge import address_problem, lan_problem
 from agent.pools.own_absence import OwnAbsence
-from agent.pools.owner import describe_files, retire_former_names
+from agent.pools.owner import describe_files, forget_server, remember_servers, retire_former_names
 from agent.pools.pool import Pool
 from agent.pools.seeds import SeedSettings
 from agent.pools.servers import Servers, raft_may_lead, server_of
@@ -358,6 +358,7 @@ class Agent:
             self._syncing.cancel()  # a sync could register us again after the leader removed us
         if self.leading is not None:
             await self.leading.resign()
+        remember_servers(self.cluster)
         for pool in reversed(self.pools):
             await pool.leave()
         self._finish(0)
@@ -466,6 +467,7 @@ class Agent:
             if self.wan and (member is None or server_of(member)):
                 leaves.append(self.wan.force_leave(self.wan.full_name(name), prune=prune))
             found = any(await asyncio.gather(*leaves))
+            found |= forget_server(self.cluster, name)
         if self.leading and self.leading.give_up(name):
             found = True
         if not found:

@@ -1,10 +1,11 @@
-"""The agent's part in `gossip.api.directory`: its identity, its files and its former names."""
+"""The agent's part in `gossip.api.directory`: its identity, files, former names and servers."""
 
 from __future__ import annotations
 
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from agent.pools.servers import server_of
 from gossip.errors import GossipError
 from gossip.events import MemberStatus
 from gossip.swim.claims import ID_TAG
@@ -16,7 +17,13 @@ if TYPE_CHECKING:
     from agent.pools.pool import Pool
     from gossip.aio import Cluster
 
-__all__ = ["describe_files", "retire_former_names"]
+__all__ = [
+    "describe_files",
+    "forget_server",
+    "remember_servers",
+    "retire_former_names",
+    "unseen_servers",
+]
 
 
 def describe_files(pools: Iterable[Pool], config: AgentConfig, node_id: str) -> None:
@@ -41,6 +48,29 @@ def describe_files(pools: Iterable[Pool], config: AgentConfig, node_id: str) -> 
             of_pool=(events / "rollouts",),
             of_handlers=(events / "cursors", events / "outcomes", events / "handlers"),
         )
+
+
+def remember_servers(cluster: Cluster) -> None:
+    """Before a leave, note the servers. If they stop last, no member will list them as down."""
+    others = (one for one in cluster.members() if one.name != cluster.config.name)
+    alive = [one.name for one in others if one.status is MemberStatus.ALIVE and server_of(one)]
+    cluster.directory.note_servers(alive or unseen_servers(cluster))
+
+
+def unseen_servers(cluster: Cluster) -> list[str]:
+    """Return the servers from before the last leave of which this agent has no news."""
+    return [
+        name
+        for name in cluster.directory.servers
+        if not (cluster.member(name) or cluster.departure(name) or cluster.was_removed(name))
+    ]
+
+
+def forget_server(cluster: Cluster, name: str) -> bool:
+    """Undo `remember_servers` for one name. Return whether it was remembered."""
+    servers = cluster.directory.servers
+    cluster.directory.note_servers(one for one in servers if one != name)
+    return name in servers
 
 
 async def retire_former_names(cluster: Cluster, node_id: str) -> None:

@@ -62,6 +62,10 @@ class PoolInsight(PoolView):
         """Whether it left a pool before this start, and has met none since."""
         return bool(self.node.failures and self.node.failures.has_former_pool)
 
+    def awaited(self) -> list[str]:
+        """Return the peers of the previous start that are neither back nor presumed failed yet."""
+        return self.node.failures.awaited if self.node.failures else []
+
     def departure(self, name: str) -> Departure | None:
         """Return a member that is not listed, if it left before this one started or joined."""
         entry = self.node.failures.table.get(name) if self.node.failures else None

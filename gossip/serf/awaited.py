@@ -25,7 +25,7 @@ from gossip.swim.slices import CHANGES, Job
 from gossip.wire.failures import Failure
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Iterator, Sequence
 
     from gossip.serf.failure_table import FailureTable
     from gossip.serf.node import Node
@@ -61,6 +61,9 @@ class Awaited:
 
     def __contains__(self, name: str) -> bool:
         return name in self._peers
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._peers)
 
     def begin(self, max_age: float, now: float) -> None:
         """Start to wait, unless this node was down for `max_age`, after which leaves are forgotten."""

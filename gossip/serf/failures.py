@@ -107,6 +107,11 @@ class Failures:
         was_always_alone = former == [self._node.config.name] and not any(self.table)
         return bool(former) and not was_always_alone
 
+    @property
+    def awaited(self) -> list[str]:
+        """The peers of the previous start of which this one has no news yet."""
+        return list(self._awaited or ())
+
     # What this node sees
 
     @cached_property

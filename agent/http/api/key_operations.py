@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any
 from agent.events.absence import AWAY, known_members
 from agent.events.answers import NOT_JOINED
 from agent.pools.absences import promises_return
+from agent.pools.owner import unseen_servers
 from agent.pools.servers import server_of
 from gossip.api.keys import key_counts
 from gossip.errors import GossipError, WireError, listed
@@ -201,12 +202,18 @@ def _require_pool_without_servers(agent: Agent) -> None:
     servers = [member for member in known_members(agent.cluster) if server_of(member)]
     if any(server.status is MemberStatus.ALIVE for server in servers):
         raise GossipError(NEEDS_SERVER)
-    for server in servers:
-        if server.status not in AWAY or not agent.lan.absences.is_retired(server.name):
-            raise GossipError(
-                f"{NEEDS_SERVER}, and {server.name} is down. "
-                "If it is gone for good, remove it with gossip force-leave -prune"
-            )
+    is_retired = agent.lan.absences.is_retired
+    down = [one.name for one in servers if one.status not in AWAY or not is_retired(one.name)]
+    down += unseen_servers(agent.cluster)
+    if down:
+        raise GossipError(
+            f"{NEEDS_SERVER}, and {down[0]} is down. "
+            "If it is gone for good, remove it with gossip force-leave -prune"
+        )
+    if awaited := agent.cluster.awaited():  # it may be a server
+        raise GossipError(
+            f"this agent has just restarted, and has no news of {awaited[0]}; try again in a minute"
+        )
     if agent.seeds.is_joining or agent.cluster.has_former_pool:
         raise GossipError(f"{NOT_JOINED}, so it cannot tell who else has its keys")
 
@@ -235,7 +242,7 @@ async def _ask_pool(
 
 def _expected(pool: Pool) -> list[str]:
     absences = pool.absences
-    names = set(absences.expected())
+    names = {*absences.expected(), *pool.cluster.awaited()}
     for member in known_members(pool.cluster):
         if member.status in AWAY and not absences.is_removed(member.name):
             is_held = absences.held_until(member.name) > time.monotonic()

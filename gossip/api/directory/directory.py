@@ -104,6 +104,11 @@ class Directory:
         """The names that this member had before, unless another member has taken them."""
         return self._owner.former_names
 
+    @property
+    def servers(self) -> tuple[str, ...]:
+        """See `Owner`."""
+        return self._owner.servers
+
     # Starting and closing
 
     async def open(self, stored_keys: Sequence[bytes]) -> Change:
@@ -205,6 +210,10 @@ class Directory:
         """Follow a rotation, so that a later start with only the new key is no move."""
         held = remembered(self._owner.keys, tuple(map(fingerprint, keys)))
         self._update(self._owner._replace(keys=held))
+
+    def note_servers(self, names: Iterable[str]) -> None:
+        """Replace `servers`."""
+        self._update(self._owner._replace(servers=remembered((), tuple(names))))
 
     def note_join(self, name: str) -> None:
         """Note a member that has joined. If it has a former name of ours, that is a peer now."""

@@ -43,6 +43,7 @@ class Owner(NamedTuple):
         verifies: with a key, it rejects plain text.
         seeds: the addresses and sources through which it has sought this pool.
         in_quarantine: its old datacenter may still take it for a member.
+        servers: the pool's servers when this agent last left. The snapshot forgets them then.
     """
 
     name: str
@@ -55,6 +56,7 @@ class Owner(NamedTuple):
     seeds: tuple[str, ...] = ()
     former_names: tuple[str, ...] = ()
     in_quarantine: bool = False
+    servers: tuple[str, ...] = ()
 
 
 class Change(NamedTuple):
@@ -141,7 +143,7 @@ def successor(record: Owner, start: Owner, change: Change) -> Owner:
     if not change.is_copied:  # the original is a real peer of its copy
         names = remembered(record.former_names, (record.name,))
         owner = owner._replace(former_names=tuple(one for one in names if one != start.name))
-    return owner._replace(seeds=record.seeds)
+    return owner._replace(seeds=record.seeds, servers=record.servers)
 
 
 def remembered(stored: tuple[str, ...], current: tuple[str, ...]) -> tuple[str, ...]:

@@ -199,6 +199,23 @@ async def test_a_client_leaves_the_keys_to_a_server_even_if_that_is_down() -> No
     )
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(("leaves", "text"), [(True, "server is down"), (False, "no news of")])
+async def test_a_restarted_client_remembers_a_server_that_stopped_last(tmp_path, leaves, text):
+    settings = {"encrypt": OLD, "data_dir": str(tmp_path), "node_id": ""}
+    async with running("server", encrypt=OLD, **WAN) as server, running("a", **settings) as a:
+        await a.agent.join(server.gossip)
+        if leaves:
+            await a.agent.leave()
+    async with running("a", **settings) as a, running("new", encrypt=OLD) as new:
+        await a.agent.join(new.gossip)
+        assert text in (await change(a, "POST", NEW)).text
+        assert ring(a) == [OLD]
+        if leaves:
+            assert await a.agent.force_leave("server", prune=True)
+            assert (await change(a, "POST", NEW)).status == 200
+
+
 async def test_a_client_that_has_not_joined_changes_no_key(one: TestAgent) -> None:
     async with running("new", encrypt=OLD, retry_join=(one.gossip,)) as new:
         assert "has not joined" in (await change(new, "POST", NEW)).text

@@ -134,6 +134,9 @@ class Directory:
         if self._stored:
             record = self._previous = self._stored[-1]
             self._change = compare(record, start)
+        elif self.files.record and self.files.record.exists():
+            text = "the record is unreadable, so a copy or move goes unnoticed path=%s"
+            log.warning(text, Value(self.files.record))
         self._owner = successor(record, start, self._change)
         if self._change.is_renamed:
             log.info("this member was renamed former=%s", Value(record.name))

@@ -36,7 +36,7 @@ class Owner(NamedTuple):
     """A member and its pool. Keys and seeds are fingerprints, since a seed may hold a secret too.
 
     Attributes:
-        node_id: empty in the library, where a copy cannot be told from a renamed member.
+        node_id: empty in the library, where only a new key tells a copy from a renamed member.
         datacenter: empty in the library, and in the WAN pool, which spans datacenters.
         keys: in a record, all keys held in this pool. At a start, those of the stored keyring.
         configured: the keys of the configuration.
@@ -78,10 +78,9 @@ def compare(record: Owner, start: Owner) -> Change:
     known = {*record.keys, *record.configured, *start.keys}
     has_new_key = bool(start.keys and start.configured) and known.isdisjoint(start.configured)
     has_new_name = start.name != record.name
-    is_copied = False
-    if record.node_id and start.node_id:
-        # The clone of a whole disk still has the original's node ID.
-        is_copied = start.node_id != record.node_id or (has_new_name and has_new_key)
+    has_new_id = bool(record.node_id and start.node_id) and start.node_id != record.node_id
+    # The clone of a whole disk still has the original's node ID.
+    is_copied = has_new_id or (has_new_name and has_new_key)
 
     move = ""
     if start.datacenter != record.datacenter:

@@ -140,3 +140,18 @@ async def test_files_of_the_first_format_open(machines, tmp_path, caplog, key):
     a = await machines.start("a", label="new", keys=(key,))
     assert [event.payload for event in a.set_aside_events()] == [b"v1"]
     assert ("starts as a newcomer" in caplog.text) == (key == NEW)
+
+
+async def test_a_clone_with_its_own_name_and_key_stays_out(machines, tmp_path):
+    a = await machines.deployed(keys=(OLD,))
+    shutil.copytree(tmp_path / "a", tmp_path / "clone")
+    clone = await machines.start("clone", keys=(NEW,))
+    assert (len(a.members()), len(clone.members()), machines.ran) == (1, 1, ["a v1"])
+    assert [event.payload for event in clone.set_aside_events()] == [b"v1"]
+
+
+async def test_an_emptied_record_is_named(machines, tmp_path, caplog):
+    await (await machines.deployed()).close()
+    (tmp_path / "a/event_log.owner").write_bytes(b"")
+    assert len(await (await machines.start("a")).retained()) == 1
+    assert "the record is unreadable" in caplog.text

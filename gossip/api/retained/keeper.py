@@ -433,6 +433,9 @@ class Keeper:
         self._cluster.node.set_retained(pool, digest, highest, self._machine.clock())
 
     async def _answer(self, query: QueryReceived) -> bytes | None:
+        cluster = self._cluster
+        if cluster.node.membership.quarantine and cluster.member(query.source) is None:
+            return None  # if the two pools share a host, only the name tells them apart
         try:
             return self._respond(decode_comparison(query.payload)).encode()
         except WireError as error:

@@ -62,12 +62,13 @@ async def test_a_quick_move_to_another_datacenter_bridges_no_pools(tmp_path):
             ports = Ports(http=0, serf_lan=one.agent.cluster.local_address[1])
         async with running(data_dir=str(tmp_path), datacenter="dc2", ports=ports) as one:
             await join(one, other)
-            await stays.agent.cluster.fire("deploy", b"v1")
+            await stays.agent.cluster.fire("deploy", b"v1", retain=True)
             await asyncio.sleep(60)
             assert await one.agent.cluster.record(anonymous=True)
             await asyncio.sleep(DURATION)
             assert stays.agent.cluster.count(MemberStatus.ALIVE) == 1
             assert not list(other.agent.cluster.feed.events())
+            assert not await other.agent.cluster.retained()
             assert other.agent.cluster.count(MemberStatus.ALIVE) == 2
             assert one.agent.cluster.node.membership.quarantine is None
 

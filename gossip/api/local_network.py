@@ -10,7 +10,6 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING
 
-from gossip.errors import GossipError
 from gossip.serf.leave import Lifecycle
 from gossip.system.discovery.blocking import in_own_thread
 from gossip.system.log_values import Value
@@ -77,7 +76,7 @@ class LocalNetwork:
     async def _follow(self) -> None:
         while True:
             self._changed.clear()
-            with suppress(OSError, GossipError, ImportError):  # the lookups report it
+            with suppress(Exception):  # the lookups report it
                 await self._update()
             with suppress(TimeoutError):
                 async with asyncio.timeout(CHECK_INTERVAL if self._pools else None):

@@ -97,6 +97,10 @@ class Resolver:
             reason = str(error)
         except OSError as error:
             reason = error.strerror or str(error) or "timed out"
+        except Exception as error:  # noqa: BLE001 - it would end the join of all other seeds
+            reason = f"unexpected {type(error).__name__}"
+            if shown_seed(seed) == seed:  # or the text might quote a secret
+                reason += f": {error}"
         finally:
             del self._running[seed]
         return Lookup([], f"Failed to resolve {shown_seed(seed)}: {reason}")

@@ -156,6 +156,9 @@ def _ipv6(text: str, seed: str) -> str:
 def _host(host: str, seed: str) -> str:
     if not host:
         raise _bad_seed(seed, "the host is empty")
+    if host.startswith(("dns+", "dnssrvnoa+")):  # as in Thanos and Loki
+        name = host.partition("+")[2]
+        raise _bad_seed(seed, f"write {name} for its addresses, or dnssrv+{name} for SRV records")
     labels = host.removesuffix(".").split(".")
     if len(host) > 253 or not all(_is_label(label) for label in labels):
         raise _bad_seed(seed, f"{host!r} is not a host name")

@@ -14,11 +14,10 @@ import time
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from gossip.errors import ConfigError
 from gossip.system.discovery.blocking import POLL_INTERVAL
 from gossip.system.discovery.forms import program_of
+from gossip.system.discovery.lists import listed_hosts
 from gossip.system.inherited import forget, start_known
-from gossip.wire.address import parse_seed
 
 if TYPE_CHECKING:
     import threading
@@ -61,15 +60,14 @@ def printed_hosts(command: str, environment: Mapping[str, str], stop: threading.
                     os.killpg(process.pid, signal.SIGKILL)
     finally:
         forget(process.pid)
-    words = dict.fromkeys(re.findall(r"[^\s,;\"']+", output))
     if process.returncode < 0:
         problem = f"was killed by signal {-process.returncode}"
     elif process.returncode:
         problem = f"exited with code {process.returncode}"
-    elif hosts := list(filter(_is_host, words)):
+    elif hosts := listed_hosts(output):
         return hosts
-    elif words:
-        problem = "printed no IP address, and no host name with a dot or a port"
+    elif output.strip():
+        problem = "printed no IP address, and no host name with a dot or a port, outside comments"
     else:
         problem = "printed nothing"
     if cause := _without_secrets(errors, command, environment):
@@ -77,7 +75,7 @@ def printed_hosts(command: str, environment: Mapping[str, str], stop: threading.
     raise OSError(f"the command {problem}")
 
 
-def _read(process: subprocess.Popen[bytes], stop: threading.Event) -> tuple[str, str]:
+def _read(process: subprocess.Popen[bytes], stop: threading.Event) -> tuple[bytes, str]:
     """Return both outputs once the shell has exited. A background process may keep them open."""
     assert process.stdout is not None  # noqa: S101 - both are pipes
     assert process.stderr is not None  # noqa: S101
@@ -91,7 +89,7 @@ def _read(process: subprocess.Popen[bytes], stop: threading.Event) -> tuple[str,
             has_exited = process.poll() is not None  # first, so that its last words are read
             ready = pipes.select(0 if has_exited else POLL_INTERVAL)
             if has_exited and not ready:
-                return output.decode("utf-8-sig", "replace"), errors.decode(errors="replace")
+                return bytes(output), errors.decode(errors="replace")
             for pipe, _ in ready:
                 if data := os.read(pipe.fd, 65536):
                     pipe.data.extend(data)
@@ -100,15 +98,6 @@ def _read(process: subprocess.Popen[bytes], stop: threading.Event) -> tuple[str,
             if len(output) + len(errors) > MAX_OUTPUT:
                 raise OSError(f"the command printed more than {MAX_OUTPUT} bytes")
     raise OSError(f"the command did not end within {TIMEOUT:g}s")
-
-
-def _is_host(word: str) -> bool:
-    """Whether to dial a word. Headings and ``None`` would be valid host names, but have no dot."""
-    try:
-        name, _, _ = parse_seed(word, default_port=1)
-    except ConfigError:
-        return False
-    return name is None and ("." in word.rstrip(".") or ":" in word)
 
 
 def _without_secrets(text: str, command: str, environment: Mapping[str, str]) -> str:

@@ -5,9 +5,12 @@ Priorities and weights are ignored, since a member joins all addresses of a seed
 
 from __future__ import annotations
 
+from io import StringIO
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import dns.exception
+import dns.inet
 import dns.name
 import dns.resolver
 from dns.rdataclass import IN
@@ -20,6 +23,7 @@ if TYPE_CHECKING:
 
 __all__ = ["included_ips", "srv_hosts"]
 
+RESOLV_CONF = Path("/etc/resolv.conf")
 TIMEOUT = 10.0
 """Seconds for all name servers and search domains together."""
 
@@ -31,8 +35,7 @@ def srv_hosts(name: str) -> list[str]:
         OSError: the name has no usable record, or no server answers.
     """
     try:
-        # A new resolver reads resolv.conf again, which may be written after a machine's start.
-        answer = dns.resolver.Resolver().resolve(name, SRV, search=True, lifetime=TIMEOUT)
+        answer = _resolver().resolve(name, SRV, search=True, lifetime=TIMEOUT)
     except dns.resolver.NXDOMAIN:
         raise OSError("the name does not exist") from None
     except dns.resolver.NoAnswer:
@@ -49,6 +52,26 @@ def srv_hosts(name: str) -> list[str]:
     if not hosts:
         raise OSError("no SRV record has a host and a port")
     return hosts
+
+
+def _resolver() -> dns.resolver.Resolver:
+    """Read resolv.conf anew, because it may be written after a machine's start.
+
+    Like the C library, skip a name server that is no IP address. dnspython would reject the file.
+    """
+    try:
+        text = RESOLV_CONF.read_text("utf-8", "replace")
+    except OSError as error:
+        raise OSError(f"cannot read {RESOLV_CONF}: {error.strerror}") from None
+    lines = []
+    for line in text.splitlines():
+        match line.split():
+            case ["nameserver", server, *_] if not dns.inet.is_address(server):
+                continue
+        lines.append(line)
+    resolver = dns.resolver.Resolver(configure=False)
+    resolver.read_resolv_conf(StringIO("\n".join(lines)))
+    return resolver
 
 
 def included_ips(message: Message, host: dns.name.Name) -> list[str]:

@@ -41,10 +41,41 @@ async def look_up(seed, ports=(7,)):
         r'[ "127.0.0.2", null, "[::1]:9" ]',
         r"IP\n<none>\n\377\000\n127.0.0.2;[::1]:9 Done.",
         "127.0.0.2 exec=/127.0.0.3 dnssrv+a.test discover=a [::1]:9",
+        r"# 127.0.0.3 now in staging\n127.0.0.2# was 127.0.0.4\r[::1]:9 #127.0.0.5",
+        r"// 127.0.0.3\n ; 127.0.0.4\n/* old:\n127.0.0.5\n*/ http://a/* 127.0.0.2 /**/\n;[::1]:9",
+        r"127.0.0.2 (was 127.0.0.3)\n\357\273\277[::1]:9",
+        "[127.0.0.2 [::1]:9]",
+        "{127.0.0.2,[[::1]:9]}",
+        "127.0.0.2/24 127.0.1.0/24 127.0.0.3/99 [::1]:9",
     ],
 )
 async def test_only_the_addresses_in_the_output_count(printed):
     assert await look_up(f"exec=printf '{printed}'") == ([("127.0.0.2", 7), ("::1", 9)], "")
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be"])
+async def test_a_list_may_be_saved_on_windows(tmp_path, encoding):
+    text = "\ufeff# Zürich: 127.0.0.3\r\n[::1 127.0.0.2/32]\r\n"
+    (tmp_path / "peers").write_bytes(text.encode(encoding))
+
+    assert await look_up(f"exec=cat {tmp_path}/peers") == ([("::1", 7), ("127.0.0.2", 7)], "")
+
+
+async def test_an_unforeseen_error_of_a_source_does_not_stop_the_others(monkeypatch):
+    def fail(line, *_):
+        raise ValueError(line)
+
+    monkeypatch.setattr(command, "printed_hosts", fail)
+    seed = "exec=list s3cret"
+
+    assert await look_up(seed) == ([], "Failed to resolve exec=list ...: unexpected ValueError")
+    async with Cluster(config("a")) as a, Cluster(config("b")) as b:
+        assert await b.retry_join([seed, address(a)]) == 1
+
+
+@pytest.mark.parametrize("seed", ["dns+pool.test:8301", "dnssrvnoa+pool.test"])
+async def test_a_prefix_of_other_programs_gets_a_hint(seed):
+    assert "write pool.test for its addresses, or dnssrv+pool.test" in (await look_up(seed)).error
 
 
 @pytest.mark.parametrize(
@@ -196,14 +227,16 @@ class NameServer(asyncio.DatagramProtocol):
 
 
 @pytest.fixture
-async def server(monkeypatch):
+async def server(monkeypatch, tmp_path):
     loop = asyncio.get_running_loop()
     transport, server = await loop.create_datagram_endpoint(NameServer, ("127.0.0.1", 0))
+    read = dns.resolver.Resolver.read_resolv_conf
+    (tmp_path / "resolv.conf").write_text("nameserver 127.0.0.1\nsearch test\n")
+    monkeypatch.setattr(srv, "RESOLV_CONF", tmp_path / "resolv.conf")
 
-    def configure(resolver, _file):
+    def configure(resolver, file):
         resolver.port = transport.get_extra_info("sockname")[1]
-        resolver.nameservers = ["127.0.0.1"]
-        resolver.search = [dns.name.from_text("test.")]
+        read(resolver, file)
 
     async def getaddrinfo(host, port, **_):
         if host == "slow.test.":
@@ -225,6 +258,16 @@ async def test_members_are_joined_at_the_ports_of_their_records(server):
         server.records = [f"{n} 0 {one.local_address[1]} a.test." for n, one in enumerate((a, b))]
 
         assert await c.retry_join(["dnssrv+_gossip._tcp.pool"]) == 2
+
+
+@pytest.mark.parametrize(
+    "line", [b"nameserver ns2.test", b"nameserver 127.0.0.1:53", b"# Z\xfcrich"]
+)
+async def test_an_odd_line_in_resolv_conf_is_skipped(server, line):
+    srv.RESOLV_CONF.write_bytes(line + b"\nnameserver 127.0.0.1 # ours\n")
+    server.records = ["0 0 1 a.test."]
+
+    assert await look_up(f"dnssrv+{SERVICE}") == ([("127.0.0.1", 1)], "")
 
 
 async def test_bad_targets_do_not_hide_good_ones(server, monkeypatch):

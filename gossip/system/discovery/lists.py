@@ -1,0 +1,57 @@
+"""Finds the hosts in a list that a person or a program has written."""
+
+from __future__ import annotations
+
+import re
+from codecs import BOM_UTF16_BE, BOM_UTF16_LE
+from ipaddress import ip_interface
+
+from gossip.errors import ConfigError
+from gossip.wire.address import parse_seed
+
+__all__ = ["listed_hosts"]
+
+_COMMENT = re.compile(
+    r"""
+      \# .*
+    | (?<![:/]) // .*                            # but not in a URL
+    | ^ [ \t]* ;+ [ \t] .*                       # any other semicolon separates addresses
+    | (?<![^\s,\[]) /\* (?s:.*?) (?: \*/ | \Z )  # but not in a path
+    """,
+    re.VERBOSE | re.MULTILINE,
+)
+_WORD = re.compile(r"[^\s,;\"'\u2018\u2019\u201c\u201d]+")
+
+
+def listed_hosts(data: bytes) -> list[str]:
+    """Return each host outside comments once, with its port if it has one."""
+    encoding = "utf-16" if data.startswith((BOM_UTF16_LE, BOM_UTF16_BE)) else "utf-8"
+    # After `cat a b`, a byte order mark begins each file.
+    text = re.sub("[\r\ufeff]", "\n", data.decode(encoding, "replace"))
+    words = _WORD.findall(_COMMENT.sub(" ", text))
+    return list(filter(_is_host, dict.fromkeys(map(_bare, words))))
+
+
+def _bare(word: str) -> str:
+    """Remove a list's brackets and a prefix length. Parentheses stay: they enclose remarks."""
+    word = word.strip("[]{}")
+    if "]:" in word:  # IPv6 with a port
+        return f"[{word}"
+    if "/" not in word:
+        return word
+    try:
+        interface = ip_interface(word)
+    except ValueError:
+        return word
+    network = interface.network
+    is_network = interface.ip == network.network_address and network.num_addresses > 2
+    return word if is_network else word.partition("/")[0]
+
+
+def _is_host(word: str) -> bool:
+    """Whether to dial a word. Headings and ``None`` would be valid host names, but have no dot."""
+    try:
+        name, _, _ = parse_seed(word, default_port=1)
+    except ConfigError:
+        return False
+    return name is None and ("." in word.rstrip(".") or ":" in word)

@@ -18,6 +18,7 @@ import re
 import ssl
 import sys
 from typing import Any
+from urllib.parse import urlsplit
 
 __all__ = ["COMMAND", "PARTIAL"]
 
@@ -58,6 +59,8 @@ def _run(job: dict[str, str]) -> dict[str, Any]:
         return {"error": ""}
     if ca_file := ssl.get_default_verify_paths().cafile:  # requests has its own list otherwise
         os.environ.setdefault("REQUESTS_CA_BUNDLE", ca_file)
+    if not re.search(r"[?&;]redirect=", job["url"], re.IGNORECASE):  # Apprise's own option
+        _limit_redirects()
     logging.getLogger(apprise.LOGGER_NAME).setLevel(logging.DEBUG)
     result = apprise.Apprise(service).notify(
         job["body"],
@@ -71,8 +74,31 @@ def _run(job: dict[str, str]) -> dict[str, Any]:
     return _failure([entry.message for entry in result.logs() if "Payload" not in entry.message])
 
 
+def _limit_redirects() -> None:
+    """Follow a redirect only if it takes the whole message to a service that has moved.
+
+    Others turn a POST into a GET without a body, or lead to a login page, whose 200 would count as
+    a delivery. Apprise can only turn off all of them, which would silence receivers that work.
+    """
+    import requests  # noqa: PLC0415 - only in the child; Apprise sends with it
+
+    target_of = requests.Session.get_redirect_target
+
+    def moved_to(session: requests.Session, response: requests.Response) -> str | None:
+        target: str | None = target_of(session, response)
+        if target is None or response.status_code == 308:  # permanent, and keeps the body
+            return target
+        old, new = urlsplit(response.url), urlsplit(target)
+        is_same = (old.path.rstrip("/"), old.query) == (new.path.rstrip("/"), new.query)
+        keeps_message = response.status_code == 307 or response.request.method == "GET"
+        return target if is_same and keeps_message else None
+
+    requests.Session.get_redirect_target = moved_to  # type: ignore[method-assign,assignment]
+
+
 def _failure(lines: list[str]) -> dict[str, Any]:
-    if any(line.startswith("Sent ") for line in lines):
+    # Apprise names a refused recipient only if the mail server took the mail for another.
+    if any(line.startswith(("Sent ", "SMTP recipient ")) for line in lines):
         return {"error": PARTIAL}
     log = "\n".join(lines)
     if status := re.search(r"error=(\d{3})", log):

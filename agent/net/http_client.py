@@ -12,7 +12,7 @@ import re
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
-from urllib.parse import quote, unquote, urlsplit
+from urllib.parse import quote, unquote_to_bytes, urlsplit
 
 from agent.net.dial import ClientTls
 from gossip.errors import GossipError
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
     from agent.net.dial import Dialer
 
-__all__ = ["AnswerError", "Request", "Response", "request_target", "send"]
+__all__ = ["AnswerError", "Request", "Response", "basic_login", "request_target", "send"]
 
 MAX_HEAD = 1024 * 1024
 """Maximum size of the status line and headers, in bytes."""
@@ -121,6 +121,15 @@ async def send(
         writer.transport.abort()  # no unsent data matters now
 
 
+def basic_login(url: str) -> str:
+    """Return a URL's user and password in base64, or "". RFC 7617 always requires the colon."""
+    authority = re.split("[/?#]", url.partition("://")[2])[0]  # `urlsplit` may reject Apprise's
+    login = unquote_to_bytes(authority.rpartition("@")[0])
+    if login and b":" not in login:
+        login += b":"
+    return base64.b64encode(login).decode()
+
+
 def request_target(url: str) -> str:
     """Return the path and query, with only those characters escaped that a request cannot carry."""
     parts = urlsplit(url)
@@ -131,11 +140,10 @@ def request_target(url: str) -> str:
 def _head(request: Request) -> bytes:
     url = urlsplit(request.url)
     target = request_target(request.url)
-    user, at, host = url.netloc.rpartition("@")
+    host = url.netloc.rpartition("@")[2]
     lines = [(name, value) for name, value in request.headers if name.lower() != "host"]
     given = {name.lower(): value for name, value in request.headers}
-    if at and "authorization" not in given:
-        credentials = base64.b64encode(unquote(user).encode()).decode()
+    if (credentials := basic_login(request.url)) and "authorization" not in given:
         lines.append(("Authorization", f"Basic {credentials}"))
     if request.body or request.method in {"POST", "PUT", "PATCH"}:
         lines.append(("Content-Length", str(len(request.body))))

@@ -52,7 +52,8 @@ class AlertOutbox(Outbox):
             return
         await self._keep_witnesses_texts(lasting)
         alerts = partial(self._alerts, list(newest.values()))
-        await self._post(partial(self._client.post, self.receiver, alerts), sent)
+        send = partial(self._client.post, self.receiver, alerts, resolves=bool(ended))
+        await self._post(send, sent)
 
     async def _keep_witnesses_texts(self, lasting: list[Incident]) -> None:
         """Alertmanager shows the texts of the last post, so a newcomer repeats those it finds there."""
@@ -63,10 +64,11 @@ class AlertOutbox(Outbox):
         self._texts.update(zip(unknown, found, strict=True))
 
     def _alerts(self, incidents: list[Incident], lead: float) -> list[dict[str, Any]]:
-        expires_at = self._tracker.now() + ALERT_LIFE
+        now = self._tracker.now()
         alerts = []
         members = {}
         for incident in incidents:
+            expires_at = now + ALERT_LIFE if incident.end is None else now
             body = alert(incident, self._sender.config, self.receiver, expires_at, lead)
             body["annotations"] |= self._texts.get(incident.id, {})
             # Other labels would make another alert, so the first stays when `members` changes.

@@ -1,7 +1,8 @@
 """A client of Alertmanager that dates alerts by Alertmanager's clock.
 
 Alertmanager accepts an alert whose end has passed, and then neither lists nor sends it. That would
-be every alert of an agent whose clock is some minutes behind.
+be every alert of an agent whose clock is some minutes behind. And it ignores an end that is even
+slightly in its future, so that a resolved alert would fire until its earlier expiry.
 """
 
 from __future__ import annotations
@@ -33,21 +34,36 @@ class AlertClient:
 
     def __init__(self) -> None:
         self._lead = 0.0
+        self._noted_lead = 0.0  # at its last large change, so that each is logged once
 
     async def post(
-        self, receiver: Receiver, alerts: Callable[[float], object], connected: Connected = None
+        self,
+        receiver: Receiver,
+        alerts: Callable[[float], object],
+        connected: Connected = None,
+        *,
+        resolves: bool = False,
     ) -> None:
-        """Post ``alerts(lead)``, and once more if the response shows that the lead was wrong."""
-        lead = (await post(receiver, alerts(self._lead), connected)).clock_lead
-        if lead is None or abs(lead - self._lead) <= MAX_SKEW:
+        """Post ``alerts(lead)``, and once more if the response shows that the lead was wrong.
+
+        If the post `resolves` an alert, the lead must not be too high at all. A measured one never
+        is, because a response's date is rounded down, and has passed when it is read.
+        """
+        used = self._lead
+        lead = (await post(receiver, alerts(used), connected)).clock_lead
+        if lead is None:
             return
         self._lead = lead
-        if abs(lead) > MAX_SKEW:
+        is_new = abs(lead - self._noted_lead) > MAX_SKEW
+        if is_new:
+            self._noted_lead = lead
+        if is_new and abs(lead) > MAX_SKEW:
             log.warning(
                 "this machine's clock is %.0f s %s Alertmanager's; alerts get its time receiver=%s",
                 *(abs(lead), "behind" if lead > 0 else "ahead of", Value(receiver.host)),
             )
-        await post(receiver, alerts(lead))
+        if is_new or (resolves and lead < used):
+            await post(receiver, alerts(lead))
 
 
 async def annotations_at(receiver: Receiver, incident_id: str) -> dict[str, str]:

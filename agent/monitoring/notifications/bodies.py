@@ -130,7 +130,7 @@ def alert(
         "ending": incident.ending or "",
         "members": some_names(list(incident.members), MAX_ANNOTATED) if incident.members else "",
     }
-    end = expires_at if incident.end is None else incident.end
+    end = expires_at if incident.end is None else min(incident.end, expires_at)
     return {
         "labels": labels | dict(receiver.labels),
         "annotations": {name: plain_text(text) for name, text in texts.items() if text},

@@ -12,19 +12,18 @@ import logging
 import re
 import socket
 import ssl
-from base64 import b64encode
 from contextlib import suppress
 from email.utils import parsedate_to_datetime
 from functools import cache
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
-from urllib.parse import unquote_to_bytes, urlencode, urlsplit
+from urllib.parse import urlencode, urlsplit
 
 import aiohttp
 from yarl import URL
 
 from agent.logs.lines import Value
 from agent.monitoring.notifications.errors import PostError
-from agent.net.http_client import request_target
+from agent.net.http_client import basic_login, request_target
 from agent.net.posting import TcpPool, new_session
 from agent.net.proxies import proxy_for
 from agent.net.unreachable import why_unreachable
@@ -188,8 +187,8 @@ def _url(request: _Request) -> URL:
 
 def _headers(receiver: Receiver) -> dict[str, str]:
     headers = {"Content-Type": "application/json", "User-Agent": f"gossip-agent/{VERSION}"}
-    if user := urlsplit(receiver.url).netloc.rpartition("@")[0]:
-        headers["Authorization"] = f"Basic {b64encode(unquote_to_bytes(user)).decode()}"
+    if login := basic_login(receiver.url):
+        headers["Authorization"] = f"Basic {login}"
     for name, _ in receiver.headers:
         headers.pop(name.title(), None)
     return headers | dict(receiver.headers)

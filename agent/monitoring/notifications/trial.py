@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import re
-from base64 import b64encode
 from typing import TYPE_CHECKING
-from urllib.parse import quote, unquote, unquote_to_bytes
+from urllib.parse import quote, unquote
 
 from agent.model.receivers import ALERTS_PATH, Format
 from agent.monitoring.notifications import bodies, services
 from agent.monitoring.notifications.alertmanager import AlertClient
 from agent.monitoring.notifications.errors import PostError
 from agent.monitoring.notifications.posting import post
+from agent.net.http_client import basic_login
 from agent.pools.phrases import shorten
 from agent.secrets.in_urls import hide
 from gossip.system.machine import machine_of
@@ -56,7 +56,7 @@ async def _send_test(receiver: Receiver, config: AgentConfig) -> dict[str, str]:
 def _secrets(receiver: Receiver) -> set[str]:
     """Return each piece of the URL and the headers. An error page may repeat them in any escaping."""
     rest = receiver.url.partition("://")[2].replace(ALERTS_PATH, "")
-    login = b64encode(unquote_to_bytes(rest.partition("/")[0].rpartition("@")[0])).decode()
+    login = basic_login(receiver.url)
     texts = [rest.replace(receiver.host, "/", 1), login, *(value for _, value in receiver.headers)]
     parts = {part for text in texts for part in re.split(r"[/?&=:@ ]", text)}
     parts |= {form(part) for part in parts for form in (quote, unquote)}

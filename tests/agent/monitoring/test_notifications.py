@@ -6,6 +6,8 @@ import random
 import time
 from contextlib import AsyncExitStack
 from dataclasses import replace
+from datetime import datetime
+from email.utils import formatdate
 
 import pytest
 
@@ -16,6 +18,7 @@ from agent.monitoring.incidents.incident import Ending, Incident, Kind
 from agent.monitoring.notifications import alert_outbox, election, outbox, stored
 from agent.monitoring.notifications.bodies import chat_text
 from gossip.serf.incoming_queries import NOTIFY_QUERY
+from gossip.system.machine import machine_of
 from tests.support.agents import eventually, running
 from tests.support.pages import ROOT
 from tests.support.receivers import SECRET, hook
@@ -308,6 +311,32 @@ async def test_an_open_alert_is_posted_again_before_it_expires(scene):
     (first,), (last,) = manager.bodies[0], manager.bodies[-1]
     assert first["labels"] == last["labels"]
     assert first["endsAt"] < last["endsAt"]
+
+
+@virtual_time
+@pytest.mark.parametrize("is_known", [True, False])
+async def test_a_resolved_alert_does_not_end_in_alertmanagers_future(scene, is_known):
+    has_ended = []
+
+    def answer(alerts):
+        now = machine_of().wall() - 12
+        if is_end := "ending" in alerts[0]["annotations"]:
+            has_ended.append(datetime.fromisoformat(alerts[0]["endsAt"]).timestamp() <= now)
+        if is_end or is_known:
+            manager.headers = f"Date: {formatdate(now, usegmt=True)}\r\n"
+        return 200
+
+    manager = await scene.hook()
+    manager.status = answer
+    await scene.start("a", manager, pool=WATCHFUL, form=Format.ALERTMANAGER)
+    await scene.start("b", pool=WATCHFUL)
+    await scene.stop("b")
+    await manager.has(1)
+
+    await scene.start("b", pool=WATCHFUL)
+    await asyncio.sleep(QUIET)
+
+    assert (has_ended[0], has_ended[-1]) == (is_known, True)
 
 
 @pytest.mark.parametrize(

@@ -7,6 +7,9 @@ import ssl
 from unittest.mock import AsyncMock, Mock
 
 import pytest
+from aiohttp import web
+from aiohttp.test_utils import RawTestServer
+from aiosmtpd.smtp import SMTP
 
 from agent.commands.support.keys import POOL_FLAGS, read_keys
 from agent.config.parse import parse
@@ -108,6 +111,63 @@ async def test_recipients_that_do_not_get_a_message_are_an_error():
         chat.status = lambda body: 200 if body["topic"] == "ops" else 403
         with pytest.raises(PostError, match="only some"):
             await services.send(Receiver(f"ntfy://{chat.host}/ops/gone", Format.APPRISE), OPEN)
+
+
+@pytest.mark.slow
+async def test_a_refused_copy_is_a_partial_delivery():
+    class Mailbox:
+        async def handle_RCPT(self, _server, _session, envelope, address, _options):  # noqa: N802 - aiosmtpd's name
+            if address.startswith("gone"):
+                return "550 no such user"
+            envelope.rcpt_tos.append(address)
+            return "250 OK"
+
+    serve = asyncio.get_running_loop().create_server
+    async with await serve(lambda: SMTP(Mailbox(), hostname="mx"), "127.0.0.1", 0) as server:
+        url = f"mailto://127.0.0.1:{server.sockets[0].getsockname()[1]}?from=a@example.com"
+        for to, is_partial in (("ops", True), ("gone-too", False)):
+            receiver = Receiver(f"{url}&to={to}@example.com&cc=gone@example.com", Format.APPRISE)
+            with pytest.raises(PostError) as caught:
+                await services.send(receiver, OPEN)
+            assert caught.value.is_partial == is_partial
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("status", "target", "option", "error"),
+    [
+        (301, "/", "", "HTTP 301"),
+        (302, "/login", "", "HTTP 302"),
+        (307, "/?next=ntfy", "", "HTTP 307"),
+        (307, "/", "", ""),
+        (308, "/new", "", ""),
+        (307, "/new", "&redirect=yes", ""),
+    ],
+)
+async def test_apprise_follows_only_a_service_that_has_moved(status, target, option, error):
+    received = []
+
+    async def page(request):
+        received.append(bool(await request.read()))
+        return web.json_response({})
+
+    async with hook() as chat, RawTestServer(page) as other:
+        chat.status = lambda _: status
+        chat.headers = f"Location: {other.make_url(target)}\r\n"
+        flag = f"-notify=ntfy://{chat.host}/topic?mode=private{option}"
+        (result,) = await send_tests(parse(["-dev", flag]))
+
+    assert (result["Error"], received) == (error, [] if error else [True])
+
+
+async def test_a_user_without_a_password_gets_a_colon_and_stays_secret():
+    async with hook() as chat:
+        chat.status = lambda _: 401
+        chat.answer = "unknown: czNjcmV0czo"
+        (result,) = await send_tests(parse(["-dev", f"-notify=http://s3crets@{chat.host}"]))
+
+    assert "Basic czNjcmV0czo=" in chat.heads[0]
+    assert result["Body"] == "unknown: ***"
 
 
 async def test_a_silent_first_address_does_not_hide_the_second(monkeypatch):

@@ -135,12 +135,12 @@ WITHOUT_EFFECT: Mapping[str, tuple[str, ...]] = {
         "partition",
         "reporting",
     ),
-    "it is fixed here": (
+    "changed files need `gossip reload` or SIGHUP": ("auto_reload_config",),
+    "it is not configurable here": (
         "advertise_reconnect_timeout",
         "auto_encrypt.allow_tls",
         "auto_encrypt.dns_san",
         "auto_encrypt.ip_san",
-        "auto_reload_config",
         "cache",
         "default_query_time",
         "disable_anonymous_signature",

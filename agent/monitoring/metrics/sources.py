@@ -65,6 +65,7 @@ def read_series(agent: Agent, measured: Measurements) -> list[Series]:
     """Return the current series of both formats. Consul's names begin with ``consul.``."""
     pools = {pool: pool.cluster.telemetry() for pool in (agent.lan, agent.wan) if pool}
     series = [*_consul_series(list(pools.values())), *_agent_series(agent, measured)]
+    series += _expiry_series(agent)
     for pool, telemetry in pools.items():
         series += _own_series(pool, telemetry)
     for stat in ("events_missed", "event_log_errors"):  # only the LAN pool carries user events
@@ -142,6 +143,17 @@ def _agent_series(agent: Agent, measured: Measurements) -> Iterator[Series]:
         resident = _resident_bytes()
         yield gauge("consul.runtime.alloc_bytes", resident)
         yield gauge("consul.runtime.sys_bytes", resident)
+
+
+def _expiry_series(agent: Agent) -> Iterator[Series]:
+    """Yield when the loaded certificates expire. A renewed file counts only after a reload."""
+    https = agent.https.current if agent.https else None
+    name = "gossip.certificate_expiry_time_seconds"
+    for port, loaded in (("https", https), ("server", agent.tls)):
+        if loaded is not None:
+            for path, end in loaded.ends.items():
+                file = "cert" if path == loaded.settings.cert_file else "ca"
+                yield gauge(name, end.timestamp(), file=file, port=port)
 
 
 def process_series(agent: Agent) -> Iterator[Series]:

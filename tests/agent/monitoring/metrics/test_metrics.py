@@ -15,6 +15,7 @@ from tests.support.agents import HASTY, eventually, running
 from tests.support.forwarding import KEY, encrypted, server
 from tests.support.metrics import ALERTS, DASHBOARD, JSON, ODD_NAMES, hear_of, scrape
 from tests.support.pages import page
+from tests.support.tls import Certificates
 
 
 @pytest.fixture(autouse=True)
@@ -196,6 +197,8 @@ async def test_every_metric_and_label_value_in_the_shipped_files_exists(one, pat
             assert all(f'{label}="{value}"' in found for value in values.split("|"))
 
 
-async def test_our_own_metrics_are_documented(one):
+async def test_our_own_metrics_are_documented(tmp_path):
+    async with running(tls=Certificates(tmp_path).server()) as one:
+        served = await scrape(one)
     own = re.compile(r"\bgossip_\w+")
-    assert set(own.findall(str(await scrape(one)))) == set(own.findall(page("metrics")))
+    assert set(own.findall(str(served))) == set(own.findall(page("metrics")))

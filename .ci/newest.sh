@@ -4,7 +4,7 @@
 #   .ci/newest.sh [PYTEST-ARGUMENTS]
 #
 # Without micromamba it says so, and takes the system's python3. The sample is what depends on the
-# interpreter: a seed's history, stored records, reference counts, forks and worker processes.
+# interpreter: a seed's history, stored records, reference counts, TLS, forks and worker processes.
 # It also covers the private names of Python, pytest and time-machine in docs/architecture.md.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -26,6 +26,7 @@ sample=(
   tests/simulations/fixture/test_clocks.py::test_each_test_draws_its_own_numbers_and_a_failure_names_the_setting
   tests/simulations/test_command_line.py::test_a_flag_takes_one_dash_too
   tests/simulations/test_replay_releases.py
+  tests/agent/http/test_company_certificates.py
   tests/project/test_installed.py
 )
 
@@ -47,7 +48,7 @@ with open("pyproject.toml", "rb") as file:
     print(*tomllib.load(file)["project"]["dependencies"], sep="\n")' | grep -v '^google-re2')
 install=("$python" -m pip install --quiet --disable-pip-version-check --no-compile --prefer-binary)
 export PIP_ROOT_USER_ACTION=ignore
-"${install[@]}" "${dependencies[@]}" uvloop anyio hypothesis pytest pytest-asyncio pytest-timeout
+"${install[@]}" "${dependencies[@]}" uvloop anyio apprise hypothesis pytest pytest-asyncio pytest-timeout
 "${install[@]}" --no-deps -e .
 
 (($#)) || set -- "${sample[@]}"

@@ -30,8 +30,10 @@ def usable_receiver(body: Body) -> Receiver:
     if receiver.ca_file:
         import ssl  # noqa: PLC0415 - few receivers need it
 
+        from agent.net.tls import client_context  # noqa: PLC0415 - the same
+
         try:
-            ssl.create_default_context(cafile=receiver.ca_file)
+            client_context(receiver.ca_file)
         except ssl.SSLError:
             raise ConfigError(f"ca_file {receiver.ca_file} has no certificate in PEM") from None
         except OSError as error:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
@@ -71,6 +72,9 @@ def https_address_obstacle(config: UncheckedConfig) -> str:
 def https_warnings(config: UncheckedConfig) -> Iterator[str]:
     """Warn about HTTPS settings that protect less than they seem to."""
     https = config.https
+    is_known = re.fullmatch(r"|tls_auto|(tlsv?)?1[._]?[012]", https.min_version.lower())
+    if not (is_known or https.needs_tls_13):
+        yield "tls.https.tls_min_version is unknown, so TLS 1.2 is accepted: use TLSv1_2 or TLSv1_3"
     if config.ports.https < 0:
         # Values that the server port has too may be meant for that port alone.
         own_certificate = https.cert_file not in {"", config.tls.cert_file}

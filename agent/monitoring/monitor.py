@@ -57,8 +57,8 @@ class Monitor:
     def https_problems(self) -> list[str]:
         """Return why clients cannot use HTTPS now."""
         certificate = self.agent.https.current if self.agent.https else None
-        if certificate is not None and certificate.has_expired:
-            return [*self.https_warnings, "the certificate for HTTPS has expired"]
+        if certificate is not None and certificate.flaw:
+            return [*self.https_warnings, f"the certificate for HTTPS {certificate.flaw}"]
         return self.https_warnings
 
     @property

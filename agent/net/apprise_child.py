@@ -87,6 +87,18 @@ def _failure(lines: list[str]) -> dict[str, Any]:
     }
 
 
+def _verify_like_the_agent() -> None:
+    """Apply the flags of `agent.net.tls` to all connections, since Apprise accepts no context."""
+    original = ssl.SSLContext.wrap_socket
+
+    def wrap_socket(context: ssl.SSLContext, *args: Any, **options: Any) -> ssl.SSLSocket:
+        context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
+        return original(context, *args, **options)
+
+    ssl.SSLContext.wrap_socket = wrap_socket  # type: ignore[method-assign, assignment]
+
+
 if __name__ == "__main__":
+    _verify_like_the_agent()
     os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stderr.fileno())  # a warning may quote the URL
     json.dump(_run(json.load(sys.stdin)), sys.stdout)

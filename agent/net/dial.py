@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 import asyncio
-import ssl
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from aiohappyeyeballs import start_connection
 
+from agent.net.tls import client_context
 from agent.net.unreachable import why_unreachable
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:
+    import ssl
+
     from agent.net.names import Names
 
 __all__ = ["ClientTls", "DialError", "Dialer"]
@@ -82,8 +84,7 @@ class Dialer:
         """Return the TLS context. Loading the system's CAs is slow, so it runs in a thread."""
         key = tls.verify, tls.http2
         if key not in self._contexts:
-            make = ssl.create_default_context if tls.verify else _trusting
-            self._contexts[key] = await asyncio.to_thread(make)
+            self._contexts[key] = await asyncio.to_thread(client_context, verify=tls.verify)
             if tls.http2:
                 self._contexts[key].set_alpn_protocols(["h2"])
         return self._contexts[key]
@@ -105,10 +106,3 @@ async def _take_reachable(found: list[Any]) -> dict[str, Any]:
         others = [info for info in candidates if info[4][:2] != sock.getpeername()[:2]]
         found += others[: len(candidates) - 1]
     return {"sock": sock}
-
-
-def _trusting() -> ssl.SSLContext:
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname = False
-    context.verify_mode = ssl.CERT_NONE
-    return context

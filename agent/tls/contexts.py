@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from agent.net.tls import ca_expiry, make_context, order_problem, split_pem
 from agent.tls.verification import server_name
 from gossip.errors import ConfigError
 
@@ -197,7 +198,7 @@ def new_context(
     authorities: list[tuple[Path, str]],
 ) -> ssl.SSLContext:
     """Build a client or server context, with our certificate if there is one."""
-    context = ssl.SSLContext(protocol)
+    context = make_context(protocol)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.hostname_checks_common_name = False  # as in Go
     context.options |= ssl.OP_NO_RENEGOTIATION  # such handshakes would bypass our limits
@@ -219,6 +220,8 @@ def _load_pair(context: ssl.SSLContext, certificate: str, key: str) -> None:
         # Without a password OpenSSL would ask the terminal for one.
         context.load_cert_chain(certificate, key, password="")
     except (ssl.SSLError, OSError) as error:
+        if problem := order_problem(certificate):
+            raise ConfigError(problem) from None
         if getattr(error, "reason", "") == "KEY_VALUES_MISMATCH":
             raise ConfigError(f"{key} is not the key of {certificate}") from None
         raise ConfigError(f"{certificate} or {key} is damaged, or the key has a password") from None
@@ -226,6 +229,9 @@ def _load_pair(context: ssl.SSLContext, certificate: str, key: str) -> None:
 
 def _end(path: Path, text: str) -> dt.datetime:
     """When the first certificate of a file expires."""
+    # OpenSSL reads CAs, because cryptography objects to the serial number 0 of some public ones.
+    if (certificates := split_pem(text)) and (end := ca_expiry(certificates[0])):
+        return dt.datetime.fromtimestamp(end, dt.UTC)
     from cryptography import x509  # noqa: PLC0415 - large and slow to import
 
     try:

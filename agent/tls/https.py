@@ -9,14 +9,18 @@ from __future__ import annotations
 
 import asyncio
 import datetime as dt
+import logging
 import ssl
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from cryptography import x509
+from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from agent.config.tls_rules import https_obstacle
+from agent.net.tls import split_pem
 from agent.tls.contexts import (
     expiry_times,
     file_remarks,
@@ -43,22 +47,36 @@ class Certificate:
 
     Attributes:
         names: its DNS names, which may begin with ``*.``, and its IP addresses.
-        client_cas: the CAs that sign clients' certificates; None if clients need none.
+        client_cas: the CAs that sign clients' certificates, as PEM without white space; None if
+            clients need none.
         ends: expiry times, by file.
         key_is_public: whether the private key is world-readable.
+        begins: when it becomes valid.
+        is_for_servers: whether its extended key usage lets a server present it.
     """
 
     context: ssl.SSLContext
     settings: HttpsSettings
     names: frozenset[str]
-    client_cas: frozenset[x509.Certificate] | None
+    client_cas: frozenset[str] | None
     ends: dict[str, dt.datetime]
     key_is_public: bool
+    begins: dt.datetime
+    is_for_servers: bool
 
     @property
     def has_expired(self) -> bool:
         """Whether clients reject it for its age."""
         return self.ends[self.settings.cert_file] <= dt.datetime.now(dt.UTC)
+
+    @property
+    def flaw(self) -> str:
+        """Why clients reject it even if they trust its CA, or ""."""
+        if self.has_expired:
+            return "has expired"
+        if not self.is_for_servers:
+            return "is not for servers: its extended key usage lacks serverAuth"
+        return "is not valid yet" if dt.datetime.now(dt.UTC) < self.begins else ""
 
     def admits_clients_of(self, earlier: Certificate) -> bool:
         """Whether every client that passed the earlier verification would pass this one."""
@@ -68,7 +86,11 @@ class Certificate:
 
     def remarks(self, now: dt.datetime) -> Iterator[tuple[int, str]]:
         """Yield a log level and a message for each current or imminent problem."""
-        return file_remarks(self.ends, self.settings.key_file if self.key_is_public else "", now)
+        if self.flaw and not self.has_expired:  # the expiry follows, with its date
+            yield logging.ERROR, f"{self.settings.cert_file} {self.flaw}"
+        yield from file_remarks(
+            self.ends, self.settings.key_file if self.key_is_public else "", now
+        )
 
 
 class HttpsCertificates:
@@ -124,32 +146,47 @@ def _load(settings: HttpsSettings) -> Certificate:
     client_cas = None
     if settings.verify_incoming:
         context.verify_mode = ssl.CERT_REQUIRED
-        client_cas = frozenset(ca for file in authorities for ca in _parse(*file))
+        cas = (ca for _, text in authorities for ca in split_pem(text))
+        client_cas = frozenset("".join(ca.split()) for ca in cas)
+    text = read_pem(Path(settings.cert_file))
+    try:
+        leaf = x509.load_pem_x509_certificate(text.encode())
+        names = _names(leaf)
+    except (
+        ValueError,
+        x509.InvalidVersion,
+        x509.DuplicateExtension,
+        x509.UnsupportedGeneralNameType,
+    ):
+        raise ConfigError(f"{settings.cert_file} has a damaged certificate") from None
     return Certificate(
         context,
         settings,
-        _names(Path(settings.cert_file)),
+        names,
         client_cas,
         expiry_times(settings, authorities),
         is_public(settings.key_file),
+        leaf.not_valid_before_utc,
+        _is_for_servers(leaf),
     )
 
 
-def _parse(path: Path, text: str) -> list[x509.Certificate]:
+def _is_for_servers(leaf: x509.Certificate) -> bool:
     try:
-        return x509.load_pem_x509_certificates(text.encode())
-    except (ValueError, x509.InvalidVersion):
-        raise ConfigError(f"{path} has a damaged certificate") from None
-
-
-def _names(path: Path) -> frozenset[str]:
-    """Return the subject alternative names. Browsers and Go ignore the common name."""
-    leaf = _parse(path, read_pem(path))[0]
-    try:
-        names = leaf.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+        purposes = leaf.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
     except x509.ExtensionNotFound:
-        return frozenset()
-    except (ValueError, x509.DuplicateExtension, x509.UnsupportedGeneralNameType):
-        raise ConfigError(f"{path} has a damaged certificate") from None
-    found = [*names.get_values_for_type(x509.DNSName), *names.get_values_for_type(x509.IPAddress)]
+        return True
+    return ExtendedKeyUsageOID.SERVER_AUTH in purposes
+
+
+def _names(leaf: x509.Certificate) -> frozenset[str]:
+    """Return the subject alternative names or, as curl does if there are none, the common name."""
+    found: list[object] = []
+    with suppress(x509.ExtensionNotFound):
+        names = leaf.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+        found += names.get_values_for_type(x509.DNSName)
+        found += names.get_values_for_type(x509.IPAddress)
+    if not found:
+        common = leaf.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
+        found = [name.value for name in common]
     return frozenset(str(name).lower() for name in found)

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from agent.commands.support.client import ApiError
+from agent.net.tls import make_context, order_problem
 
 if TYPE_CHECKING:
     import socket
@@ -27,7 +28,7 @@ def tls_context(settings: TlsSettings) -> ssl.SSLContext:
     """
     if bool(settings.client_cert) != bool(settings.client_key):
         raise ApiError("a client certificate needs its key, and the other way round")
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context = make_context(verify=settings.verify)
     if settings.ca_file or settings.ca_path:
         for path in [settings.ca_file] if settings.ca_file else _files(settings.ca_path):
             with _using(path):
@@ -35,12 +36,12 @@ def tls_context(settings: TlsSettings) -> ssl.SSLContext:
     else:
         context.load_default_certs()
     if settings.client_cert:
-        with _using(f"{settings.client_cert} with {settings.client_key}"):
-            # The callback stops OpenSSL from prompting for a password.
-            context.load_cert_chain(settings.client_cert, settings.client_key, lambda: b"")
-    if not settings.verify:
-        context.check_hostname = False
-        context.verify_mode = ssl.CERT_NONE
+        try:
+            with _using(f"{settings.client_cert} with {settings.client_key}"):
+                # The callback stops OpenSSL from prompting for a password.
+                context.load_cert_chain(settings.client_cert, settings.client_key, lambda: b"")
+        except ApiError as error:
+            raise ApiError(order_problem(settings.client_cert) or str(error)) from None
     return context
 
 

@@ -11,7 +11,6 @@ import json
 import logging
 import re
 import socket
-import ssl
 from base64 import b64encode
 from contextlib import suppress
 from email.utils import parsedate_to_datetime
@@ -27,11 +26,13 @@ from agent.monitoring.notifications.errors import PostError
 from agent.net.http_client import request_target
 from agent.net.posting import TcpPool, new_session
 from agent.net.proxies import proxy_for
+from agent.net.tls import client_context
 from agent.net.unreachable import why_unreachable
 from agent.version import VERSION
 from gossip.system.machine import machine_of
 
 if TYPE_CHECKING:
+    import ssl
     from collections.abc import Awaitable, Callable
 
     from aiohttp.connector import Connection
@@ -199,7 +200,7 @@ async def _tls(receiver: Receiver, proxy: str | None) -> ssl.SSLContext | bool:
     """Return our own context, because `agent.process.loading` leaves aiohttp's without CAs."""
     if receiver.ca_file:  # read each time, so that a renewed file needs no reload
         try:
-            return await asyncio.to_thread(ssl.create_default_context, cafile=receiver.ca_file)
+            return await asyncio.to_thread(client_context, receiver.ca_file)
         except OSError:
             raise PostError(f"cannot read a certificate from {receiver.ca_file}") from None
     if "https" in {urlsplit(receiver.url).scheme, urlsplit(proxy or "").scheme}:
@@ -209,7 +210,7 @@ async def _tls(receiver: Receiver, proxy: str | None) -> ssl.SSLContext | bool:
 
 @cache
 def _system_context() -> ssl.SSLContext:
-    return ssl.create_default_context()
+    return client_context()
 
 
 async def _read(response: aiohttp.ClientResponse, *, wants_body: bool) -> Answer:

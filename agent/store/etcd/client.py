@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import ssl
 from binascii import b2a_base64
 from contextlib import AsyncExitStack, contextmanager
 from typing import TYPE_CHECKING, Any, TypeAlias
@@ -17,10 +16,12 @@ import aiohttp
 
 from agent.config.etcd import EtcdSettings, parse_members
 from agent.net.posting import TcpPool, new_session, post
+from agent.net.tls import client_context, order_problem
 from agent.net.unreachable import why_unreachable
 from gossip.errors import ConfigError, GossipError
 
 if TYPE_CHECKING:
+    import ssl
     from collections.abc import AsyncGenerator, Iterable, Iterator
 
 __all__ = [
@@ -326,10 +327,11 @@ def _translated(member: str) -> Iterator[None]:
 def _tls_context(settings: EtcdSettings) -> ssl.SSLContext:
     key = "store_ca_file"
     try:
-        context = ssl.create_default_context(cafile=settings.ca_file or None)
+        context = client_context(settings.ca_file)
         key = "store_cert_file or store_key_file"
         if settings.cert_file:
             context.load_cert_chain(settings.cert_file, settings.key_file or None, password="")
     except OSError as error:
-        raise ConfigError(f"{key} cannot be loaded: {error}") from None
+        problem = order_problem(settings.cert_file) or f"{key} cannot be loaded: {error}"
+        raise ConfigError(problem) from None
     return context

@@ -27,6 +27,8 @@ SPECIAL_PROGRAMS = {
         "etcd",
         "node",
         "tinyproxy",
+        "nginx",
+        "haproxy",
     ),
     *("prometheus", "prometheus-alertmanager", "promtool", "serf"),
     *("ip", "mount", "nft", "nsenter", "sudo", "unshare"),

@@ -27,6 +27,7 @@ __all__ = [
     "read_secret",
     "read_secret_file",
     "read_secret_lines",
+    "read_token",
     "secret_line",
 ]
 
@@ -90,27 +91,49 @@ def read_secret_lines(flag: str, path: str) -> list[Line]:
     Raises:
         UsageError: the file cannot be read, is too large, or has no such line.
     """
-    from gossip.system.texts import decode_text  # noqa: PLC0415 - few commands take a secret
-
     try:
-        with open(path, "rb") as file:  # noqa: PTH123 - avoids importing pathlib
-            data = file.read(_MAX_FILE + 1)
+        lines = _uncommented(_read_text(path), path)
     except OSError as error:
         raise UsageError([f"flag -{flag}: {path}: {error.strerror or error}"]) from None
+    if not lines:
+        raise UsageError([f"flag -{flag}: {path}: it is empty, or has only comments"])
+    return lines
+
+
+def read_token(path: str) -> str:
+    """A command's token, in a file like those of `read_secret_lines`. Empty if it has none yet.
+
+    Raises:
+        OSError: the file cannot be read, is too large, or has several secrets.
+    """
+    content = _read_text(path)
+    if len(content.split()) == 1:  # an ACL token may begin with #
+        return content.strip()
+    lines = _uncommented(content, path)
+    if len(lines) > 1:
+        raise OSError("it has several lines; a token has one secret")
+    return lines[0].text if lines else ""
+
+
+def _read_text(path: str) -> str:
+    from gossip.system.texts import decode_text  # noqa: PLC0415 - few commands take a secret
+
+    with open(path, "rb") as file:  # noqa: PTH123 - avoids importing pathlib
+        data = file.read(_MAX_FILE + 1)
     if len(data) > _MAX_FILE:
-        raise UsageError([f"flag -{flag}: {path}: it is larger than {_MAX_FILE} bytes"])
+        raise OSError(f"it is larger than {_MAX_FILE} bytes")
     try:
-        content = decode_text(data)
+        return decode_text(data)
     except ValueError:
-        content = data.decode("utf-8-sig", "replace")
-    lines = [
+        return data.decode("utf-8-sig", "replace")
+
+
+def _uncommented(content: str, path: str) -> list[Line]:
+    return [
         Line(text.partition(" #")[0].rstrip(), f"{path}, line {number}")
         for number, text in enumerate(map(str.strip, content.splitlines()), 1)
         if text and not text.startswith("#")
     ]
-    if not lines:
-        raise UsageError([f"flag -{flag}: {path}: it is empty, or has only comments"])
-    return lines
 
 
 def file_flag(flag: Flag) -> Flag:

@@ -23,7 +23,7 @@ from agent.flags import (
     wrap,
 )
 from agent.process.loading import load
-from agent.secrets.in_flags import STDIN, read_secret, secret_line
+from agent.secrets.in_flags import STDIN, read_secret, read_token
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -49,7 +49,7 @@ HTTP_FLAGS = (
         "http-addr",
         "Address of the agent: host:port, http://host:port, https://host:port or unix:///path. "
         "Also read from CONSUL_HTTP_ADDR (default 127.0.0.1:8500). CONSUL_HTTP_SSL=true means "
-        "https.",
+        "https. For a proxy, a URL may end in a path, and CONSUL_HTTP_AUTH may hold user:password.",
         value="address",
     ),
     Flag(
@@ -61,7 +61,7 @@ HTTP_FLAGS = (
     ),
     Flag(
         "token-file",
-        "File with the token to send. Also read from CONSUL_HTTP_TOKEN_FILE.",
+        "File with the token to send; # begins a comment. Also read from CONSUL_HTTP_TOKEN_FILE.",
         value="path",
     ),
     Flag(
@@ -226,7 +226,8 @@ class Context:
             server_name=self._setting("tls-server-name", "CONSUL_TLS_SERVER_NAME"),
             verify=_env_bool("CONSUL_HTTP_SSL_VERIFY", default=True),
         )
-        return Client(self._setting("http-addr", "CONSUL_HTTP_ADDR"), self._token(), tls)
+        auth = os.environ.get("CONSUL_HTTP_AUTH", "")
+        return Client(self._setting("http-addr", "CONSUL_HTTP_ADDR"), self._token(), tls, auth)
 
     def _setting(self, flag: str, variable: str) -> str:
         """Return the flag's value or else the environment variable's, stripped."""
@@ -243,10 +244,10 @@ class Context:
         if not (path := self._setting("token-file", "CONSUL_HTTP_TOKEN_FILE")):
             return ""
         try:
-            with open(path, "rb") as file:  # noqa: PTH123 - pathlib costs 3 ms
-                return secret_line(file.read(4096))
+            return read_token(path)
         except OSError as error:
-            raise CommandError(f"cannot read the token file {path}: {error.strerror}") from None
+            reason = error.strerror or error
+            raise CommandError(f"cannot read the token file {path}: {reason}") from None
 
     def print(self, text: str) -> None:
         """Write text and a newline to stdout."""

@@ -9,6 +9,7 @@ from __future__ import annotations
 import http.client
 import json
 import socket
+from base64 import b64encode
 from contextlib import contextmanager, suppress
 from urllib.parse import quote, urlencode, urlsplit
 
@@ -18,7 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Generator, Iterator, Mapping
     from typing import Any
 
-__all__ = ["DEFAULT_ADDRESS", "ApiError", "Client", "Response", "TlsSettings", "segment"]
+__all__ = ["DEFAULT_ADDRESS", "ApiError", "Client", "Response", "TlsSettings", "refusal", "segment"]
 
 DEFAULT_PORT = 8500
 _PORTS = {"http": 80, "https": 443}  # defaults for a URL without a port
@@ -112,7 +113,7 @@ class Response:
         try:
             return json.loads(self.body)
         except (ValueError, RecursionError):
-            raise ApiError(f"the answer of {self.address} is not JSON") from None
+            raise ApiError(f"the answer of {self.address} is not JSON", sent=True) from None
 
     def objects(self) -> list[dict[str, Any]]:
         """Parse the body as a JSON array of objects, or raise `ApiError`. Null counts as empty."""
@@ -129,22 +130,29 @@ class Client:
 
     Args:
         address: ``host:port``, ``http://host:port``, ``https://host:port`` or ``unix:///path``.
-            IPv6 needs brackets if a port follows, and a zone if it is link-local.
+            IPv6 needs brackets if a port follows, and a zone if it is link-local. A URL may end
+            in the path under which a proxy serves the agent.
         token: sent as ``X-Consul-Token`` unless empty.
         tls: for addresses with ``https://``.
+        auth: ``user:password`` or ``user``, for a proxy's Basic authentication.
 
     Raises:
         ApiError: from the constructor, when address, token or a file for TLS cannot be used.
     """
 
-    def __init__(self, address: str = "", token: str = "", tls: TlsSettings | None = None) -> None:
-        if not all("!" <= character <= "~" for character in token):
+    def __init__(
+        self, address: str = "", token: str = "", tls: TlsSettings | None = None, auth: str = ""
+    ) -> None:
+        if not (token.isascii() and token.isprintable()):
             raise ApiError("the token has characters that a header cannot carry")
-        self._headers = {"X-Consul-Token": token} if token else {}
+        self.headers = {"X-Consul-Token": token} if token else {}
+        if auth:
+            pair = (auth if ":" in auth else f"{auth}:").encode("utf-8", "surrogateescape")
+            self.headers["Authorization"] = f"Basic {b64encode(pair).decode()}"
         tls = tls or TlsSettings()
-        scheme, self._host, self._port, self._path = _parse_address(
-            address.strip() or DEFAULT_ADDRESS
-        )
+        scheme, self._host, self._port, path = _parse_address(address.strip() or DEFAULT_ADDRESS)
+        self._path = path if scheme == "unix" else ""
+        self._prefix = "" if scheme == "unix" else path
         self._tls: ssl.SSLContext | None = None
         self._server_name = tls.server_name or self._host.partition("%")[0]
         if scheme == "https" or (tls.always and not self._path):
@@ -153,9 +161,9 @@ class Client:
             scheme = "https"
             self._tls = tls_context(tls)
         host = f"[{self._host}]" if ":" in self._host else self._host
-        self.address = f"unix://{self._path}" if self._path else f"{scheme}://{host}:{self._port}"
+        self.address = f"unix://{path}" if self._path else f"{scheme}://{host}:{self._port}{path}"
         if "%" in self._host:  # the zone has no meaning on the agent's machine
-            self._headers["Host"] = f"[{self._host.partition('%')[0]}]:{self._port}"
+            self.headers["Host"] = f"[{self._host.partition('%')[0]}]:{self._port}"
 
     def get(
         self,
@@ -206,7 +214,7 @@ class Client:
         if missing_ok and answer.status == 404 and "X-Consul-Index" in answer.headers:
             return Response(self.address, answer.headers, b"null")
         if answer.status != 200 and not (answer.status == accept and data.startswith(b"{")):
-            raise _refusal(answer.status, data)
+            raise refusal(answer.status, data)
         if answer.headers.get_content_type() == "text/html":  # this 200 does not mean success
             raise ApiError(f"{self.address} answers with a web page and is not an agent", sent=True)
         return Response(self.address, answer.headers, data)
@@ -232,7 +240,7 @@ class Client:
             with self._connection_errors(timeout or DEFAULT_TIMEOUT):
                 answer = self._ask(connection, method, _target(path, query), body, timeout)
                 if answer.status != 200:
-                    raise _refusal(answer.status, answer.read(MAX_LINE))
+                    raise refusal(answer.status, answer.read(MAX_LINE))
                 while line := answer.readline(max_line):
                     yield line.decode("utf-8", "replace").removesuffix("\n")
             if body is None:
@@ -255,7 +263,7 @@ class Client:
         connection.sock.settimeout(timeout)
         # An agent rejects an oversized body before reading all of it; its response names the limit.
         with suppress(BrokenPipeError, ConnectionResetError):
-            connection.request(method, target, body, self._headers)
+            connection.request(method, self._prefix + target, body, self.headers)
         return connection.getresponse()
 
     @contextmanager
@@ -305,8 +313,11 @@ def _target(path: str, query: Mapping[str, object] | None) -> str:
     return f"{path}?{urlencode(query, doseq=True, errors='surrogateescape')}"
 
 
-def _refusal(status: int, data: bytes) -> ApiError:
+def refusal(status: int, data: bytes) -> ApiError:
+    """Return the error for a status. Of a proxy's error page, it shows only the heading."""
     text = data[:4096].decode("utf-8", "replace")
+    if text.startswith("<"):
+        text = text.partition("<h1>")[2].partition("</h1>")[0] or text
     return ApiError(
         f"Unexpected response code: {status} ({text.strip()})", status=status, sent=True
     )
@@ -318,7 +329,7 @@ def segment(text: str) -> str:
 
 
 def _parse_address(text: str) -> tuple[str, str, int, str]:
-    """Scheme, host, port and path of a Unix socket (empty for TCP)."""
+    """Scheme, host, port and the path of the Unix socket or of the URL."""
     if text.startswith("unix://"):
         path = text.removeprefix("unix://")
         if not path or "\0" in path:
@@ -341,11 +352,14 @@ def _parse_address(text: str) -> tuple[str, str, int, str]:
         host = host if _is_ipv6(host) and behind[:1] in {"", ":"} else None
     if not text.isprintable() or " " in text:
         host = None
-    if parts.scheme not in _PORTS or not host or parts.path.strip("/") or parts.query:
+    if "@" in text:  # not shown, because it has a password
+        raise ApiError(
+            "an address with user name and password is not supported; set CONSUL_HTTP_AUTH"
+        )
+    prefix = parts.path.rstrip("/")  # only in a URL, because 10.0.0.1/24 is a mistake
+    if parts.scheme not in _PORTS or not host or (prefix and url != text) or parts.query:
         raise ApiError(f'address "{text}" is not host:port, http://host:port or unix:///path')
-    if parts.username is not None:
-        raise ApiError("an address with user name and password is not supported")
-    return parts.scheme, host, default if port is None else port, ""
+    return parts.scheme, host, default if port is None else port, quote(prefix, safe="/%:+,;=")
 
 
 def _is_ipv6(text: str) -> bool:

@@ -346,6 +346,22 @@ def test_a_token_is_read_from_a_file(
     )
 
 
+@pytest.mark.parametrize(
+    ("content", "sent"),
+    [
+        ("# for CI\n\nkept # since May\n", ["kept"]),
+        ("a phrase of words\n", ["a phrase of words"]),
+        ("#kept\n", ["#kept"]),
+        ("", [None]),
+        ("one\ntwo\n", []),
+    ],
+)
+def test_a_token_file_may_have_what_the_agent_accepts(fake, gossip, tmp_path, content, sent):
+    (tmp_path / "token").write_text(content)
+    gossip("members", f"-token-file={tmp_path / 'token'}")
+    assert [request.token for request in fake.requests] == sent
+
+
 def test_a_token_is_read_from_stdin(
     fake: FakeAgent, gossip: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -355,7 +371,7 @@ def test_a_token_is_read_from_stdin(
     assert gossip("members", "-token", "-") == (1, "", "no token on stdin\n")
 
 
-@pytest.mark.parametrize("token", ["a\r\nX-Evil: 1", "\u00fc", "a b"])
+@pytest.mark.parametrize("token", ["a\r\nX-Evil: 1", "\u00fc", "a\tb"])
 def test_an_invalid_token_is_rejected_without_being_shown(
     fake: FakeAgent, gossip: Any, token: str
 ) -> None:
@@ -391,7 +407,7 @@ def test_addresses_are_understood(given: str, shown: str) -> None:
 
 @pytest.mark.parametrize(
     "given",
-    ["ftp://host", "a b", "a\nb", "host:port", "host:70000", "http://", "http://h/p", "unix://",
+    ["ftp://host", "a b", "a\nb", "host:port", "host:70000", "http://", "h/p", "http://h/p?q", "unix://",
      "http://u:p@host", "http://h?x=1", "[::1", "unix://a\0b", ":", ":port"],
 )  # fmt: skip
 def test_invalid_addresses_are_rejected(given: str) -> None:

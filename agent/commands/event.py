@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from http.client import HTTPMessage
 
 from agent.commands.support.base import HTTP_FLAGS, Command, CommandError, printable
-from agent.commands.support.client import DEFAULT_TIMEOUT, ApiError, Response, segment
+from agent.commands.support.client import DEFAULT_TIMEOUT, ApiError, Response, refusal, segment
 from agent.commands.support.requests import heading
 from agent.commands.support.selection import (
     SELECTOR_FLAGS,
@@ -42,6 +43,15 @@ TOO_OLD_TO_RETAIN = (
     "nothing was fired: -retain needs gossip-agent 0.5.0, "
     "on this agent and on the servers that forward the request"
 )
+_REFUSALS = (
+    "nothing was fired",
+    "user event exceeds",
+    "(Invalid ",
+    "Permission denied",
+    "No path to datacenter",
+    "No known Consul servers",
+)
+"""Parts of the errors that an agent gives before it fires, although their status is 5xx."""
 
 
 def run(context: Context) -> int:
@@ -92,7 +102,9 @@ def _report(
 
         try:
             warnings = [text for text in selection_warnings(event) if text not in warned]
-            for note in (*warnings, *repeat_notes(event)):
+            # Without -id, a proxy has repeated the request, and the first event is ours too.
+            repeats = repeat_notes(event) if "id" in context.flags.values else ()
+            for note in (*warnings, *repeats):
                 context.note(note)
             results, is_good = judge(
                 event, receipts=has_receipts, handled=context.flags.on("handled")
@@ -134,22 +146,13 @@ def _payload(context: Context, args: list[str]) -> bytes:
 
 
 def _fire(context: Context, name: str, query: dict[str, object], payload: bytes) -> dict[str, Any]:
-    client, path = context.client(), f"/v1/event/fire/{segment(name)}"
-    seconds = parse_duration(str(query.get("wait", WAIT)))
     if guard := _guard(query):
         query = query | {"node": [guard, *filter(None, [query.get("node")])]}
-    shows_progress = "receipts" in query and not context.json and sys.stderr.isatty()
+    if "id" not in query and query.get("serf") != "true":
+        # A proxy may repeat the request. ?id would override the agent's serf_events.
+        query = query | {"request-id": _new_id()}
     try:
-        if shows_progress and "dc" not in query:
-            from agent.commands.support.receipts import fire_with_progress  # noqa: PLC0415 - as above
-
-            body = fire_with_progress(client, path, query, payload)
-            response = Response(client.address, HTTPMessage(), body)
-        else:
-            if shows_progress:
-                context.note(f"Waiting for receipts, at most {seconds:g} s")
-            timeout = DEFAULT_TIMEOUT + min(seconds, 3600)
-            response = client.request("PUT", path, query, body=payload, timeout=timeout, accept=502)
+        return _event_of(_send(context, name, query, payload))
     except ApiError as error:
         if guard and refuses_selectors(error, guard):
             is_exact = query.keys() & {"where", "member"}
@@ -159,14 +162,62 @@ def _fire(context: Context, name: str, query: dict[str, object], payload: bytes)
             raise ApiError(cause, status=error.status) from None
         if "?large" in str(error):
             raise ApiError(str(error).replace("?large", "-large"), status=error.status) from None
-        if error.sent and not error.status:
-            retry = f"; repeat with -id={query['id']}" if "id" in query else ""
-            raise ApiError(f"{error}; the event may have been fired{retry}") from None
-        raise
-    event = response.json()
-    if not isinstance(event, dict) or not isinstance(event.get("ID"), str):
-        raise ApiError(f"the answer of {response.address} is not an event")
-    return event
+        raise ApiError(f"{error}{_consequence(error, query)}", status=error.status) from None
+
+
+def _send(context: Context, name: str, query: dict[str, object], payload: bytes) -> Response:
+    """Ask for a response that is never idle, so that a proxy neither ends nor repeats the request."""
+    client, path = context.client(), f"/v1/event/fire/{segment(name)}"
+    client.headers["X-Gossip-Keep-Alive"] = "1"
+    if "receipts" in query and "dc" not in query:
+        query = query | {"progress": ""}  # agents before 0.6.0 ignore the header
+    seconds = parse_duration(str(query.get("wait", WAIT)))
+    timeout = DEFAULT_TIMEOUT + min(seconds, 3600)  # a proxy may buffer the whole response
+    if "receipts" in query and not context.json and sys.stderr.isatty():
+        if "progress" in query:
+            from agent.commands.support.receipts import fire_with_progress  # noqa: PLC0415 - as above
+
+            body = fire_with_progress(client, path, query, payload, timeout)
+            return Response(client.address, HTTPMessage(), body)
+        context.note(f"Waiting for receipts, at most {seconds:g} s")
+    response = client.request("PUT", path, query, body=payload, timeout=timeout, accept=502)
+    if response.headers.get_content_type() == "application/x-ndjson":
+        response.body = response.body.rstrip().rpartition(b"\n")[2]
+    return response
+
+
+def _event_of(response: Response) -> dict[str, Any]:
+    match response.json():
+        case {"ID": str()} as event:
+            return dict(event)
+        case {"Status": int(status), "Error": str(text)}:  # see `agent.http.keep_alive`
+            raise refusal(status, text.encode())
+        case {"Progress": _}:
+            raise ApiError(f"{response.address} ended the connection", sent=True)
+    raise ApiError(f"the answer of {response.address} is not an event", sent=True)
+
+
+def _consequence(error: ApiError, query: dict[str, object]) -> str:
+    """Return the end of an error message, which says whether the event may have been fired."""
+    if not error.sent:
+        return "; nothing was fired"
+    if 300 <= error.status < 500 or any(part in str(error) for part in _REFUSALS):
+        return ""
+    text = "; the event may have been fired"
+    if "id" in query:
+        return f"{text}; repeat with -id={query['id']}"
+    if "request-id" in query:
+        return (
+            f"{text}; a repeat with -id={query['request-id']} is safe "
+            "on gossip-agent 0.6.0 or later without serf_events"
+        )
+    return text
+
+
+def _new_id() -> str:
+    """Return a random UUID. Importing `uuid` would slow every event down."""
+    digits = os.urandom(15).hex()
+    return f"{digits[:8]}-{digits[8:12]}-4{digits[12:15]}-8{digits[15:18]}-{digits[18:]}"
 
 
 def query_of(flags: ParsedFlags) -> dict[str, object]:
@@ -190,9 +241,7 @@ def _delivery(flags: ParsedFlags) -> dict[str, object]:
     if "id" in flags.values:
         query["id"] = flags.text("id").strip().lower()
     elif flags.text("datacenter") == "*" and not flags.on("serf"):
-        from uuid import uuid4  # noqa: PLC0415 - rarely needed
-
-        query["id"] = str(uuid4())  # known even if no answer comes
+        query["id"] = _new_id()  # known even if no answer comes
     query |= {flag: "true" for flag in ("large", "retain") if flags.on(flag)}
     return query
 

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 from agent.config.addresses import UNIX
 from agent.forward.messages import TOKEN_HEADER, Answer
+from agent.http import keep_alive
 from agent.http.api.routes import new_router
 from agent.http.dispatcher import Dispatcher
 from agent.http.endpoint import Call
@@ -133,7 +134,13 @@ class HttpServer(Listener):
         if self._https and request.get_extra_info(ACCEPTED) is not None:  # set by `tls_layer`
             caller.over_tls = True
             caller.certified_names = self._https.names
-        answer = await self.dispatcher.dispatch(call, caller)
+        answering = self.dispatcher.dispatch(call, caller)
+        if keep_alive.HEADER in headers and call.target.startswith("/v1/event/fire/"):
+            answer = await keep_alive.kept_alive(request, self._headers, answering)
+            if not isinstance(answer, Answer):
+                return answer
+        else:
+            answer = await answering
         if answer.lines is not None:
             return await self._send_lines(request, answer.lines, answer.headers)
         return self._respond(answer.status, answer.body, answer.headers)

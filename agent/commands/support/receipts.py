@@ -44,14 +44,12 @@ _PROGRESS = '{"Progress":'
 
 
 def fire_with_progress(
-    client: Client, path: str, query: Mapping[str, object], payload: bytes
+    client: Client, path: str, query: Mapping[str, object], payload: bytes, timeout: float
 ) -> bytes:
-    """Return the answer to a request for receipts, and meanwhile show their counts on stderr."""
+    """Return the answer to a request with ``?progress``, and meanwhile show the counts on stderr."""
     answer = []
     try:
-        for line in client.lines(
-            path, {**query, "progress": ""}, body=payload, timeout=75, max_line=MAX_BODY
-        ):
+        for line in client.lines(path, query, body=payload, timeout=timeout, max_line=MAX_BODY):
             if line.startswith(_PROGRESS):
                 show_progress(f"Waiting: {_counts(json.loads(line)['Progress'])}")
             else:

@@ -26,6 +26,7 @@ from agent.http.api.fire_options import (
 )
 from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
 from agent.http.error_responses import HttpError, TooLargeError
+from agent.http.keep_alive import STREAM_HEADERS
 from agent.http.unsupported import REMOTE_EXEC
 from gossip.errors import LimitError
 from gossip.wire.user_event import LARGE_MAX
@@ -77,6 +78,7 @@ async def fire(call: Call) -> Reply:
     ``?receipts`` or ``?receipts=handled`` adds each member's state, within ``?wait=``; ``?progress``
     sends counts meanwhile. ``?id=`` makes a retry safe, ``?dc=*`` fires in all datacenters, and
     ``?large`` permits a payload of 1 MiB. ``?retain`` [keeps the event](retained-events.md) for later members.
+    ``?request-id=`` is like ``?id=``, but does not choose the format: a Serf event ignores it.
     """
     options = fire_options(call)
     try:
@@ -97,7 +99,7 @@ async def fire(call: Call) -> Reply:
         return Reply(_render(outcome) | {"Receipts": None})
     if options.progress:
         lines = _progress(call, outcome, collection)
-        return Reply(headers={"Content-Type": "application/x-ndjson"}, lines=lines)
+        return Reply(headers=dict(STREAM_HEADERS), lines=lines)
     with collection:
         await collection.wait()
     return Reply(_with_receipts(call, outcome, collection))

@@ -65,7 +65,7 @@ def prepare_fire(call: Call) -> None:
     is_here = call.get("dc") in {"", call.agent.config.datacenter} and not call.hops
     for is_wrong, cause in (
         (options.serf and (node or service or _selects_members(call)), "A Serf event reaches every member: it cannot have filters"),
-        (options.serf and options.ident, "A Serf event has no ID: ?id cannot be combined with ?serf"),
+        (options.serf and call.has("id"), "A Serf event has no ID: ?id cannot be combined with ?serf"),
         (options.serf and options.everywhere, "A Serf event has no ID: ?dc=* cannot be combined with ?serf"),
         (options.coalesce and call.has("coalesce") and not options.serf, "Only Serf events are coalesced: add ?serf"),
         (len(set(call.all("dc"))) > 1, "An event goes to one datacenter, or with ?dc=* to all: give ?dc once"),
@@ -163,8 +163,9 @@ def fire_options(call: Call) -> FireOptions:
     serf_events = bool(call.agent.config.serf_events)
     if not call.parameters:
         return FireOptions(serf=serf_events)
-    if call.has("id") and not _UUID.fullmatch(call.get("id")):
-        raise HttpError(400, "Invalid id: it has to be a UUID, as from uuidgen")
+    for key in ("id", "request-id"):
+        if call.has(key) and not _UUID.fullmatch(call.get(key)):
+            raise HttpError(400, f"Invalid {key}: it has to be a UUID, as from uuidgen")
     handled, everywhere = call.get("receipts") == HANDLED, call.get("dc") == EVERY_DATACENTER
     receipts = handled or _truth(call, "receipts", default=False, also=f", or {HANDLED}")
     has_filter = call.get("node") or call.get("service") or _selects_members(call)
@@ -172,7 +173,7 @@ def fire_options(call: Call) -> FireOptions:
     return FireOptions(
         serf=_truth(call, "serf", default=serf_events and not needs_consul),
         coalesce=_truth(call, "coalesce", default=not receipts),
-        ident=call.get("id").lower(),
+        ident=(call.get("id") or call.get("request-id")).lower(),
         large=_truth(call, "large", default=False),
         receipts=receipts,
         handled=handled,

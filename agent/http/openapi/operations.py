@@ -78,6 +78,7 @@ _SELECTORS = (
 )
 _FIRE = (
     parameter("id", TEXT | {"format": "uuid"}, "The event's ID. A retry with it fires nothing."),
+    parameter("request-id", TEXT | {"format": "uuid"}, "Like `id`, but a Serf event ignores it."),
     parameter(
         "receipts",
         TEXT | {"enum": ["true", "false", "handled"]},

@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 from datetime import UTC, datetime
 from typing import Any
+from unittest.mock import ANY
+from uuid import UUID
 
 import pytest
 
@@ -41,6 +43,8 @@ def test_an_event_is_put_with_name_payload_and_filters(
     (request,) = fake.requests
     name, query, body = sent
     assert (request.method, request.path) == ("PUT", f"/v1/event/fire/{name}")
+    if query.get("serf") != "true":
+        assert UUID(request.query.pop("request-id")).version == 4
     assert (request.query, request.body) == (query, body)
 
 
@@ -55,7 +59,7 @@ def test_filters_use_the_agents_regex_syntax_not_pythons(
 ) -> None:
     assert gossip("event", "a", f"-node={pattern}").code == 0
     (request,) = fake.requests
-    assert request.query == {"node": pattern}
+    assert request.query == {"node": pattern, "request-id": ANY}
     assert gossip("event", "a", "-node=(?<=a)b").err.startswith("Failed to compile node filter")
 
 
@@ -101,6 +105,33 @@ def test_the_agents_refusal_is_shown(fake: FakeAgent, gossip: Any) -> None:
         1,
         f"Error firing event: Unexpected response code: 500 ({text.decode()})\n",
     )
+
+
+LINES = {"Content-Type": "application/x-ndjson"}
+
+
+@pytest.mark.parametrize(
+    "answer",
+    [
+        Answer(504, b"<html>\n<h1>504 Gateway Time-out</h1>\n</html>"),
+        Answer(502, b'{"message": "bad gateway"}'),
+        Answer(500, b"rpc error: EOF"),
+        Answer(200, b"\n\n", LINES),
+        Answer(200, b'{"Progress": {}}\n', LINES),
+        Answer(200, b'\n{"Status": 500, "Error": "timeout"}\n', LINES),
+        Answer(drop=True),
+    ],
+)
+def test_an_error_says_that_the_event_may_have_been_fired(fake, gossip, answer):
+    fake.answer("/v1/event/fire/x", answer)
+    code, _, err = gossip("event", "-handled", "x")
+    (request,) = fake.requests
+    assert (code, err.count("\n")) == (1, 1)
+    assert f"may have been fired; a repeat with -id={request.query['request-id']}" in err
+
+
+def test_without_a_connection_nothing_was_fired(gossip, tmp_path):
+    assert "nothing was fired" in gossip("event", f"-http-addr=unix://{tmp_path}/no", "x").err
 
 
 def test_a_malformed_event_response_is_an_error(fake: FakeAgent, gossip: Any) -> None:
@@ -381,7 +412,12 @@ def test_repeated_selectors_add_up_and_receipts_turn_coalescing_off(fake, gossip
     gossip("event", "-serf", "-wait=1s", "-coalesce", "x")
 
     filters, *waits = (request.query for request in fake.requests_for("/v1/event/fire/x"))
-    assert filters == {"node": "(?:a)|(?:(?i)b)", "service": "(?:c)|(?:d)", "tag": "e"}
+    assert filters == {
+        "node": "(?:a)|(?:(?i)b)",
+        "service": "(?:c)|(?:d)",
+        "tag": "e",
+        "request-id": ANY,
+    }
     assert [query["coalesce"] for query in waits] == ["false", "true"]
 
 

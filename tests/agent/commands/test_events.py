@@ -450,3 +450,13 @@ def test_wrong_flags_fire_nothing(fake, gossip, flags):
 def test_adopting_takes_no_other_choice(fake: FakeAgent, gossip: Any, other: str) -> None:
     assert "cannot be combined" in gossip("events", "-adopt", other).err
     assert not fake.requests
+
+
+def test_a_terminal_shows_the_counts_of_a_response_that_began_late(fake, gossip, monkeypatch):
+    shown = []
+    monkeypatch.setattr("sys.stderr.isatty", lambda: True)
+    monkeypatch.setattr("agent.commands.support.receipts.show_progress", shown.append)
+    body = b'\n\n{"Progress": {"running": 2}}\n%s\n' % json.dumps(event(1)).encode()
+    fake.answer("/v1/event/fire/x", Answer(200, body, LINES))
+    assert f"Event ID: {event(1)['ID']}" in gossip("event", "-handled", "x").err
+    assert shown == ["Waiting: 2 running", ""]

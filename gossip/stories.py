@@ -116,7 +116,7 @@ def tell(change: Change, *, wan: bool = False, successor: str = "") -> Story:
     name = change.member
     if change.after is State.SUSPECT:
         return Story(_suspected(change))
-    if change.before is change.after:
+    if change.before is change.after is State.ALIVE:
         return _defended(change)
     if (change.before, change.after) == (State.SUSPECT, State.ALIVE):
         return _refuted(change)

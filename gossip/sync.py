@@ -539,6 +539,7 @@ class SyncCluster:
     gone_for = _reading(Cluster.gone_for)
     stalls = _reading(Cluster.stalls)
     failed_incarnation = _reading(Cluster.failed_incarnation)
+    last_refusal = _reading(Cluster.last_refusal)
     case_of = _reading(Cluster.case_of)
     accused_by = _reading(Cluster.accused_by)
     troubled_accusers = _reading(Cluster.troubled_accusers)

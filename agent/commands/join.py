@@ -6,6 +6,7 @@ from agent.commands.support.base import HTTP_FLAGS, Command, CommandError, Conte
 from agent.commands.support.client import ApiError, segment
 from agent.commands.support.requests import heading, with_next_step
 from agent.flags import Flag, UsageError
+from agent.join_advice import join_advice
 
 __all__ = ["COMMAND"]
 
@@ -22,7 +23,8 @@ def run(context: Context) -> int:
         try:
             client.put(f"/v1/agent/join/{segment(address)}", query)
         except ApiError as error:
-            failures[address] = with_next_step(error)
+            step = join_advice(str(error))
+            failures[address] = f"{error}; {step}" if step else with_next_step(error)
             if not context.json:
                 text = f"Error joining address '{address}': {failures[address]}"
                 write_error(text, as_json=False)

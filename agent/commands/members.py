@@ -82,6 +82,8 @@ def _agreement(context: Context, client: Client, query: dict[str, object]) -> in
     if not isinstance(result, dict) or not result.keys() >= {"Text", "Differ", "Silent"}:
         raise ApiError(f"the answer of {client.address} is not a comparison of views")
     context.print_result(result["Text"], result)
+    if warning := result.get("Warning"):
+        context.note(f"Warning: {warning}")
     counted = ["Alive", "Leaving", "Left", "Failed"]
     rows = [
         [one["Name"], "differs", *(str(one["Counts"].get(key.lower(), "-")) for key in counted)]

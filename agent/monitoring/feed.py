@@ -10,12 +10,12 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from agent.monitoring.overview import Overview, Shows, round_trip
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Iterator
 
     from agent.agent import Agent
+    from agent.monitoring.outages import Observer
     from agent.monitoring.survey import Report
     from agent.pools.pool import Pool
-    from gossip.api.handlers.holdup import Holdup
     from gossip.events import Member
 
 __all__ = ["Feed"]
@@ -46,12 +46,12 @@ class Feed:
         ready: set once all members have been scanned since the first stream opened.
     """
 
-    def __init__(self, agent: Agent, pool: Pool, holdups: Callable[[], list[Holdup]]) -> None:
+    def __init__(self, agent: Agent, pool: Pool, observer: Observer) -> None:
         self.pool = pool
         self.scans = 0
         self.ready = asyncio.Event()
         self._agent = agent
-        self._holdups = holdups
+        self._observer = observer
         self._version = 0
         self._due: list[str] = []  # members whose path and round trip are read next
         self._listeners: set[asyncio.Event] = set()
@@ -82,7 +82,7 @@ class Feed:
         """Return the overview, and keep its agreement current. Streams of one token share it."""
         self.pool.agreement.refresh()
         if report not in self._overviews:
-            overview = Overview(self._agent, self.pool, shows, report, self._holdups())
+            overview = Overview(self._agent, self.pool, shows, report, self._observer)
             self._overviews[report] = overview.render()
         return self._overviews[report]
 

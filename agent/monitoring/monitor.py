@@ -15,6 +15,7 @@ if TYPE_CHECKING:
 
     from agent.agent import Agent
     from agent.monitoring.feed import Feed
+    from agent.monitoring.incidents.incident import Incident
     from agent.monitoring.member_texts import MemberTexts
     from agent.monitoring.notifications.notifier import Notifier
     from agent.monitoring.survey import Survey
@@ -75,6 +76,17 @@ class Monitor:
         """Return the handlers that have held up their events for too long, the worst first."""
         return [one for one in self.watches.holdups() if one.is_reported] if self.watches else []
 
+    def failed_deployments(self) -> list[str]:
+        """See `Watches.failed_deployments`."""
+        return self.watches.failed_deployments() if self.watches else []
+
+    def open_incidents(self) -> list[Incident]:
+        """Return the incidents that are open now, oldest first."""
+        if not self.incidents.current():
+            return []
+        self.incidents.refresh()  # one may just have ended
+        return self.incidents.current()
+
     def watch_stats(self) -> dict[str, int]:
         """Return the counts of the watches, which are zero if there have been none."""
         names = "watching", "handling", "errors", "handled", "handlers_failed"
@@ -109,7 +121,7 @@ class Monitor:
         """What the streams of a pool share, by the pool's name."""
         from agent.monitoring.feed import Feed  # noqa: PLC0415 - at first use
 
-        return {pool.name: Feed(self.agent, pool, self.holdups) for pool in self.agent.pools}
+        return {pool.name: Feed(self.agent, pool, self) for pool in self.agent.pools}
 
     async def close(self) -> None:
         """Stop the background work, and store the history. Idempotent."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from functools import cached_property
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from agent.acl.needs import may_read
 from agent.acl.rights import Need
@@ -17,21 +17,23 @@ from agent.monitoring.conclusions import (
     leaderless_texts,
 )
 from agent.monitoring.critical import is_maintenance, subject_of
+from agent.monitoring.incidents.incident import Kind
 from agent.pools.phrases import counted, roughly, shorten, some_names
 from gossip.stories import listing
 from gossip.swim.evidence import State
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Callable, Iterator
 
     from agent.agent import Agent
     from agent.model.entries import CheckEntry
     from agent.monitoring.critical import Critical
+    from agent.monitoring.incidents.incident import Incident
     from agent.monitoring.survey import Report
     from agent.pools.pool import Pool
     from gossip.api.handlers.holdup import Holdup
 
-__all__ = ["MAX_NAMED", "Finding", "Outages", "check_story"]
+__all__ = ["MAX_NAMED", "Finding", "Observer", "Outages", "check_story"]
 
 MAX_QUOTED = 120
 """Characters of a check's output in a sentence."""
@@ -54,13 +56,25 @@ class Finding(NamedTuple):
         return f"{self.headline}: {self.names}." if self.names else f"{self.headline}."
 
 
+class Observer(Protocol):
+    """What the monitor knows about the parts that run beside the agent."""
+
+    def holdups(self) -> list[Holdup]:
+        """Return the handlers that hold up events, the worst first."""
+
+    def failed_deployments(self) -> list[str]:
+        """Return the names that are retained for this agent, and whose last run has failed."""
+
+    def open_incidents(self) -> list[Incident]:
+        """Return the open incidents, oldest first."""
+
+
 class Outages:
     """The findings of one report. `pool` is the one whose failed members are reported already."""
 
-    def __init__(
-        self, agent: Agent, pool: Pool, report: Report, holdups: Sequence[Holdup] = ()
-    ) -> None:
-        self._holdups = holdups
+    def __init__(self, agent: Agent, pool: Pool, report: Report, observer: Observer) -> None:
+        self._observer = observer
+        self._holdups = observer.holdups()
         self._agent, self._pool, self._report = agent, pool, report
         self._own = agent.config.datacenter
         self._is_leaderless = report.is_leaderless or agent.lacks_leader()
@@ -89,11 +103,30 @@ class Outages:
         """Return the findings that rank just below a failed member."""
         return [
             *self._critical(),
+            *self._deployments(),
             *self._handlers(),
             *self._aside(),
             *self._receivers(),
             *self._unknown(),
         ]
+
+    def incidents(self, shows: Callable[[str], bool] | None) -> list[Finding]:
+        """Return the finding about the open incidents that the reader's timeline has."""
+        found = [
+            one
+            for one in self._observer.open_incidents()
+            if one.kind in {Kind.LEADERLESS, Kind.DATACENTER}
+            or any(map(shows or bool, one.members))
+        ]
+        if not found:
+            return []
+        kinds = listing(sorted({one.kind.value for one in found}))
+        verb = "is" if len(found) == 1 else "are"
+        headline = f"{counted(len(found), 'incident')} {verb} still open: {kinds}"
+        reason = "The history has not seen the end yet."
+        if shows is None:  # the text may name any member
+            reason = f"{found[-1].text}. {reason}"
+        return [Finding("incident", headline, reason, "Run `gossip history` for the details.")]
 
     def deliberate(self) -> list[Finding]:
         """Return the finding about maintenance mode, which ranks last."""
@@ -113,6 +146,7 @@ class Outages:
         """Yield what a calm overview does not cover."""
         if not self._agent.had_server and not self._agent.config.role:
             yield "This agent has seen no server, so there is no leader, catalog or key store."
+            yield "It cannot see the checks of other members."
         if self._report.is_foreign:
             yield (
                 "The servers take no requests from this agent (Consul's never do), so only its "
@@ -167,6 +201,22 @@ class Outages:
         reason += check_story(listed[0]) if listed else ""
         step = f"Look at {subjects[0]} on {listed[0].node}." if listed else ""
         yield Finding("critical", headline, reason, step, named)
+
+    def _deployments(self) -> Iterator[Finding]:
+        node, rights = self._agent.config.node_name, self._report.rights
+        failed = self._observer.failed_deployments()
+        if not failed:
+            return
+        headline = f"A deployment has failed on {node}"
+        readable = (name for name in failed if rights is None or rights.reads("event", name))
+        if names := [shorten(name, MAX_QUOTED) for name in readable]:
+            headline += f": {some_names(names, MAX_NAMED)}"
+        yield Finding(
+            "deployment",
+            headline,
+            "Its handler's last run failed, so it may lack the retained version.",
+            "`gossip receipts NAME` has the error. Repair the cause, and fire the event again.",
+        )
 
     def _handlers(self) -> Iterator[Finding]:
         if not self._holdups:

@@ -11,7 +11,7 @@ from agent.monitoring.absentees import Absentees
 from agent.monitoring.conclusions import unseen_since_restart
 from agent.monitoring.critical import render_check
 from agent.monitoring.outages import MAX_NAMED, Finding, Outages
-from agent.monitoring.reach import Reach
+from agent.monitoring.reach import Reach, with_cause
 from agent.pools.phrases import counted, members_that, roughly, some_names
 from gossip.serf.coordinates import distance
 from gossip.stories import blame, packet_loss
@@ -19,13 +19,13 @@ from gossip.swim.evidence import Path, State
 from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable
 
     from agent.agent import Agent
+    from agent.monitoring.outages import Observer
     from agent.monitoring.survey import Report
     from agent.pools.pool import Pool
     from gossip.aio import Cluster
-    from gossip.api.handlers.holdup import Holdup
     from gossip.swim.evidence import Change
 
 __all__ = ["Overview", "Shows", "round_trip"]
@@ -35,8 +35,6 @@ Shows: TypeAlias = "Callable[[str], bool] | None"
 
 SCORE_DELAY = 10.0
 """Seconds before a health score is shown. Packet loss gives healthy members a brief one."""
-REFUSAL_SHOWN = 120.0
-"""Seconds for which a refused name or node ID is named. Each state exchange repeats the refusal."""
 _COUNTED = (State.ALIVE, State.SUSPECT, State.LEAVING, State.LEFT, State.FAILED)
 
 
@@ -54,7 +52,7 @@ class Overview:
     """A pool at one moment. Members that `shows` hides are neither named nor counted."""
 
     def __init__(
-        self, agent: Agent, pool: Pool, shows: Shows, report: Report, holdups: Sequence[Holdup]
+        self, agent: Agent, pool: Pool, shows: Shows, report: Report, observer: Observer
     ) -> None:
         self._agent, self._pool, self._shows = agent, pool, shows
         self._cluster = pool.cluster
@@ -66,7 +64,7 @@ class Overview:
         self._loss = pool.history.loss()
         comparison = pool.agreement.current
         self._agreement = comparison.render(shows) if comparison else None
-        self._outages = Outages(agent, pool, report, holdups)
+        self._outages = Outages(agent, pool, report, observer)
         self._absentees = Absentees(pool.absences, shows)
         self._datacenters = report.federation.datacenters
         flapping = pool.history.flapping()
@@ -109,7 +107,7 @@ class Overview:
         """Return all findings, the most serious first."""
         cut = self._reach.finding
         findings = (
-            self._with_own_cause(cut) if cut and cut.state == "isolated" else cut,
+            self._with_cause(cut) if cut and cut.state == "isolated" else cut,
             *self._reach.credible(self._outages.severe()),
             None if cut else self._failed(),
             self._absentees.missing(),
@@ -122,10 +120,11 @@ class Overview:
             None if self._pool.history.had_loss() else self._accuser(),
             self._path(),
             self._differ(),
-            self._absentees.expected(),
-            *self._outages.deliberate(),
         )
-        return [one for one in findings if one]
+        # An incident usually has a finding of its own, but can outlast it, as after a restart.
+        problems = [one for one in findings if one] or self._outages.incidents(self._shows)
+        planned = self._absentees.expected(), *self._outages.deliberate()
+        return [*problems, *filter(None, planned)]
 
     def _health(self) -> dict[str, Any]:
         telemetry = self._cluster.telemetry()
@@ -240,7 +239,7 @@ class Overview:
             self._agreement["Text"],
             f"If it lasts for a minute, compare the members here and on {differ[0]['Name']}.",
         )
-        return self._with_refusal(finding)
+        return self._with_cause(finding)
 
     def _alone(self) -> Finding | None:
         if self._size > 1 or self._shows is not None:
@@ -253,25 +252,10 @@ class Overview:
             f"{members_that(left, 'has', 'have')} left." if left else "",
             f"On another agent, run `{join} {join_host_port(*self._cluster.local_address)}`.",
         )
-        return self._with_own_cause(finding)
+        return self._with_cause(finding)
 
-    def _with_own_cause(self, alone: Finding) -> Finding:
-        """Add what keeps this agent from a pool although the network works."""
-        if self._cluster.ignores_configured_key:
-            cause = "It uses its stored keyring, which lacks the configured key."
-            step = "If the pool has that key, stop this agent, delete serf/*.keyring, and start it."
-            alone = alone._replace(
-                reason=f"{cause} {alone.reason}".rstrip(), next=f"{step} {alone.next}"
-            )
-        return self._with_refusal(alone)
-
-    def _with_refusal(self, finding: Finding) -> Finding:
-        at, problem = self._pool.last_refusal
-        # The text names members, which the token may not be allowed to read.
-        if not problem or self._shows is not None or time.monotonic() - at > REFUSAL_SHOWN:
-            return finding
-        reason = f"{self._own} has refused a member. {problem}. {finding.reason}"
-        return finding._replace(reason=reason.rstrip())
+    def _with_cause(self, finding: Finding) -> Finding:
+        return with_cause(finding, self._pool, may_name=self._shows is None)
 
     def _well(self) -> Finding:
         alive, leaving = self._counts[State.ALIVE], self._counts[State.LEAVING]

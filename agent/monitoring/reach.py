@@ -6,6 +6,7 @@ import time
 from functools import cached_property
 from typing import TYPE_CHECKING
 
+from agent.join_advice import join_advice
 from agent.monitoring.conclusions import (
     PARTITION_WINDOW,
     cut_off,
@@ -14,14 +15,57 @@ from agent.monitoring.conclusions import (
     partition_story,
 )
 from agent.monitoring.outages import Finding
-from agent.pools.phrases import counted, some_names
+from agent.pools.phrases import counted, shorten, some_names
+from gossip.events import MemberStatus
 from gossip.swim.evidence import Path, State
+from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:
     from agent.pools.census import Census
     from agent.pools.pool import Pool
 
-__all__ = ["Reach"]
+__all__ = ["Reach", "lone_warning", "with_cause"]
+
+REFUSAL_SHOWN = 90.0
+"""Seconds beyond the retry interval for which a refusal is named. Each attempt repeats it."""
+MAX_REFUSAL = 400
+"""Characters of its reason, which a peer may have written."""
+
+
+def with_cause(finding: Finding, pool: Pool, *, may_name: bool) -> Finding:
+    """Add what keeps this agent and others apart although the network works.
+
+    The text of a refusal names members, so without `may_name` only the advice is given.
+    """
+    reasons, steps = [finding.reason], [finding.next]
+    refusal = pool.cluster.last_refusal()
+    oldest = time.monotonic() - pool.seeds.settings.retry_interval - REFUSAL_SHOWN
+    if refusal and refusal.at >= oldest:
+        text = shorten(refusal.reason, MAX_REFUSAL)
+        if refusal.dialed:
+            where = join_host_port(*refusal.dialed)
+            cause = f"This agent reached {where}, but could not join: {text}."
+            step = join_advice(refusal.reason) or "read the logs of both agents"
+            if finding.state != "differ":  # those texts only guess, or advise another join
+                reasons, steps = [], []
+            reasons.insert(0, cause if may_name else "A join of this agent was refused.")
+            steps.insert(0, f"{step[0].upper()}{step[1:]}.")
+        elif may_name:
+            reasons.insert(0, f"{pool.cluster.config.name} has refused a member. {text}.")
+    if pool.cluster.ignores_configured_key and finding.state != "differ":
+        step = "If the pool has that key, stop this agent, delete serf/*.keyring, and start it."
+        reasons.insert(0, "It uses its stored keyring, which lacks the configured key.")
+        steps.insert(0, step)
+    return finding._replace(reason=" ".join(reasons).rstrip(), next=" ".join(steps).rstrip())
+
+
+def lone_warning(pool: Pool, *, may_name: bool) -> str:
+    """Return a warning if this agent is alone, but should not be. It then agrees with itself."""
+    if pool.cluster.count(MemberStatus.ALIVE) > 1:
+        return ""
+    reason = "It cannot reach its pool." if pool.seeds.isolated else ""
+    found = with_cause(Finding("alone", "This agent is alone", reason), pool, may_name=may_name)
+    return f"{found.summary} {found.reason} {found.next}".rstrip() if found.reason else ""
 
 
 class Reach:

@@ -82,8 +82,6 @@ class Pool:
         )
         self.cluster.log_stalls = name == "lan"  # both pools share one event loop
         self._identities = Identities(config.name, node_id, self.cluster.member, self._is_free)
-        self.last_refusal = (0.0, "")
-        """When and why a member was last refused for its name or node ID."""
         self._give_up = give_up
         self.seeds = Seeds(self.cluster, seeds, log=self.log)
         # Indexes must grow across restarts, or a client with an old index would keep waiting.
@@ -178,9 +176,7 @@ class Pool:
         for member in members:
             if problem := self._rule(member):
                 return problem
-        if problem := self._identities.admit(members):
-            self.last_refusal = (time.monotonic(), problem)
-        return problem
+        return self._identities.admit(members)
 
     def _is_free(self, name: str) -> bool:
         """Whether the name of a failed member may be used by another one."""

@@ -210,6 +210,17 @@ class Watches:
         """Return the state of each handler, beginning with the one whose events are oldest."""
         return sorted((one.runner.holdup for one in self._running), key=lambda one: -one.age)
 
+    def failed_deployments(self) -> list[str]:
+        """Return the names that are retained for this member, and whose last run has failed.
+
+        That run may be of a newer event, so a repair that fails does not end the problem.
+        """
+        if self._cluster is None or self._journal is None:
+            return []
+        keeper = self._cluster.keeper
+        failed = filter(self._journal.has_failed, {event.name for event in keeper.table.events()})
+        return sorted(name for name in failed if keeper.newest(name, keeper.services()))
+
     def outcome_of(self, logged: UserEvent) -> Receipt:
         """Return the worst outcome of all handlers for a logged event."""
         if self._starting:

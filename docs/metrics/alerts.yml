@@ -97,6 +97,13 @@ groups:
           summary: "A handler has failed on {{ $labels.instance }}."
           description: Its log has the exit status and the end of the standard error.
 
+      - alert: GossipDeploymentFailed
+        expr: gossip_retained_events_failed > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} may lack a retained version, because its handler failed."
+          description: Run `gossip top` on that agent for the event, and `gossip receipts` for the error.
+
       - alert: GossipNotificationsFail
         expr: increase(gossip_notifications_total{outcome="failed"}[20m]) > 2
         labels: {severity: warning}

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from gossip.swim.claims import Claim
     from gossip.swim.evidence import Change, Path, State
     from gossip.swim.journal import Case
+    from gossip.swim.outbox import Refusal
 
 __all__ = ["PoolInsight"]
 
@@ -178,6 +179,10 @@ class PoolInsight(PoolView):
     def stalls(self) -> list[tuple[float, float]]:
         """Return the monotonic end and the seconds of this process's last stalls, oldest first."""
         return self.node.journal.stalls()
+
+    def last_refusal(self) -> Refusal | None:
+        """Return when and why this member last refused another, or was refused."""
+        return self.node.membership.last_refusal
 
     def failed_incarnation(self, name: str) -> int:
         """Return the incarnation at which a member failed, even unwitnessed; 0 if it is unknown."""

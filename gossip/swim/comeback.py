@@ -198,9 +198,9 @@ class Comeback:
         self.rival = former if ping.answered else None
         if ping.answered:
             self._verdict, self._declared_dead = None, False
-            membership.notice_refusal(
-                f"{name_in_use(former)}, which runs with this node's ID: was it copied?", now
-            )
+            reason = f"{name_in_use(former)}, which runs with this node's ID: was it copied?"
+            membership.notice_refusal(reason, now)
+            membership.note_dial(former.address, reason, membership.driver_time(now))
             if membership.table.alive > 1:
                 membership.delegate.notify_conflict(membership.own.info, former, now)
         elif self._declared_dead:

@@ -34,6 +34,7 @@ if TYPE_CHECKING:
 __all__ = ["Exchange", "InboundExchange", "PingExchange", "PushPullExchange", "RequestExchange"]
 
 TIMED_OUT = "timed out"
+UNLISTED = "it does not list this node, so it may have refused it"
 
 
 class Exchange:
@@ -222,6 +223,8 @@ class PushPullExchange(Exchange):
         self.ignore_old = ignore_old
         self._started_at = deadline - membership.config.tcp_timeout
         self._listed = 0  # the records in both states
+        self._connected = False
+        self._refusal: str | None = None
 
     def _merged(self, error: str | None, now: float) -> None:
         membership = self._membership
@@ -232,6 +235,9 @@ class PushPullExchange(Exchange):
 
     def _finish(self, now: float) -> None:
         self._membership.meter.observe("push_pull", max(now - self._started_at, 0.0))
+        if self._connected and self.error not in {None, TIMED_OUT}:
+            self._refusal = self.error
+        self._membership.note_dial(self.address, self._refusal, self._membership.driver_time(now))
         super()._finish(now)
 
     def connected(self, now: float) -> None:
@@ -239,6 +245,7 @@ class PushPullExchange(Exchange):
         now = self._membership.enter(now)
         self._membership.meter.count("tcp_connect")
         self._renew(now)
+        self._connected = True
         self._listed = len(self._membership.table)
         self._send_state(now, join=self.join)
 
@@ -246,6 +253,10 @@ class PushPullExchange(Exchange):
         match message:
             case PushPull():
                 self._listed += len(message.nodes)
+                # A peer answers a join before it decides, so only a later state shows its refusal.
+                own = self._membership.config.name
+                if not self.join and all(node.name != own for node in message.nodes):
+                    self._refusal = UNLISTED
                 self._merge(message, now, join=self.join, ignore_old=self.ignore_old)
             case ErrorReply(error):
                 self._fail(f"the peer refused: {error}", now)

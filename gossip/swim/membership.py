@@ -26,7 +26,7 @@ from gossip.swim.journal import JOURNAL_SIZE, Journal
 from gossip.swim.last_call import LastCalls
 from gossip.swim.members import MemberTable, NodeInfo, Record, Status, supersedes
 from gossip.swim.meter import Meter
-from gossip.swim.outbox import Outbox
+from gossip.swim.outbox import Outbox, Refusal
 from gossip.swim.probe import Prober
 from gossip.swim.push_pull import StateExchange
 from gossip.swim.recipients import Recipients, addressed_to
@@ -449,6 +449,7 @@ class Membership(Outbox):
         ):
             self.stats["members_refused"] += 1
             self.notice_refusal(reason, now)
+            self.last_refusal = Refusal(self.driver_time(now), reason)
             return
         if record is None:
             record = self.table.add(info, now)

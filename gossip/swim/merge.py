@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, NoReturn
 from gossip.errors import JoinError
 from gossip.swim.comeback import name_in_use
 from gossip.swim.members import NodeInfo, Record, Status
+from gossip.swim.outbox import Refusal
 from gossip.swim.slices import CHANGES, READS
 from gossip.wire.address import is_usable
 from gossip.wire.messages import Alive, Dead, PushPull, PushPullNode, Suspect
@@ -105,6 +106,7 @@ class Merge:
         membership, state = self._membership, self._state
         if self._newcomers and (reason := membership.delegate.admit(self._newcomers)):
             membership.notice(reason)
+            membership.last_refusal = Refusal(membership.driver_time(now), reason)
             self._refuse(reason)
         self._newcomers = []
         joining = self._join and self._dialed

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from gossip.wire.address import join_host_port
 from gossip.wire.keyring import fingerprint
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from gossip.wire.address import Address
     from gossip.wire.packet import PacketCodec
 
-__all__ = ["Outbox", "Routine"]
+__all__ = ["Outbox", "Refusal", "Routine"]
 
 MAX_NOTICES = 64
 """Log lines kept between two drains; further ones are dropped and counted."""
@@ -37,16 +37,32 @@ class Routine(str):
     __slots__ = ()
 
 
+class Refusal(NamedTuple):
+    """Why this node and another did not become members of one pool, although they were in touch.
+
+    Attributes:
+        at: the driver's time.
+        reason: may contain a peer's text.
+        dialed: the address, if this node made the attempt.
+    """
+
+    at: float
+    reason: str
+    dialed: Address | None = None
+
+
 class Outbox:
     """The side of a `gossip.swim.membership.Membership` that its driver drains.
 
     Attributes:
         stats: counters of the whole membership.
+        last_refusal: for monitoring, which would otherwise blame the network.
     """
 
     def __init__(self, packet_codec: PacketCodec) -> None:
         self.packet_codec = packet_codec
         self.stats: Counter[str] = Counter()
+        self.last_refusal: Refusal | None = None
         self._packets: list[tuple[bytes, Address]] = []
         self._dials: list[Exchange] = []
         self._notices: list[str] = []
@@ -84,6 +100,13 @@ class Outbox:
             self._notices.append(text)
         else:
             self.stats["notices_dropped"] += 1
+
+    def note_dial(self, address: Address, refusal: str | None, at: float) -> None:
+        """Remember a dial's refusal. Any other outcome ends an earlier one of that address."""
+        if refusal:
+            self.last_refusal = Refusal(at, refusal, address)
+        elif self.last_refusal and self.last_refusal.dialed == address:
+            self.last_refusal = None
 
     def notice_refusal(self, reason: str, now: float) -> None:
         """Queue a notice about a rejected member, unless it repeats a recent one.

@@ -174,6 +174,8 @@ class StateExchange:
                 join(now)
             return
         self._membership.recipients.ping_failed(name, ping.failure)
+        refusal = ping.error if ping.failure is Tcp.CLOSED else None
+        self._membership.note_dial(ping.address, refusal, self._membership.driver_time(now))
         if ping.failure is Tcp.CLOSED:
             self._membership.stats["addresses_not_confirmed"] += 1
             self._membership.notice_refusal(

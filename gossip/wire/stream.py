@@ -232,6 +232,8 @@ class StreamReader:
         """Read an envelope if there is one; False when it has not arrived whole."""
         if not self._data:
             return False
+        if self._dialer and self._data.startswith(b"HTTP/"):
+            raise WireError("this is an HTTP port, not a gossip port", layer="stream")
         keyring = self._codec.keyring
         if self._data[0] != _ENCRYPT:
             if keyring and self._codec.verify_incoming:

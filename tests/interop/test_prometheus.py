@@ -33,6 +33,7 @@ TROUBLE = [
     ("GossipEventsMissed", "gossip_events_missed_total", 'job="new"', "_x18 3x2"),
     ("GossipEventLogFails", "gossip_event_log_errors_total", "", "0+1x20"),
     ("GossipHandlerHoldsUpEvents", "gossip_handler_oldest_event_age_seconds", "", "0x18 30 90"),
+    ("GossipDeploymentFailed", "gossip_retained_events_failed", "", "0x15 1x5"),
     ("GossipHandlerFails", "gossip_handler_runs_total", 'outcome="failed"', "0x15 1x5"),
     ("GossipNotificationsFail", "gossip_notifications_total", 'outcome="failed"', "0x15 4x5"),
     ("GossipNotificationDropped", "gossip_notifications_total", 'outcome="dropped"', "0x15 1x5"),

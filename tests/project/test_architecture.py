@@ -35,7 +35,7 @@ LAYERS = {
         "bench commands pytest_plugin __main__ toplevel",
     ],
     "agent": [
-        "version clock overload durations decode flags manual logs net",
+        "version clock overload durations decode flags join_advice manual logs net",
         "secrets process",
         "model config",
         "tls store events pools forward",

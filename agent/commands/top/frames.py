@@ -24,7 +24,7 @@ _STYLES = {"failed": RED, "suspect": YELLOW, "leaving": YELLOW, "left": DIM, "fo
 _HEADLINES = {
     **dict.fromkeys(("well", "alone"), ("●", GREEN)),
     **dict.fromkeys(("isolated", "partition", "failed", "missing"), ("✕", RED)),
-    **dict.fromkeys(("leaderless", "disk", "datacenter", "critical"), ("✕", RED)),
+    **dict.fromkeys(("leaderless", "disk", "datacenter", "critical", "deployment"), ("✕", RED)),
     **dict.fromkeys(("maintenance", "expected"), ("-", YELLOW)),
 }
 

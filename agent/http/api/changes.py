@@ -78,7 +78,7 @@ async def member(call: Call) -> Reply:
         return Reply(explain_unlisted(pool, name, call.shows, past, call.monitor.incidents.now()))
     if view == "history":
         return Reply(_rows(call, pool, found, pool.history.successor_of(name, call.shows)))
-    outages = Outages(call.agent, pool, await report_for(call), call.monitor.holdups())
+    outages = Outages(call.agent, pool, await report_for(call), call.monitor)
     found = pool.history.of(name) or found  # it may have changed during the wait
     with call.agent.asking() if call.has("ask") else nullcontext():
         explained = await explain(pool, found, call.shows, outages, ask=call.has("ask"))

@@ -13,6 +13,7 @@ from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
 from agent.http.error_responses import HttpError
 from agent.http.reading import store_of
 from agent.monitoring.overview import Overview, Shows, round_trip
+from agent.monitoring.reach import lone_warning
 from agent.monitoring.survey import CATALOG_PATH, WAN_PATH, Report
 
 if TYPE_CHECKING:
@@ -38,7 +39,7 @@ async def overview(call: Call) -> Reply:
     """Tell whether all is well. ``?coordinates`` adds the members' positions."""
     pool, shows = pool_of(call), visible_members(call)
     report = await report_for(call)
-    data = Overview(call.agent, pool, shows, report, call.monitor.holdups()).render()
+    data = Overview(call.agent, pool, shows, report, call.monitor).render()
     if not call.has("coordinates"):
         return Reply(data)
     known, positions = pool.cluster.coordinates(), {}
@@ -52,8 +53,10 @@ async def overview(call: Call) -> Reply:
 
 async def agreement(call: Call) -> Reply:
     """Tell whether the members consider the same members alive."""
-    comparison = await pool_of(call).agreement.compare()
-    return Reply(comparison.render(visible_members(call)))
+    pool, shows = pool_of(call), visible_members(call)
+    data = (await pool.agreement.compare()).render(shows)
+    warning = lone_warning(pool, may_name=shows is None)
+    return Reply(data | {"Warning": warning} if warning else data)
 
 
 async def catalog_facts(call: Call) -> Reply:

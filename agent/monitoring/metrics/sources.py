@@ -132,6 +132,9 @@ def _agent_series(agent: Agent, measured: Measurements) -> Iterator[Series]:
         yield counter("gossip.handler_runs_total", count, outcome=outcome)
     ages = [one.age for one in watches.holdups()] if watches else []
     yield gauge("gossip.handler_oldest_event_age_seconds", round(max(ages, default=0), 3))
+    yield gauge(
+        "gossip.retained_events_failed", len(watches.failed_deployments() if watches else ())
+    )
     if agent.config.server:
         yield gauge("consul.server.isLeader", agent.leads)
     yield gauge("consul.runtime.num_goroutines", len(asyncio.all_tasks()))

@@ -16,6 +16,7 @@ const LOOKS = { // state -> [tone, mark]; all others are warnings
   disk: ["failed", "✕"],
   datacenter: ["failed", "✕"],
   critical: ["failed", "✕"],
+  deployment: ["failed", "✕"],
   missing: ["failed", "✕"],
   expected: ["leaving", "–"],
   maintenance: ["leaving", "–"],

@@ -209,6 +209,13 @@ class RunJournal:
         found = [run.receipt for run in runs if run.rank == rank_of(event)]
         return worst(found) if found else None
 
+    def has_failed(self, name: str) -> bool:
+        """Whether the last event of a name is known to have failed at a handler, in this pool."""
+        return any(
+            run.state is ReceiptState.FAILED and not run.is_unknown and self._counts(run)
+            for run in self._table.last(name).values()
+        )
+
     def report(
         self, question: Question, report: Report, handlers: Collection[HandlerOptions]
     ) -> Report:

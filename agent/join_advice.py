@@ -1,0 +1,26 @@
+"""The next step after a join that was refused, for the overview and ``gossip join``."""
+
+__all__ = ["join_advice"]
+
+_KEY = "give both agents the same gossip key (-encrypt)"
+_CLOSED = "check that a member has this gossip port, with the same label and key, and read its log"
+_STEPS = {
+    "is an HTTP port": "use the gossip port, by default 8301, or 8302 for the WAN",
+    "conflicting node ID": "give each agent its own node ID",
+    "part of wrong datacenter": "give both agents the same -datacenter, or join servers with -wan",
+    " WAN pool": "join the LAN port (8301) without -wan, and the WAN port (8302) with it",
+    "could decrypt": _KEY,
+    "is not encrypted": _KEY,
+    "encryption is not configured": _KEY,
+    "does not list this node": "read the log of that member",
+    # As in memberlist, a wrong label gets no reply.
+    "the peer closed the connection": _CLOSED,
+    "the connection was reset": _CLOSED,
+    "reset by peer": _CLOSED,
+}
+"""By a part of the error, because peers and the HTTP API give only text. The first match wins."""
+
+
+def join_advice(error: str) -> str:
+    """Return what to do about the error of a join, if that is known. It names no member."""
+    return next((step for part, step in _STEPS.items() if part in error), "")

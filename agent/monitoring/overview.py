@@ -106,11 +106,12 @@ class Overview:
     def _problems(self) -> list[Finding]:
         """Return all findings, the most serious first."""
         cut = self._reach.finding
+        is_isolated = cut is not None and cut.state == "isolated"
         findings = (
-            self._with_cause(cut) if cut and cut.state == "isolated" else cut,
+            self._with_cause(cut) if cut and is_isolated else cut,
             *self._reach.credible(self._outages.severe()),
             None if cut else self._failed(),
-            self._absentees.missing(),
+            None if is_isolated and not self._cluster.has_joined else self._absentees.missing(),
             *self._outages.lesser(),
             self._flapping(),
             self._flapping_abroad(),

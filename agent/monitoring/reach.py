@@ -152,14 +152,28 @@ class Reach:
     def _is_alone(self) -> bool:
         failed = self.failures
         if self._pool.seeds.isolated:
-            if not failed and self._pool.absences.expected():
-                return False  # the others said that they would stop
+            if not failed and self._are_others_away:
+                return False
             return not (len(failed) == 1 and machine_answers(failed[0]))
         doubted = self._census.changes_to(State.FAILED, State.SUSPECT)
         if sum(not (one.is_old_failure or machine_answers(one)) for one in doubted) < 2:
             return False
         hides_none = len(self._census.last) == len(self._pool.history.census().last)
         return hides_none and self._here == [self._own]
+
+    @property
+    def _are_others_away(self) -> bool:
+        """Whether planned stops explain the silence.
+
+        An agent that has met nobody assumes so only until a member is late, or refuses it.
+        """
+        cluster = self._pool.cluster
+        due = [one.due_at for one in self._pool.absences.expected().values()]
+        if not due:
+            return False
+        refusal = cluster.last_refusal()
+        is_refused = refusal is not None and refusal.dialed is not None
+        return cluster.has_joined or (min(due) > time.monotonic() and not is_refused)
 
     @property
     def _is_on_smaller_side(self) -> bool:

@@ -1,6 +1,7 @@
 """The headline is green only if all is well, and gives the true reason why an agent is alone."""
 
 import asyncio
+import time
 from contextlib import suppress
 from uuid import UUID
 
@@ -10,6 +11,7 @@ from agent.monitoring import reach
 from agent.monitoring.incidents.entry import Entry
 from agent.monitoring.incidents.incident import Kind
 from agent.monitoring.overview import Overview
+from agent.pools.absences import Expected
 from gossip.errors import JoinError
 from gossip.stories import tell
 from gossip.swim.evidence import Change, State
@@ -140,3 +142,19 @@ async def test_joining_an_http_port_says_so(settings, capsys):
 @pytest.mark.parametrize("state", [State.LEFT, State.FAILED, State.LEAVING])
 def test_only_a_live_member_refutes_an_accusation(state):
     assert "refuted" not in tell(Change(2, 0.0, "old", state, state)).text
+
+
+@pytest.mark.parametrize(
+    ("due_in", "is_refused", "state"),
+    [(600, False, "expected"), (600, True, "isolated"), (-1, False, "isolated")],
+)
+async def test_an_agent_that_has_met_nobody_misses_nobody(due_in, is_refused, state, monkeypatch):
+    async with running() as one, running("seed", **KEY) as seed:
+        address, now = seed.gossip, time.monotonic()
+        expected = {"seed": Expected("seed", now - 60, now + due_in, "key")}
+        monkeypatch.setattr(one.agent.lan.absences, "expected", lambda: expected)
+        if not is_refused:
+            await seed.agent.lan.stop()
+        await try_seed(one, address)
+        seen = await overview(one)
+        assert (seen["State"], "is missing" in seen["Reason"]) == (state, False)

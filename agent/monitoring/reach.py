@@ -6,6 +6,7 @@ import time
 from functools import cached_property
 from typing import TYPE_CHECKING
 
+from agent.join_advice import join_advice
 from agent.monitoring.conclusions import (
     PARTITION_WINDOW,
     cut_off,
@@ -14,14 +15,57 @@ from agent.monitoring.conclusions import (
     partition_story,
 )
 from agent.monitoring.outages import Finding
-from agent.pools.phrases import counted, some_names
+from agent.pools.phrases import counted, shorten, some_names
+from gossip.events import MemberStatus
 from gossip.swim.evidence import Path, State
+from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:
     from agent.pools.census import Census
     from agent.pools.pool import Pool
 
-__all__ = ["Reach"]
+__all__ = ["Reach", "lone_warning", "with_cause"]
+
+REFUSAL_SHOWN = 90.0
+"""Seconds beyond the retry interval for which a refusal is named. Each attempt repeats it."""
+MAX_REFUSAL = 400
+"""Characters of its reason, which a peer may have written."""
+
+
+def with_cause(finding: Finding, pool: Pool, *, may_name: bool) -> Finding:
+    """Add what keeps this agent and others apart although the network works.
+
+    The text of a refusal names members, so without `may_name` only the advice is given.
+    """
+    reasons, steps = [finding.reason], [finding.next]
+    refusal = pool.cluster.last_refusal()
+    oldest = time.monotonic() - pool.seeds.settings.retry_interval - REFUSAL_SHOWN
+    if refusal and refusal.at >= oldest:
+        text = shorten(refusal.reason, MAX_REFUSAL)
+        if refusal.dialed:
+            where = join_host_port(*refusal.dialed)
+            cause = f"This agent reached {where}, but could not join: {text}."
+            step = join_advice(refusal.reason) or "read the logs of both agents"
+            if finding.state != "differ":  # those texts only guess, or advise another join
+                reasons, steps = [], []
+            reasons.insert(0, cause if may_name else "A join of this agent was refused.")
+            steps.insert(0, f"{step[0].upper()}{step[1:]}.")
+        elif may_name:
+            reasons.insert(0, f"{pool.cluster.config.name} has refused a member. {text}.")
+    if pool.cluster.ignores_configured_key and finding.state != "differ":
+        step = "If the pool has that key, stop this agent, delete serf/*.keyring, and start it."
+        reasons.insert(0, "It uses its stored keyring, which lacks the configured key.")
+        steps.insert(0, step)
+    return finding._replace(reason=" ".join(reasons).rstrip(), next=" ".join(steps).rstrip())
+
+
+def lone_warning(pool: Pool, *, may_name: bool) -> str:
+    """Return a warning if this agent is alone, but should not be. It then agrees with itself."""
+    if pool.cluster.count(MemberStatus.ALIVE) > 1:
+        return ""
+    reason = "It cannot reach its pool." if pool.seeds.isolated else ""
+    found = with_cause(Finding("alone", "This agent is alone", reason), pool, may_name=may_name)
+    return f"{found.summary} {found.reason} {found.next}".rstrip() if found.reason else ""
 
 
 class Reach:
@@ -108,14 +152,28 @@ class Reach:
     def _is_alone(self) -> bool:
         failed = self.failures
         if self._pool.seeds.isolated:
-            if not failed and self._pool.absences.expected():
-                return False  # the others said that they would stop
+            if not failed and self._are_others_away:
+                return False
             return not (len(failed) == 1 and machine_answers(failed[0]))
         doubted = self._census.changes_to(State.FAILED, State.SUSPECT)
         if sum(not (one.is_old_failure or machine_answers(one)) for one in doubted) < 2:
             return False
         hides_none = len(self._census.last) == len(self._pool.history.census().last)
         return hides_none and self._here == [self._own]
+
+    @property
+    def _are_others_away(self) -> bool:
+        """Whether planned stops explain the silence.
+
+        An agent that has met nobody assumes so only until a member is late, or refuses it.
+        """
+        cluster = self._pool.cluster
+        due = [one.due_at for one in self._pool.absences.expected().values()]
+        if not due:
+            return False
+        refusal = cluster.last_refusal()
+        is_refused = refusal is not None and refusal.dialed is not None
+        return cluster.has_joined or (min(due) > time.monotonic() and not is_refused)
 
     @property
     def _is_on_smaller_side(self) -> bool:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from agent.monitoring.outages import MAX_NAMED, Finding
 from agent.pools.phrases import roughly, some_names
+from gossip.serf.awaited import UNHEARD
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -73,6 +74,8 @@ class Absentees:
         return datetime.fromtimestamp(absent.due_at + self._wall_offset, UTC)
 
     def _stop(self, absent: Expected) -> str:
+        if absent.key == UNHEARD:
+            return f"{absent.name} has not been seen since a restart"
         return f"{absent.name} was shut down {roughly(self._now - absent.left_at)} ago"
 
 

@@ -91,6 +91,10 @@ class Detours:
         """Tell whether a member's detour has lasted too long for packet loss to explain it."""
         return now - self._began_at.get(name, now) >= LASTING_ROUNDS * self._round
 
+    def confirmed(self, now: float) -> dict[str, float]:
+        """Return when each detour began that is older than two rounds, so not one lost packet."""
+        return {name: at for name, at in self._began_at.items() if now - at >= 2 * self._round}
+
     @property
     def _round(self) -> float:
         """The seconds in which every member is probed, and the result sampled, once."""

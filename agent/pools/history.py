@@ -129,6 +129,13 @@ class History:
         """Tell whether a member has missed more direct pings in a row than loss would explain."""
         return self._detours.is_lasting(name, time.monotonic())
 
+    def confirmed_detours(self) -> dict[str, float]:
+        """Return since when members have missed their direct pings, unless loss explains it."""
+        found = self._detours.confirmed(time.monotonic())
+        if found and self.loss():
+            return {name: at for name, at in found.items() if self.has_lasting_detour(name)}
+        return found
+
     async def follow_paths(self) -> None:
         """Sample the paths until cancelled. The journal keeps only the last one of each member."""
         while True:

@@ -32,12 +32,14 @@ if TYPE_CHECKING:
     from gossip.serf.snapshot import Snapshot
     from gossip.swim.members import NodeInfo
 
-__all__ = ["PRESUMED", "RETURN_TIMEOUT", "Awaited"]
+__all__ = ["PRESUMED", "RETURN_TIMEOUT", "UNHEARD", "Awaited"]
 
 RETURN_TIMEOUT = 45
 """Seconds after this node's start by which its former peers must be back."""
 PRESUMED = 0
 """The incarnation of a presumed failure. A running member has a higher one."""
+UNHEARD = "unheard"
+"""The key of a promise to return that this node has stored on a peer's behalf."""
 STAMP_INTERVAL = 3600.0
 """Most seconds between two notes in the snapshot that this node still runs."""
 
@@ -98,7 +100,7 @@ class Awaited:
         for peer in (*self._peers.values(), *(_peer(member.info) for member in members)):
             tags = tags_of(peer.meta)
             if BACK_TAG in tags and peer.name != node.config.name:
-                tags[BACK_TAG] = f"{tags[BACK_TAG].partition('.')[0]}.unheard"
+                tags[BACK_TAG] = f"{tags[BACK_TAG].partition('.')[0]}.{UNHEARD}"
                 with suppress(ConfigError):  # then its own promise does not fit either
                     stored.put_peer(
                         replace(peer, meta=encode_own_tags(tags)), node.driver_time(now)

@@ -110,9 +110,7 @@ class _Round:
             case Kind.CRASH_LOOP:
                 await self._crash_repeatedly(fault.members[0])
             case Kind.ROLLING:
-                for name in fault.members:
-                    await self._restart(name)
-                    await asyncio.sleep(self._rng.uniform(1, 5))
+                await self._restart_in_turn()
             case Kind.STOP:
                 self._episode.due_at += EXPECT_BACK
                 await fleet.stop(fault.members[0])
@@ -123,8 +121,19 @@ class _Round:
                 await fleet.kill(fault.members[0], power=True)
             case Kind.BLACKOUT | Kind.SHUTDOWN:
                 await self._restart_pool()
+            case Kind.LONE_START:
+                await self._boot_into_firewall(fault.members[0])
             case _:
                 self._break_network()
+
+    async def _boot_into_firewall(self, name: str) -> None:
+        if self._plan.expects_back:
+            self._episode.due_at += EXPECT_BACK
+            await self._fleet.stop(name)
+        else:  # after a plain leave, nobody would wait for anybody
+            await self._fleet.kill(name, power=True)
+        self._break_network()
+        await self._fleet.start(name)
 
     def _break_network(self) -> None:
         network = self._network
@@ -163,6 +172,11 @@ class _Round:
         await self._fleet.stop(name)
         await asyncio.sleep(self._rng.uniform(0.5, 3))
         await self._fleet.start(name)
+
+    async def _restart_in_turn(self) -> None:
+        for name in self._fault.members:
+            await self._restart(name)
+            await asyncio.sleep(self._rng.uniform(1, 5))
 
     async def _restart_pool(self) -> None:
         fleet = self._fleet

@@ -37,6 +37,7 @@ class Kind(StrEnum):
     MAINTENANCE = "maintenance"
     BLACKOUT = "blackout"
     SHUTDOWN = "shutdown"
+    LONE_START = "lone-start"
 
 
 class Ending(StrEnum):
@@ -56,7 +57,7 @@ class Twist(StrEnum):
     CLOCKS = "all clocks are set"
 
 
-CUTS = frozenset({Kind.CABLE, Kind.FIREWALL, Kind.SPLIT, Kind.SWITCH})
+CUTS = frozenset({Kind.CABLE, Kind.FIREWALL, Kind.SPLIT, Kind.SWITCH, Kind.LONE_START})
 _REAPED = frozenset({Kind.KILL, Kind.POWER, Kind.RACK, Kind.BLACKOUT, Kind.CRASH_LOOP})
 _REMOVED = _REAPED | {Kind.STOP, Kind.SHUTDOWN}
 
@@ -111,13 +112,14 @@ def _fault(rng: Random, kind: Kind, names: tuple[str, ...]) -> Fault:
     ending = rng.choice(endings)
     # An operator removes a member only after the pool has noticed that it is gone.
     seconds = rng.uniform(*rng.choice(_LENGTHS if ending is Ending.RETURNED else _LENGTHS[2:]))
-    if kind in {Kind.STOP, Kind.MAINTENANCE, Kind.BLACKOUT, Kind.SHUTDOWN}:
+    if kind in {Kind.STOP, Kind.MAINTENANCE, Kind.BLACKOUT, Kind.SHUTDOWN, Kind.LONE_START}:
         seconds *= 1.8  # these are told only after a grace period
     twists = [Twist.NONE] * 5 + [Twist.CLOCK, Twist.CLOCKS]
     # A leave that nobody hears is a failure, and the observer would no longer be untouched.
     if kind not in {Kind.SWITCH, Kind.LOSS, Kind.ROLLING}:
         twists += [Twist.RESTART] * 2
-    is_muted = kind in {Kind.CABLE, Kind.SWITCH} or (kind is Kind.SPLIT and rng.random() < 0.5)
+    may_be_muted = kind in {Kind.SPLIT, Kind.LONE_START}
+    is_muted = kind in {Kind.CABLE, Kind.SWITCH} or (may_be_muted and rng.random() < 0.5)
     return Fault(kind, members, round(seconds, 1), ending, rng.choice(twists), is_muted)
 
 

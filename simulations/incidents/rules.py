@@ -90,6 +90,7 @@ def _true_kinds(plan: Plan, episode: Episode) -> set[str]:
         Kind.STOP: missing,
         Kind.SHUTDOWN: {"failed", *missing},
         Kind.CRASH_LOOP: {"failed", "flapping"},
+        Kind.LONE_START: {"partition", *(missing or {"failed"})},
         Kind.SWITCH: {"partition"},
     }
     looks_like_cut = episode.fault.kind in {*CUTS, Kind.RACK}

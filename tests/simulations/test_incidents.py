@@ -88,7 +88,21 @@ def test_no_rule_is_broken_without_a_planted_bug(fault):
 
 @pytest.mark.parametrize("seed", [119, 271], ids=["reboot during a cut", "missed return of a flap"])
 def test_an_agent_that_saw_only_a_part_repeats_nothing(seed):
-    assert judge(faults.run(draw(seed, list(Kind), 1))) == []
+    kinds = [kind for kind in Kind if kind is not Kind.LONE_START]  # as when the seeds were found
+
+    assert judge(faults.run(draw(seed, kinds, 1))) == []
+
+
+@pytest.mark.parametrize("is_muted", [False, True])
+@pytest.mark.parametrize("expects_back", [False, True])
+def test_an_agent_that_boots_into_a_firewall_reports_only_itself(expects_back, is_muted):
+    fault = Fault(Kind.LONE_START, ("m3",), 120, is_muted=is_muted)
+
+    record = faults.run(Plan(1, NAMES, (fault,), "m0", expects_back))
+
+    assert judge(record) == []
+    own = [m for m in record.episodes[0].messages if m.sender == "m3" and m.is_open]
+    assert [m.members for m in own] == ([] if is_muted else [("m3",)])
 
 
 def in_turn(monkeypatch, pause):

@@ -11,10 +11,20 @@ if TYPE_CHECKING:
     from agent.monitoring.incidents.incident import Ending, Kind
     from gossip.swim.evidence import Change
 
-__all__ = ["MAX_MEMBERS", "Entry", "Gap", "Horizon", "Mark", "identify"]
+__all__ = ["LONE_START", "MAX_MEMBERS", "Entry", "Gap", "Horizon", "Mark", "Symptom", "identify"]
 
 MAX_MEMBERS = 16384
 """Names in an entry, after which it takes no more."""
+LONE_START = "lone start"
+"""The subject of a partition in which this agent has met nobody since its start."""
+
+
+class Symptom(StrEnum):
+    """What is wrong with an impaired member."""
+
+    ACCUSER = auto()
+    DETOUR = auto()
+    SUSPECT = auto()
 
 
 class Gap(StrEnum):
@@ -59,7 +69,8 @@ class Entry:
         members: each member with the time at which it became part of the entry.
         down: the members for which the incident is not over.
         evidence: the failures of the first few members.
-        subject: the datacenter, the `Gap`, or the live member that has a failed one's address.
+        subject: the datacenter, the `Gap`, the `Symptom`, the live member that has a failed one's
+            address, `LONE_START`, or `UNHEARD` if nobody saw a missing member stop.
         count: the members on our side of a partition, the returns of a flapping member, the seconds
             within which a missing one was expected, or the live servers while there is no leader.
         is_covered: a partition, flapping or a lost datacenter includes it, so it is not listed.

@@ -37,8 +37,10 @@ from agent.monitoring.conclusions import MACHINE_ANSWERS, machine_answers
 from agent.monitoring.datacenters import federation_of
 from agent.monitoring.incidents.entry import MAX_MEMBERS, Gap
 from agent.monitoring.incidents.flapping import Flapping
+from agent.monitoring.incidents.impaired import Impaired
 from agent.monitoring.incidents.incident import Ending, Kind
-from agent.monitoring.incidents.missing import end_missing, open_missing
+from agent.monitoring.incidents.lone_start import LoneStart
+from agent.monitoring.incidents.missing import end_missing, newly_late, open_missing
 from agent.monitoring.incidents.open_entries import RUNNING, groups, is_presumed
 from agent.monitoring.incidents.partitions import Partitions, Phase
 from agent.monitoring.incidents.routine import Routine
@@ -117,6 +119,8 @@ class Grouping:
         self._routine = Routine(pool.name, entries.ledger)
         self._partitions = Partitions(pool, entries, roll_call.with_evidence)
         self._flapping = Flapping(pool, entries, now)
+        self._impaired = Impaired(pool, entries)
+        self._lone_start = LoneStart(pool, entries, now)
         self._resumed = set(entries.by_failed_member())  # down before this start
 
     @property
@@ -134,6 +138,8 @@ class Grouping:
         """Tell whether the fault may be on this side, so that the agent cannot judge the rest."""
         if self._partitions.is_outnumbered(schedule):
             return True
+        if self._met_at is None and any(is_presumed(f.change) for f in self._lasting.values()):
+            return True
         newest = [change for e in self.entries.of(Kind.FAILED)[-1:] for change in e.evidence]
         return self._pool.seeds.isolated and not all(map(machine_answers, newest))
 
@@ -149,6 +155,7 @@ class Grouping:
         open_by_member = self.entries.by_failed_member() if changes else {}
         for change in changes:
             self._take(change, open_by_member, schedule)
+        self._end_lone_start(schedule)
         if self._resumed and self.knows_pool(schedule):
             self._release_unlisted(schedule.now)
         for entry, at in self._partitions.healed(schedule):
@@ -157,6 +164,7 @@ class Grouping:
         self._follow_absences(schedule)
         self._follow_roll_call(schedule)
         self._settle(schedule)
+        self._impaired.update(schedule, is_cut_off=self._partitions.is_outnumbered(schedule))
 
     # Changes
 
@@ -189,7 +197,8 @@ class Grouping:
             self._flapping.count(change)
         if change.after is not State.FAILED:
             entries = open_by_member.pop(name, [])
-            self._met_at = self._met_at or change.at
+            if change.after in RUNNING:
+                self._met_at = self._met_at or change.at
             self._end_failure(change, entries)
             was_down = bool(entries) or any(name in e.down for e in self.entries.of(Kind.MISSING))
             self._list_routine(change, was_down=was_down, is_planned=is_planned)
@@ -266,12 +275,26 @@ class Grouping:
             if name not in listed and self._cluster.state_of(name) is State.FAILED:
                 self._lasting[name] = _Failure(last[name], last[name].at)
 
+    def _end_lone_start(self, schedule: Schedule) -> None:
+        """Once a member has told this agent about the rest, those get entries of their own."""
+        self._lone_start.release_forgotten(schedule.now)
+        entry = self._lone_start.entry
+        if entry is None or self._met_at is None or schedule.waits_until(self._met_at + SETTLING):
+            return
+        # An ended entry names those that were reached, and they may all be new.
+        for change in self._pool.history.census().changes_to(*RUNNING)[:MAX_MEMBERS]:
+            if change.member not in entry.side:
+                entry.members.setdefault(change.member, entry.start)
+        self._end_early(entry, schedule.now)
+
     def _release_unlisted(self, now: float) -> None:
         """End the incidents of members that went while this agent was not looking."""
         for name, entries in self.entries.by_failed_member().items():
             if (state := self._cluster.state_of(name)) is State.FAILED:
                 continue
             for entry in entries:
+                if entry is self._lone_start.entry:
+                    continue
                 down_for = self.entries.wall_time(now) - entry.members.get(name, entry.start)
                 entry.is_end_unseen = True
                 self._release(entry, name, now, self._ending(state, down_for))
@@ -299,8 +322,11 @@ class Grouping:
         is_unsure = was_late or self._met_at is None
         if is_unsure and schedule.waits_until(self._started_at + RESUME_TIMEOUT):
             return
-        if not self._partitions.is_outnumbered(schedule):
-            open_missing(self._pool, self.entries, schedule)
+        late = newly_late(self._pool, self.entries, schedule)
+        if self._met_at is None:
+            self._lone_start.add([absent.name for absent in late])
+        elif not self._partitions.is_outnumbered(schedule):
+            open_missing(late, self.entries)
 
     def _follow_roll_call(self, schedule: Schedule) -> None:
         waiting = [f for f in self._lasting.values() if f.stage is _Stage.WAITING]
@@ -314,7 +340,7 @@ class Grouping:
         self._roll = self._roll_call.last
         if is_explained:
             return
-        if is_new:
+        if is_new and self._met_at is not None:
             lost = [change for change in changes if not self._roll_call.answered(change)]
             self._partitions.note_roll(self._roll, lost)
         self._roll_call.follow(changes, schedule)
@@ -348,6 +374,7 @@ class Grouping:
                 f for f in failures if f.stage is _Stage.WAITING or _has_own_cause(f.change)
             ]
         failures.sort(key=lambda failure: (failure.change.at, failure.change.number))
+        failures = self._open_lone_start(failures)
         self._open_failed(self._open_partition(self._open_datacenters(failures), schedule.now))
 
     def _settle_flapping(self, schedule: Schedule) -> None:
@@ -381,6 +408,12 @@ class Grouping:
         return any(change.after is State.ALIVE and change.at < self._roll.at for change in silent)
 
     # New entries. Each step returns the failures that it did not take.
+
+    def _open_lone_start(self, failures: list[_Failure]) -> list[_Failure]:
+        if self._lan or self._met_at is not None:
+            return failures
+        self._lone_start.add([f.change.member for f in failures if is_presumed(f.change)])
+        return [failure for failure in failures if not is_presumed(failure.change)]
 
     def _open_datacenters(self, failures: list[_Failure]) -> list[_Failure]:
         if not self._lan:

@@ -17,6 +17,7 @@ class Kind(StrEnum):
     FLAPPING = "flapping"
     DATACENTER = "datacenter"
     LEADERLESS = "leaderless"
+    IMPAIRED = "impaired"
     JOINED = "joined"
     LEFT = "left"
     RESTARTED = "restarted"
@@ -24,8 +25,8 @@ class Kind(StrEnum):
 
     @property
     def is_incident(self) -> bool:
-        """Whether something was wrong. The other kinds are only listed."""
-        return self not in {Kind.JOINED, Kind.LEFT, Kind.RESTARTED, Kind.NOT_SEEN}
+        """Whether it is an outage, of which receivers hear. The other kinds are only listed."""
+        return self not in {Kind.IMPAIRED, Kind.JOINED, Kind.LEFT, Kind.RESTARTED, Kind.NOT_SEEN}
 
 
 class Ending(StrEnum):

@@ -106,9 +106,9 @@ class Ledger:
                 self._drop_mark(next(iter(self.marks)))
 
     def follow_clock(self, step: float) -> None:
-        """Move the open incidents along with a clock that was set, so that they keep their length."""
+        """Move the open entries along with a clock that was set, so that they keep their length."""
         for entry in self.entries.values():
-            if entry.end is None and entry.kind.is_incident:
+            if entry.end is None and entry.kind is not Kind.NOT_SEEN:
                 entry.start += step
                 entry.members = {name: round(at + step, 3) for name, at in entry.members.items()}
                 self.put(entry)
@@ -167,6 +167,7 @@ class Ledger:
         self.horizon = stored.horizon or Horizon(now, Gap.DAMAGED, now)
         for entry, text in stored.entries.values():
             self._keep(entry, text)
+        self._end_impaired(stored.seen or 0)
         self.marks = {(mark.name, mark.at // 60): mark for mark in stored.marks}
         self._mark_bytes = sum(map(_mark_size, self.marks.values()))
         if stored.damaged or stored.ending is Gap.DAMAGED:
@@ -179,6 +180,13 @@ class Ledger:
             self.gap(stored.ending, min(stored.seen, now), now)
             if stored.seen > now:
                 self.gap(Gap.CLOCK_BACK, now, now)
+
+    def _end_impaired(self, at: float) -> None:
+        """End the entries whose evidence was only in the memory of the previous start."""
+        for entry in self.entries.values():
+            if entry.kind is Kind.IMPAIRED and entry.end is None:
+                entry.end = max(entry.start, at)
+                self.put(entry)
 
     async def _set_aside(self, path: Path, error: OSError) -> None:
         """Keep a file that a later release, or the operator, may be able to read."""

@@ -6,31 +6,39 @@ from typing import TYPE_CHECKING
 
 from agent.monitoring.incidents.incident import Ending, Kind
 from agent.monitoring.incidents.open_entries import RUNNING, groups
+from gossip.serf.awaited import UNHEARD
 from gossip.swim.evidence import State
 
 if TYPE_CHECKING:
     from agent.monitoring.incidents.open_entries import OpenEntries
     from agent.monitoring.incidents.schedule import Schedule
+    from agent.pools.absences import Expected
     from agent.pools.pool import Pool
 
-__all__ = ["end_missing", "open_missing"]
+__all__ = ["end_missing", "newly_late", "open_missing"]
 
 TOGETHER = 3.0
 """Seconds that a late member waits for others, so that a rack that was shut down is one entry."""
 
 
-def open_missing(pool: Pool, entries: OpenEntries, schedule: Schedule) -> None:
-    """Open entries for the members that have become late."""
+def newly_late(pool: Pool, entries: OpenEntries, schedule: Schedule) -> list[Expected]:
+    """Return the members that are late, and not yet recorded as missing."""
     listed = entries.down(Kind.MISSING)
     away = [absent for name, absent in pool.absences.expected().items() if name not in listed]
     if not away or schedule.waits_until(min(absent.due_at for absent in away) + TOGETHER):
-        return
-    late = sorted(absent for absent in away if not schedule.waits_until(absent.due_at))
+        return []
+    return sorted(absent for absent in away if not schedule.waits_until(absent.due_at))
+
+
+def open_missing(late: list[Expected], entries: OpenEntries) -> None:
+    """Open entries for these members."""
     for group in groups(late):
         first = group[0]
         key = entries.identify(Kind.MISSING, first.name, first.key)
         entry = entries.begin(Kind.MISSING, key, min(absent.left_at for absent in group))
         entry.count = round(max(absent.due_at - absent.left_at for absent in group))
+        if any(absent.key == UNHEARD for absent in group):
+            entry.subject = UNHEARD
         for absent in group:
             entries.add_member(entry, absent.name, absent.left_at)
 

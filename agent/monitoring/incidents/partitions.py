@@ -151,9 +151,8 @@ class Partitions:
     def take(self, changes: list[Change], now: float) -> tuple[Entry | None, list[Change]]:
         """Open or extend a partition if these failures show one. Return it, and those that it took."""
         minority = self._minority
-        # After a power cut, machines boot at different times. Only a lone agent doubts its network.
-        if not minority or len(minority.side) > 1:
-            changes = [change for change in changes if not is_presumed(change)]
+        # After a power cut, machines boot at different times. `LoneStart` covers a lone agent.
+        changes = [change for change in changes if not is_presumed(change)]
         entry = None
         if self.phase(now) is Phase.GROWING:
             entry = self._entries.of(Kind.PARTITION)[-1]
@@ -205,8 +204,6 @@ class Partitions:
             # To the larger side, a single member has simply failed.
             kind_there = Kind.PARTITION if len(minority.side) > 1 else Kind.FAILED
             key = self._entries.identify(kind_there, minority.side[0], minority.incarnation)
-            if all(map(is_presumed, lost)):
-                key = self._entries.identify_restart()
             entry = self._entries.begin(Kind.PARTITION, key, at)
         entry.side = minority.side
         for name in sorted(minority.far)[:MAX_MEMBERS]:

@@ -10,13 +10,16 @@ The first line is ``gossip-history 2``. Each other line is a CRC-32 in hex, a sp
 So whatever is cut off or damaged lies between two known times, and becomes a gap.
 Version 1 lacks the kind `missing`, and the fields of an entry from `side` on.
 A mark without tokens has only three items, as in version 1.
+
+Release 0.5.0 takes an unknown kind for damage, but skips a `left` entry without members. So an
+`impaired` entry is stored as one of those, with its member in `side`.
 """
 
 from __future__ import annotations
 
 import os
 import re
-from dataclasses import asdict, fields
+from dataclasses import asdict, fields, replace
 from typing import TYPE_CHECKING, Any
 
 from agent.monitoring.incidents.entry import Entry, Gap, Horizon, Mark
@@ -48,6 +51,8 @@ def mark_line(mark: Mark) -> bytes:
 
 def entry_line(entry: Entry) -> bytes:
     """Encode an entry."""
+    if entry.kind is Kind.IMPAIRED:
+        entry = replace(entry, kind=Kind.LEFT, members={}, side=list(entry.members))
     data = {one.name: getattr(entry, one.name) for one in fields(entry)}
     data = {name: value for name, value in data.items() if value or name in {"id", "pool", "start"}}
     evidence = [
@@ -129,6 +134,9 @@ class Stored:
 def _entry(data: dict[str, Any]) -> Entry:
     entry = Entry(**data)
     entry.kind = Kind(entry.kind)
+    if entry.kind is Kind.LEFT and entry.side:
+        members = dict.fromkeys(entry.side, entry.start)
+        entry = replace(entry, kind=Kind.IMPAIRED, members=members, side=[])
     entry.down = set(entry.down)
     entry.gone = {name: Ending(ending) for name, ending in entry.gone.items()}
     entry.ending = entry.ending and Ending(entry.ending)

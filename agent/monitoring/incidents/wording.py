@@ -11,10 +11,11 @@ from agent.monitoring.conclusions import (
     leaderless_texts,
     unseen_since_restart,
 )
-from agent.monitoring.incidents.entry import Gap
+from agent.monitoring.incidents.entry import LONE_START, Gap, Symptom
 from agent.monitoring.incidents.incident import Ending, Incident, Kind
 from agent.pools.flaps import STEADY
 from agent.pools.phrases import counted, some_names
+from gossip.serf.awaited import UNHEARD
 from gossip.stories import brief_cause, duration, flapping, tell
 
 if TYPE_CHECKING:
@@ -50,8 +51,23 @@ _GAPS = {
         "Until a write succeeds, a restart loses this time. The agent's log has the reason.",
     ),
 }
-
-
+_SYMPTOMS = {
+    Symptom.ACCUSER: (
+        "{name} accused members that were well",
+        "The trouble was probably at {name}. It may have ended up to five minutes before this entry.",
+        "On {name}, check CPU load, packet loss and `gossip info` (health_score, stalls).",
+    ),
+    Symptom.DETOUR: (
+        "{name} answered only over TCP or through other members",
+        "UDP pings from {own} to {name} had no answer. The cause may be at either end.",
+        "Let UDP through between their gossip ports, in both directions.",
+    ),
+    Symptom.SUSPECT: (
+        "{name} was in doubt",
+        "It missed pings for a minute without being declared failed.",
+        "On {name}, check CPU load and packet loss.",
+    ),
+}
 _ENDINGS = {
     Ending.RETURNED: ("is back", "are back"),
     Ending.REMOVED: ("was removed from the pool", "were removed from the pool"),
@@ -120,12 +136,14 @@ def _texts(entry: Entry, names: list[str], own: str, now: float) -> _Texts:
             texts = _datacenter(entry, names)
         case Kind.LEADERLESS:
             texts = _leaderless(entry)
+        case Kind.IMPAIRED:
+            templates = _SYMPTOMS[Symptom(entry.subject)]
+            texts = _Texts(*(one.format(name=names[0], own=own) for one in templates))
         case Kind.NOT_SEEN:
             texts = _Texts(*_GAPS[Gap(entry.subject)], _ASK_ANOTHER)
-        case Kind.RESTARTED:
-            texts = _Texts(f"{some_names(names)} left and came back")
-        case Kind.JOINED | Kind.LEFT:
-            texts = _Texts(f"{some_names(names)} {entry.kind}")
+        case Kind.JOINED | Kind.LEFT | Kind.RESTARTED:
+            verb = "left and came back" if entry.kind is Kind.RESTARTED else entry.kind
+            texts = _Texts(f"{some_names(names)} {verb}")
     return texts
 
 
@@ -173,7 +191,8 @@ def _looking_back(names: list[str], cause: str, *, is_restart: bool) -> str:
 
 def _missing(entry: Entry, names: list[str]) -> _Texts:
     subject = "They were" if len(names) > 1 else "It was"
-    reason = f"{subject} shut down, and expected back within {duration(entry.count)}."
+    stop = "not seen after a restart" if entry.subject == UNHEARD else "shut down"
+    reason = f"{subject} {stop}, and expected back within {duration(entry.count)}."
     if entry.end is not None:
         text = f"{_with_verb(names, 'was', 'were')} missing"
         return _Texts(text, reason, news=f"{_outcome(entry, names)} {reason}")
@@ -196,9 +215,17 @@ def _partition(entry: Entry, lost: list[str], own: str) -> _Texts:
         text = f"{_with_verb(smaller, 'is', 'are')} cut off from {rest}"
         reason = f"Either the network is cut, or {far} are down."
         step = f"Check the network between {own} and {lost[0]}. The parts rejoin by themselves."
+        if entry.subject == LONE_START:
+            reason = (
+                "It has met none of them since its start. Either its network or its gossip key "
+                f"is wrong, or {_with_verb(lost, 'is', 'are')} down."
+            )
+            step = f"Read the log of {own}, and check its firewall and whether {lost[0]} runs."
         return _Texts(text, reason, step, f"{text}. {reason}")
     text = f"{_with_verb(smaller, 'was', 'were')} cut off from {rest}"
     reason = f"Either the network was cut, or {far} were down."
+    if entry.subject == LONE_START:
+        reason = f"After its start, {own} did not reach {some_names(lost, MAX_NAMED)}."
     if entry.side and not entry.gone:
         reaches = _with_verb(smaller, "reaches", "reach")
         news = f"{reaches} {rest} again {_after(entry)}.{_left_behind(entry)}"

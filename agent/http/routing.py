@@ -149,7 +149,8 @@ class Router:
         if route := self._exact.get(path):
             return route, ""
         if route := self._prefixes.get(f"{path}/"):
-            raise target.redirect(route.path)
+            # A relative address keeps a browser under a proxy's path. The API answers as Consul's.
+            raise target.redirect("ui/" if path == "/ui" else route.path)
         if self._prefixes and (found := self._prefix.match(path)):
             return self._prefixes[found[0]], path[found.end() :]
         if escaped(path) != path:  # only a name after a route's prefix may be unprintable

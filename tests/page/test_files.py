@@ -12,7 +12,7 @@ async def test_every_file_is_served_under_the_strict_policy():
             answer = await agent.get(f"/ui/{path.name}")
             assert answer.body == path.read_bytes()
             assert answer.headers["content-security-policy"].startswith("default-src 'none';")
-        assert (await agent.get("/ui?member=a")).headers["location"] == "/ui/?member=a"
+        assert (await agent.get("/ui?member=a")).headers["location"] == "ui/?member=a"
 
 
 async def test_no_other_file_is_served():

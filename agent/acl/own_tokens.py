@@ -21,12 +21,16 @@ __all__ = ["Lease", "OwnToken", "OwnTokens"]
 REVOKED = (
     f"{DENIED}: the token was revoked or changed during this request, which may have taken effect"
 )
+NOW_REQUIRED = (
+    f"{DENIED}: a token became necessary during this request, which may have taken effect"
+)
 
 
 class Lease:
     """A permission to keep requests open, until it is revoked."""
 
-    def __init__(self) -> None:
+    def __init__(self, refusal: str = REVOKED) -> None:
+        self._refusal = refusal
         self._is_revoked = False
         self._waits: set[asyncio.Timeout] = set()
 
@@ -39,7 +43,7 @@ class Lease:
     def check(self) -> None:
         """Raise `AclError` if the lease is revoked."""
         if self._is_revoked:
-            raise AclError(REVOKED)
+            raise AclError(self._refusal)
 
     @asynccontextmanager
     async def held(self) -> AsyncIterator[None]:
@@ -85,11 +89,13 @@ class OwnTokens:
     """The tokens of one agent.
 
     Attributes:
-        tokenless: held by the streams of other machines while no token is required.
+        tokenless: held by the requests of other machines while no token is required.
+        local: held by this machine's tokenless requests over TCP while they are trusted.
     """
 
     def __init__(self, definitions: Sequence[HttpToken] | None) -> None:
-        self.tokenless = Lease()
+        self.tokenless = Lease(NOW_REQUIRED)
+        self.local = Lease(NOW_REQUIRED)
         self._by_digest: dict[bytes, OwnToken] = {}
         self.follow(definitions)
 
@@ -104,6 +110,13 @@ class OwnTokens:
         }
         for token in old.values():
             token.lease.revoke()
+
+    def change_local_trust(self, *, trusted: bool) -> None:
+        """Apply a change of ``trust_local``."""
+        if trusted:
+            self.local = Lease(NOW_REQUIRED)
+        else:
+            self.local.revoke()
 
     def find(self, secret: str) -> OwnToken:
         """Return the token with this secret, or raise `AclError`."""

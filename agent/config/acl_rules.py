@@ -10,10 +10,14 @@ if TYPE_CHECKING:
 
     from agent.config.derived import UncheckedConfig
 
-__all__ = ["ROOT_IDS", "acl_problems", "acl_warnings"]
+__all__ = ["LOCAL_TRUST", "ROOT_IDS", "acl_problems", "acl_warnings"]
 
 ROOT_IDS = frozenset({"allow", "deny", "manage"})
 """IDs that Consul reserves; no token may have one."""
+LOCAL_TRUST = (
+    "http_tokens do not restrict users of this machine, or the clients of a proxy or tunnel on it:"
+    " set http_config.trust_local to false, or to true if that is intended"
+)
 _CHOICES = {
     "acl_default_policy": ("allow", "deny"),
     "acl_down_policy": ("extend-cache", "async-cache", "allow", "deny"),
@@ -23,6 +27,8 @@ _CHOICES = {
 def acl_problems(config: UncheckedConfig) -> Iterator[tuple[str, str]]:
     """Yield the key and the reason for each setting that cannot be used."""
     yield from (("http_tokens", problem) for problem in _http_token_problems(config))
+    if config.http_tokens is None and not config.http_config.trusts_local_tcp:
+        yield "http_config.trust_local", "false needs http_tokens, which may be an empty list"
     if not config.acl_datacenter:
         return
     if not re.fullmatch(r"[a-z0-9_-]+", config.acl_datacenter):
@@ -58,6 +64,11 @@ def acl_warnings(config: UncheckedConfig) -> Iterator[str]:
     """Yield a warning for each setting that protects or permits less than it seems to."""
     if config.http_tokens is not None and config.http_config.allow_write_http_from:
         yield "allow_write_http_from has no effect: with http_tokens, other machines need a token"
+    if config.http_tokens is not None and config.http_config.trust_local is None:
+        yield LOCAL_TRUST
+    is_rpc_open = isinstance(config.rpc_bind, tuple) and not config.rpc_auth
+    if is_rpc_open and not config.http_config.trusts_local_tcp:
+        yield "trust_local does not cover rpc_addr: without rpc_auth, local users can fire events"
     if not config.acl_datacenter:
         if config.acl_default_policy == "deny" or config.acl_master_token:
             yield "ACLs are off, so their settings have no effect: acl_datacenter turns them on"

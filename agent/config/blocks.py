@@ -141,6 +141,12 @@ WAN_TUNING = GossipTuning(
 class HttpConfig:
     """Access rules and headers of the HTTP interface."""
 
+    trust_local: bool | None = setting(
+        None,
+        "With `http_tokens`, clients on this machine need no token. That includes the clients of a"
+        " [proxy](https.md#behind-a-proxy) here. `false` trusts only the agent's Unix socket.",
+        default_text="true",
+    )
     allow_write_http_from: tuple[str, ...] = setting(
         (),
         "Network that may change state over HTTP, besides loopback.",
@@ -164,6 +170,11 @@ class HttpConfig:
         {}, "Headers added to every response, for example for CORS."
     )
     use_cache: bool = setting(True, "Answer `?cached` reads from the agent's cache.")
+
+    @property
+    def trusts_local_tcp(self) -> bool:
+        """`trust_local` with its default. Warnings need to know whether it was left out."""
+        return self.trust_local is not False
 
 
 @dataclass(frozen=True, kw_only=True)

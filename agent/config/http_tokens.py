@@ -43,7 +43,11 @@ def http_token(body: Body) -> HttpToken:
     text = body.text("rules")
     rules = parse_rules(text)
     if rules.ignored:  # an ignored denial would allow more than the text says
-        raise ConfigError(f"rules have unknown words: {', '.join(rules.ignored)}")
+        problem = f"rules have unknown words: {', '.join(rules.ignored)}"
+        # They are no synonyms: beside them, Consul reads `event "deploy"` as an exact name.
+        if any(word.lower().endswith("_prefix") for word in rules.ignored):
+            problem += '; leave out "_prefix", since every name in these rules is a prefix'
+        raise ConfigError(problem)
     return HttpToken(name, secret, text, path)
 
 

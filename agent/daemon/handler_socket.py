@@ -1,8 +1,8 @@
-"""Lets the programs of an agent that serves only HTTPS call that agent.
+"""Lets the programs of an agent call it, if it serves only HTTPS or has ``trust_local`` off.
 
 Over HTTPS, a handler would need the CA, a name in the certificate and perhaps a client certificate.
-The agent may have none of these. So its programs get a Unix socket, which only the agent's user can
-open. That user can read the private key and the data directory anyway.
+Without local trust it would need a token. So the programs get a Unix socket, which only the agent's
+user can open. That user can read the private key, the tokens and the data directory anyway.
 """
 
 from __future__ import annotations
@@ -31,19 +31,25 @@ MAX_PATH = 103
 """Bytes of a socket's path on macOS. Linux allows four more."""
 
 
-async def serve_handlers(http: HttpServer, data_dir: Path | None, at_exit: ExitStack) -> None:
-    """Listen on the socket, and name it in the environment that all programs inherit."""
-    if os.environ.get(VARIABLE):
-        return  # the operator has chosen an address
+async def serve_handlers(
+    http: HttpServer, data_dir: Path | None, at_exit: ExitStack, *, required: bool = False
+) -> bool:
+    """Listen on the socket, and name it in the environment that all programs inherit.
+
+    `required` overrides an address that the agent has inherited. Return whether the socket is open.
+    """
+    if os.environ.get(VARIABLE) and not required:
+        return False  # the operator has chosen an address
     try:
         path = _socket_path(data_dir, at_exit)
         await http.listen_at(path)
     except OSError as error:
         log.warning("no socket for handlers to call the agent error=%s", Value(error))
-        return
+        return False
     os.environ[VARIABLE] = f"{UNIX}{path}"
     at_exit.callback(os.environ.pop, VARIABLE)
     log.info("handlers reach the agent at address=%s", Value(os.environ[VARIABLE]))
+    return True
 
 
 def _socket_path(data_dir: Path | None, at_exit: ExitStack) -> Path:

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from dataclasses import fields, is_dataclass
+from dataclasses import fields, is_dataclass, replace
 from typing import TYPE_CHECKING, Any
 
 from agent.config.settings import DECLARED
@@ -94,15 +94,15 @@ async def take_over(agent: Agent, config: AgentConfig) -> list[str]:
     changed = list(_changed(old, config))
     applied = old.replace(**{key: getattr(config, key) for key in RELOADABLE})
     restart = [key for key in changed if key.partition(".")[0] not in RELOADABLE]
-    if old.http_tokens is not None and applied.http_tokens is None:
-        # Deleting the file with the last token must not let everybody read.
-        applied = applied.replace(http_tokens=())
-        restart.append("http_tokens")
+    applied, kept = _keep_closed(old, applied)
+    restart += kept
     agent.local.check_references(applied)
     if (applied.tags, applied.expect_back) != (old.tags, old.expect_back):
         await agent.announce(applied)
     agent.config = applied
     agent.own_tokens.follow(applied.http_tokens)
+    if applied.http_config.trusts_local_tcp != old.http_config.trusts_local_tcp:
+        agent.own_tokens.change_local_trust(trusted=applied.http_config.trusts_local_tcp)
     agent.use_certificates(tls)
     if agent.https is not None:
         agent.https.use(https)
@@ -113,6 +113,21 @@ async def take_over(agent: Agent, config: AgentConfig) -> list[str]:
     if agent.wan is not None:
         agent.wan.follow(SeedSettings.of(applied, "_wan"), applied.reconnect_timeout_wan)
     return restart
+
+
+def _keep_closed(old: AgentConfig, new: AgentConfig) -> tuple[AgentConfig, list[str]]:
+    """Return `new` with the protections that it leaves out, and their keys.
+
+    Deleting the file with the last token must not admit other machines, or the clients of a proxy.
+    """
+    kept = []
+    if old.http_tokens is not None and new.http_tokens is None:
+        new = new.replace(http_tokens=())
+        kept.append("http_tokens")
+    if not old.http_config.trusts_local_tcp and new.http_config.trust_local is None:
+        new = new.replace(http_config=replace(new.http_config, trust_local=False))
+        kept.append("http_config.trust_local")
+    return new, kept
 
 
 def _changed(old: Any, new: Any, prefix: str = "") -> Iterator[str]:

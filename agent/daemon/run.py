@@ -153,6 +153,7 @@ class _Process:
         self._hangup = asyncio.Event()
         self._tasks = Tasks(log)
         self._at_exit = contextlib.ExitStack()
+        self._has_socket = False
 
     async def run(self, before_bind: Callable[[], None]) -> int:
         loop = asyncio.get_running_loop()
@@ -218,7 +219,8 @@ class _Process:
 
             self._dns = DnsServer(self._monitor, self._http.ask)
             await self._dns.start()
-        await self._start_https()  # last, for the same reason
+        await self._http.start_https()  # last, for the same reason
+        await self._open_handler_socket()
         self._watches.follow()
         try:
             await self._agent.join_configured()
@@ -230,13 +232,16 @@ class _Process:
             banner(self._agent, self._http.addresses, monitor.dns_port, monitor.https_port)
         )
 
-    async def _start_https(self) -> None:
-        await self._http.start_https()
-        config = self._at_start
-        if config.ports.https >= 0 and not config.http_binds:
+    async def _open_handler_socket(self) -> None:
+        config = self._agent.config
+        required = not config.http_config.trusts_local_tcp
+        only_https = config.ports.https >= 0 and not config.http_binds
+        if (required or only_https) and not self._has_socket:
             from agent.daemon.handler_socket import serve_handlers  # noqa: PLC0415 - rarely needed
 
-            await serve_handlers(self._http, config.local_dir, self._at_exit)
+            self._has_socket = await serve_handlers(
+                self._http, config.local_dir, self._at_exit, required=required
+            )
 
     async def _take_forwarded(self) -> None:
         from agent.http.forward_listener import ForwardListener  # noqa: PLC0415 - only servers
@@ -336,6 +341,7 @@ class _Process:
     async def _reload(self) -> list[str]:
         assert self._reloader is not None  # noqa: S101 - the agent gets this method only with one
         restart = await self._reloader.reload()
+        await self._open_handler_socket()
         await self._http.start_https()
         await self._monitor.follow_receivers()
         return restart

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from agent.http.endpoint import Call, Route
     from agent.http.guard import Caller
 
-__all__ = ["NOT_FORWARDED", "admit", "record_firing", "record_token"]
+__all__ = ["NOT_FORWARDED", "PUBLIC", "admit", "lease_of", "record_firing", "record_token"]
 
 log = logging.getLogger(__name__)
 
@@ -34,32 +34,62 @@ FOR_ANY_TOKEN = frozenset({"/v1/openapi.json"})
 _ANSWERED_HERE = frozenset({Forwards.NEVER, Forwards.DATACENTER, Forwards.LEADER_IF_ANY})
 
 NEEDS_TOKEN = f"{DENIED}: a client on another machine, or behind a proxy, needs one of http_tokens"
-NEEDS_HTTPS = (
-    f"{DENIED}: a token from another machine counts only over HTTPS."
-    " This one was sent unencrypted, so replace it"
+_SOCKET = "-http-addr=unix://DATA_DIR/http.sock"
+NEEDS_TOKEN_OR_SOCKET = (
+    f"{DENIED}: every client needs one of http_tokens, except the agent's own user with {_SOCKET}"
 )
-NOT_FORWARDED = f"{DENIED}: http_tokens open nothing that needs a server or another datacenter"
-NO_RULE = f"{DENIED}: no rule of http_tokens can open this route"
+NEEDS_HTTPS = (
+    f"{DENIED}: a token from another machine counts only over HTTPS, or through a proxy on the"
+    " agent's machine if http_config.trust_local is false."
+    " If this one crossed a network unencrypted, replace it"
+)
+_CLOSED = (
+    f"{DENIED}: none of http_tokens opens {{}}. Ask on the agent's machine without a token,"
+    f" and with {_SOCKET} if http_config.trust_local is false"
+)
+NOT_FORWARDED = _CLOSED.format("what needs a server or another datacenter")
+NO_KEYRING = _CLOSED.format("the keyring, because a gossip key allows more than any token")
+NO_RULE = _CLOSED.format("this route, because no rule can name it")
 
 
 def admit(route: Route, call: Call, caller: Caller) -> None:
     """Set `Call.own_token` if the client needs or sends a token, or raise `AclError`."""
     secret = token_of(call.parameters, call.headers)
-    is_local = caller.on_this_machine
-    if is_local and not secret:
+    if caller.on_this_machine and not secret:
         return
+    closed = _why_closed(route, call)
     if route.path not in PUBLIC:
+        # This may be a local user or a proxy. Either way, the last hop has crossed no network.
+        is_untrusted_local = not caller.trust_local and caller.connects_locally
         if not secret:
-            raise AclError(NEEDS_TOKEN)
-        if not (is_local or caller.over_tls):  # first, so that plain HTTP confirms no guess
-            raise AclError(NEEDS_HTTPS)
+            raise AclError(closed or (NEEDS_TOKEN_OR_SOCKET if is_untrusted_local else NEEDS_TOKEN))
+        if not (caller.over_tls or is_untrusted_local or caller.on_this_machine):
+            raise AclError(NEEDS_HTTPS)  # first, so that plain HTTP confirms no guess
         call.own_token = call.agent.own_tokens.find(secret)
         call.read_body = partial(_read_body, call.own_token.lease, call.read_body)
-        if route.access is OPEN and route.path not in FOR_ANY_TOKEN:
-            raise AclError(NO_RULE)
+    if closed:
+        raise AclError(closed)
+
+
+def _why_closed(route: Route, call: Call) -> str:
+    """Return why no token can allow a request, or "" if one can."""
+    if route.path == "/v1/operator/keyring":
+        return NO_KEYRING
+    if route.access is OPEN and route.path not in PUBLIC | FOR_ANY_TOKEN:
+        return NO_RULE
     is_elsewhere = not set(call.all("dc")) <= {"", call.agent.config.datacenter}
-    if is_elsewhere or route.forwards not in _ANSWERED_HERE:
-        raise AclError(NOT_FORWARDED)
+    return NOT_FORWARDED if is_elsewhere or route.forwards not in _ANSWERED_HERE else ""
+
+
+def lease_of(call: Call, caller: Caller | None) -> Lease | None:
+    """Return the lease of an admitted client, or None if no reload can take its access away."""
+    if call.own_token is not None:
+        return call.own_token.lease
+    if caller is None:
+        return None
+    if not caller.on_this_machine:
+        return call.agent.own_tokens.tokenless
+    return None if caller.remote is None else call.agent.own_tokens.local
 
 
 async def _read_body(lease: Lease, read: Callable[[int], Awaitable[bytes]], limit: int) -> bytes:

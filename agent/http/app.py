@@ -130,6 +130,7 @@ class HttpServer(Listener):
             self._agent, request.method, request.raw_path, headers, self._body_reader(request)
         )
         caller = Caller(remote_ip(request), local_ip(request), headers)
+        caller.trust_local = self._agent.config.http_config.trusts_local_tcp
         if self._https and request.get_extra_info(ACCEPTED) is not None:  # set by `tls_layer`
             caller.over_tls = True
             caller.certified_names = self._https.names

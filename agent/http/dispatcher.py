@@ -29,13 +29,14 @@ from typing import TYPE_CHECKING
 
 from agent.acl.resolver import NEEDS_TLS
 from agent.acl.rights import ANONYMOUS, AclError
+from agent.config.acl_rules import LOCAL_TRUST
 from agent.decode import DecodeError
 from agent.forward.batches import Batcher, Lane
 from agent.forward.forwarder import MovedError, NotSentError, is_leaderless
 from agent.forward.messages import Answer
 from agent.http.access import OPEN, run_authorized
 from agent.http.access_log import redact
-from agent.http.admission import NOT_FORWARDED, admit
+from agent.http.admission import NOT_FORWARDED, PUBLIC, admit, lease_of
 from agent.http.answers import Renderer
 from agent.http.cached import answer_cached, is_cached
 from agent.http.endpoint import EVERY_DATACENTER, NOTHING, Forwards
@@ -86,6 +87,7 @@ class Dispatcher:
         self._batcher = Batcher(agent.forwarder)
         self._warned_about_url_token = False
         self._warned_about_dropped_token = False
+        self._warned_about_local_trust = False
         self._pacer: Pacer | None = None
         self.router = router
         self.renderer = Renderer()
@@ -131,10 +133,10 @@ class Dispatcher:
             began = perf_counter()
             try:
                 if name := repeated_selector(target.query, call.parameters, route.combines):
-                    answer = await self._run_with_repeat(route, call, name)
+                    answer = await self._run_with_repeat(route, call, caller, name)
                 else:
-                    answer = await self._run(route, call)
-                return self._revocable(answer, call, caller)
+                    answer = await self._run(route, call, caller)
+                return _revocable(answer, call, caller)
             finally:
                 if caller is not None:
                     seconds = perf_counter() - began
@@ -150,20 +152,19 @@ class Dispatcher:
         if self._agent.config.http_tokens is not None:
             call.parameters = parse_parameters(target.query) if target.query else {}
             admit(route, call, caller)
+            if caller.over_tls and call.own_token is None and route.path not in PUBLIC:
+                self._warn_about_local_trust()
         if route.writes:
             by_get = route.changes_by_get(call.method)
             self.guard.check_write(caller, by_get=by_get, has_token=call.own_token is not None)
             call.local = caller.on_this_machine
 
-    def _revocable(self, answer: Answer, call: Call, caller: Caller | None) -> Answer:
-        """Make a stream end at the reload that takes its client's access away."""
-        if answer.lines is None or caller is None:
-            return answer
-        if call.own_token is not None:
-            return replace(answer, lines=call.own_token.lease.stream(answer.lines))
-        if caller.on_this_machine:
-            return answer
-        return replace(answer, lines=self._agent.own_tokens.tokenless.stream(answer.lines))
+    def _warn_about_local_trust(self) -> None:
+        """Local programs rarely use HTTPS, so a tokenless request there suggests a proxy."""
+        is_left_out = self._agent.config.http_config.trust_local is None
+        if is_left_out and not self._warned_about_local_trust:
+            self._warned_about_local_trust = True
+            log.warning("a request without a token was admitted on the HTTPS port; %s", LOCAL_TRUST)
 
     def _checked_target(self, call: Call, caller: Caller | None) -> Target:
         """Parse the request target, and apply the guard's rules for host names and paths."""
@@ -184,17 +185,19 @@ class Dispatcher:
             self._warned_about_url_token = True
             log.warning("a client sends its token in the URL, where logs and proxies keep it")
 
-    async def _run_with_repeat(self, route: Route, call: Call, name: str) -> Answer:
+    async def _run_with_repeat(
+        self, route: Route, call: Call, caller: Caller | None, name: str
+    ) -> Answer:
         """Refuse a write that would ignore a selector's second value. Answer a read as Consul does."""
         problem = f'"{name}" - Given twice with different values'
         if route.writes:
             raise HttpError(400, f"Invalid query parameter: {problem}")
         log.warning("a read gives a parameter twice, and only the first counts name=%s", name)
-        answer = await self._run(route, call)
+        answer = await self._run(route, call, caller)
         warning = {"X-Gossip-Warning": f"{problem}; only the first counts"}
         return replace(answer, headers=answer.headers | warning)
 
-    async def _run(self, route: Route, call: Call) -> Answer:
+    async def _run(self, route: Route, call: Call, caller: Caller | None) -> Answer:
         if call.parameters and not route.writes:
             await self._prepare_filter(route, call)
         if route.check is not None:
@@ -202,8 +205,9 @@ class Dispatcher:
         if call.parameters and (
             (route.blocks and call.waits) or (route.waits and route.waits(call))
         ):
+            lease = lease_of(call, caller)
             with self._gate.blocking_slot():
-                async with call.own_token.lease.held() if call.own_token else nullcontext():
+                async with lease.held() if lease else nullcontext():
                     return await self._serve(route, call)
         if not route.writes:
             return await self._serve(route, call)
@@ -367,6 +371,13 @@ class Dispatcher:
         if call.given_token and not self._warned_about_dropped_token:
             self._warned_about_dropped_token = True
             log.warning("%s", UNVERIFIED_SERVERS)
+
+
+def _revocable(answer: Answer, call: Call, caller: Caller | None) -> Answer:
+    """Make a stream end at the reload that takes its client's access away."""
+    if answer.lines is None or (lease := lease_of(call, caller)) is None:
+        return answer
+    return replace(answer, lines=lease.stream(answer.lines))
 
 
 def _report_abandoned(write: asyncio.Task[Answer]) -> None:

@@ -11,8 +11,8 @@ Origins. A page can send cross-origin requests even if it cannot read the answer
 rejected unless the origin is listed. Browsers mark image requests as cross-site only for localhost,
 so a GET may change state only there, unless the configuration allows it everywhere.
 
-Networks. Writes are accepted from this machine and from listed networks. A proxied request never
-counts as local, wherever the proxy runs.
+Networks. Writes are accepted from this machine and from listed networks. A request with a proxy's
+headers never counts as local. With ``trust_local`` off, no request over TCP does.
 
 Agents. The server port rejects everything that a browser can send; see `check_agent`.
 """
@@ -85,6 +85,7 @@ class Caller:
         headers: the request headers, with case-insensitive keys.
         over_tls: the connection is TLS. No header can claim this.
         certified_names: the names in our certificate, if the connection is TLS.
+        trust_local: false if any TCP connection may be a proxy's, even without its headers.
     """
 
     remote: str | None
@@ -92,22 +93,29 @@ class Caller:
     headers: Mapping[str, str]
     over_tls: bool = False
     certified_names: frozenset[str] = frozenset()
+    trust_local: bool = True
+
+    @property
+    def connects_locally(self) -> bool:
+        """Whether the connection starts on this machine, at the client or at a proxy.
+
+        A connection from one of our own addresses is local, because the kernel drops outside
+        packets that claim such a source.
+        """
+        if self.remote is None or self.remote == _LOOPBACK:
+            return True
+        address = parse_ip(self.remote)
+        if address is None:
+            return False
+        equal = self.local is not None and address == parse_ip(self.local)
+        return address.is_loopback or equal or is_own(address)
 
     @property
     def on_this_machine(self) -> bool:
-        """Whether the client runs on this machine.
-
-        A connection from one of our own addresses is local, because the kernel drops outside
-        packets that claim such a source. A proxied request may come from anywhere.
-        """
-        if self.remote is not None and self.remote != _LOOPBACK:
-            address = parse_ip(self.remote)
-            if address is None:
-                return False
-            equal = self.local is not None and address == parse_ip(self.local)
-            if not (address.is_loopback or equal or is_own(address)):
-                return False
-        return not proxy_header(self.headers)
+        """Whether the client counts as local. A proxied request may come from anywhere."""
+        if self.remote is not None and not self.trust_local:
+            return False
+        return self.connects_locally and not proxy_header(self.headers)
 
     @property
     def by_loopback_name(self) -> bool:

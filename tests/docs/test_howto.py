@@ -80,6 +80,18 @@ RECEIVER = f"""python -c {shlex.quote(_RECEIVER)} >posted 2>/dev/null &
 before_long 30 curl -d ready http://127.0.0.1:8065/ 2>/dev/null
 """
 
+(CI_SETUP,) = blocks("sh", section("deploy-from-ci", "Set it up"))
+(LOCAL_COMMANDS,) = blocks("sh", section("deploy-from-ci", "Commands on the agent's machine"))
+NGINX_SITE = blocks("sh", section("deploy-from-ci", "Through a proxy"))[0]
+NGINX = """cat >nginx.conf <<END
+daemon off; master_process off; user root; pid nginx.pid; events {}
+http { access_log off; include gossip.conf; }
+END
+here mkdir /var/lib/nginx
+nsenter -t ${namespace[$host]} -n -m nginx -e stderr -p "$PWD" -c "$PWD/nginx.conf" &>nginx.log &
+before_long 30 listens 10.0.0.1 8443
+"""
+
 HOW_TOS = [
     HowTo("README", "Try it", before=ONE, shows={"curl http": '"Payload":"djI="'}),
     HowTo(
@@ -193,13 +205,28 @@ gossip event -retain deploy v1
             "gossip receipts": "v2",
             "! gossip event": "Permission denied",
             "! curl": "needs one of http_tokens",
+            "! gossip maint": "http.sock",
             "cat installed-version": "v2",
             "gossip history": "deploy v2: finished, started with the token ci",
         },
         after="! gossip event reboot\n"
         "! curl --noproxy '*' --cacert $CONSUL_CACERT $CONSUL_HTTP_ADDR/v1/agent/members\n"
         "# on 10.0.0.1\nunset CONSUL_HTTP_ADDR CONSUL_HTTP_TOKEN_FILE\n"
-        "cat installed-version\ngossip history\n",
+        "cat installed-version\n! gossip maint -enable\n" + LOCAL_COMMANDS,
+    ),
+    HowTo(
+        "deploy-from-ci",
+        "Through a proxy",
+        1,
+        before=f"{CI_SETUP}# on 10.0.0.1\n{NGINX_SITE}{NGINX}",
+        shows={
+            "! gossip keyring": r"opens the keyring(?!.*(server|pass a token))",
+            "! gossip event": "needs one of http_tokens",
+            "cat installed-version": "v3",
+        },
+        after="! gossip keyring -list\nunset CONSUL_HTTP_TOKEN_FILE\n"
+        "! gossip event -handled deploy v4\ncat installed-version\n",
+        peers=("nginx",),
     ),
     HowTo(
         "monitoring",

@@ -53,7 +53,8 @@ _NEXT_STEPS = {
     ),
     "Cannot delete anonymous token": "`gossip acl update -rules= anonymous` removes its rules",
     "Cannot modify root ACL": "choose another ID",
-    # These three start with "Permission denied", but another token would not help.
+    # These four start with "Permission denied", but another token would not help.
+    "none of http_tokens opens": "",
     "over verified TLS": "",
     "the ACL datacenter cannot be reached": "",
     "the server cannot check tokens": "",

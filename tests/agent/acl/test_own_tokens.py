@@ -14,7 +14,7 @@ from agent.config.parse import parse
 from agent.config.schema import AgentConfigError, Ports
 from agent.daemon.reload import take_over
 from agent.http.access import OPEN
-from agent.http.admission import NEEDS_HTTPS, NEEDS_TOKEN, NOT_FORWARDED
+from agent.http.admission import NEEDS_HTTPS, NEEDS_TOKEN, NO_KEYRING, NO_RULE, NOT_FORWARDED
 from agent.http.api.routes import ROUTES
 from agent.http.endpoint import Call
 from agent.http.guard import Caller
@@ -47,13 +47,15 @@ FILTERED = {
 """Routes that omit what a token may not read, instead of refusing it."""
 
 
-async def remote(one, target, secret="", *, method="GET", body=b"", tls=True):
+async def remote(one, target, secret="", *, method="GET", body=b"", tls=True, source="192.0.2.9"):
     async def read_body(_limit):
         return await body() if callable(body) else body
 
     headers = {"X-Consul-Token": secret} if secret else {}
     call = Call(one.agent, method, target, headers, read_body)
-    return await one.http.dispatcher.dispatch(call, Caller("192.0.2.9", "127.0.0.1", headers, tls))
+    caller = Caller(source, "127.0.0.1", headers, tls)
+    caller.trust_local = one.agent.config.http_config.trusts_local_tcp
+    return await one.http.dispatcher.dispatch(call, caller)
 
 
 async def reload(one, tokens):
@@ -87,6 +89,9 @@ async def test_every_route_refuses_a_stranger(secret, tls, reason):
             answer = await remote(one, target, secret, method=method, tls=tls)
             if route.path in {"/v1/status/leader", "/ui/"}:
                 assert answer.status == 200
+            elif not secret and answer.body.decode() in {NO_KEYRING, NO_RULE, NOT_FORWARDED}:
+                with_token = await remote(one, target, STRONG.secret, method=method)
+                assert (answer.status, answer.body) == (403, with_token.body), target
             else:
                 assert (answer.status, answer.body.decode()) == (403, reason), target
 
@@ -110,6 +115,74 @@ async def test_no_route_gives_a_weak_token_anything(settings):
                 allowed.add(route.path)
                 assert route.access is OPEN or b"hidden" not in answer.body, target
         assert allowed - FILTERED == {"/v1/status/leader", "/ui/", "/v1/openapi.json"}
+
+
+@pytest.mark.promise("None of these tokens opens the keyring.")
+@pytest.mark.parametrize("secret", ["", STRONG.secret])
+async def test_the_keyring_is_refused_with_the_true_reason(secret):
+    async with running(http_tokens=TOKENS) as one:
+        answer = await remote(one, "/v1/operator/keyring", secret)
+        assert answer.status == 403
+        assert b"opens the keyring" in answer.body
+        assert b"server" not in answer.body
+
+
+async def trust(one, value):
+    config = one.agent.config
+    rules = replace(config.http_config, trust_local=value)
+    return await take_over(one.agent, config.replace(http_config=rules))
+
+
+@pytest.mark.promise("With `trust_local: false`, every TCP client needs a token.")
+async def test_without_local_trust_loopback_is_like_another_machine():
+    settings = {"http_config": {"trust_local": False}, "enable_script_checks": True}
+    async with running(http_tokens=TOKENS, **settings) as one:
+        for route, method, target in every_request(one):
+            is_public = route.path in {"/v1/status/leader", "/ui/"}
+            assert (await one.ask(method, target)).status == (200 if is_public else 403), target
+        register = f"/v1/agent/check/register?token={STRONG.secret}"
+        assert (await one.put(register, b'{"Name": "a", "TTL": "1h"}')).status == 200
+        script = b'{"Name": "b", "Args": ["true"], "Interval": "1h"}'
+        assert (await one.put(register, script)).status == 403
+        answer = await remote(one, "/v1/agent/members", CI.secret, tls=False)
+        assert answer.body.decode() == NEEDS_HTTPS
+
+
+async def test_a_reload_ends_the_waits_of_those_who_now_need_a_token():
+    feed = "/v1/event/feed?wait=5m"
+    async with running() as one, asyncio.timeout(20):
+        far = asyncio.create_task(remote(one, feed))
+        near = asyncio.create_task(one.get(feed))
+        await eventually(lambda: one.http.gate.blocked == 2)
+
+        await reload(one, TOKENS)
+        assert b"became necessary" in (await far).body
+        assert one.http.gate.blocked == 1
+        await trust(one, False)
+        assert b"became necessary" in (await near).body
+
+        assert await trust(one, None) == ["http_config.trust_local"]
+        assert (await one.get("/v1/agent/members")).status == 403
+        await trust(one, True)
+        assert (await one.get("/v1/event/feed?wait=1ms")).status == 200
+
+
+@pytest.mark.parametrize(("value", "warnings"), [(None, 1), (True, 0), (False, 0)])
+async def test_local_trust_is_warned_of_until_it_is_chosen(caplog, value, warnings):
+    async with running(http_tokens=TOKENS, http_config={"trust_local": value}) as one:
+        assert repr(one.agent.config.warnings()).count("trust_local") == warnings
+        await one.get("/v1/agent/members")
+        await remote(one, "/v1/status/leader", source="127.0.0.1")
+        await remote(one, "/v1/agent/members", CI.secret, source="127.0.0.1")
+        assert "trust_local" not in caplog.text
+        for _ in range(2):
+            await remote(one, "/v1/agent/members", source="127.0.0.1")
+        assert caplog.text.count("trust_local") == warnings
+
+
+def test_an_open_rpc_port_is_warned_of_without_local_trust(tmp_path):
+    settings = {"http_config": {"trust_local": False}, "rpc_addr": "127.0.0.1:7373"}
+    assert "without rpc_auth" in repr(configured(tmp_path, b"", copies=0, **settings).warnings())
 
 
 async def test_no_header_makes_plain_http_count_as_https():
@@ -137,7 +210,6 @@ async def test_a_server_gets_no_token_and_gives_it_nothing(monkeypatch):
             ("PUT", "/v1/kv/a"),
             ("GET", "/v1/catalog/services?cached"),
             ("GET", "/v1/coordinate/nodes"),
-            ("GET", "/v1/operator/keyring"),
             ("GET", "/v1/status/leader?dc=dc2"),
             ("PUT", "/v1/event/fire/deploy?dc=*"),
             ("PUT", "/v1/event/fire/deploy?dc=dc1&dc=dc2"),
@@ -239,7 +311,8 @@ def test_a_secret_is_read_as_people_save_it(tmp_path, form, encoding):
         ({"entry": {"secret": CI.secret}}, "unknown"),
         ({"entry": {"name": ""}}, "name must"),
         ({"entry": {"rules": "event {"}}, "parse"),
-        ({"entry": {"rules": 'event_prefix "" { policy = "deny" }'}}, "event_prefix"),
+        ({"entry": {"rules": 'event_prefix "" { policy = "deny" }'}}, "event_prefix; leave out"),
+        ({"http_tokens": None, "http_config": {"trust_local": False}}, "needs http_tokens"),
         ({"copies": 2}, "same name"),
         ({"acl_token": CI.secret}, "shares its secret"),
         ({"acl_datacenter": "dc1"}, "bypass the ACLs"),

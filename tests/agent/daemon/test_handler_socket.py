@@ -31,3 +31,10 @@ async def test_the_address_that_the_agent_inherited_is_kept(one, monkeypatch):
     with ExitStack() as at_exit:
         await serve_handlers(one.http, None, at_exit)
         assert os.environ[VARIABLE] == "https://chosen.example"
+
+
+async def test_a_required_socket_overrides_the_inherited_address(one, monkeypatch):
+    monkeypatch.setenv(VARIABLE, "https://chosen.example")
+    with ExitStack() as at_exit:
+        await serve_handlers(one.http, None, at_exit, required=True)
+        assert child_environment()[VARIABLE].startswith("unix://")

@@ -319,7 +319,7 @@ class Survey:
         verdict = judge(sighting, Demand(must_return=bool(remark)))
         is_old = self._answers.get(member.name) is NoReport.UNSUPPORTED
         if verdict.state == MISSING:
-            remark = "it was shut down, and is overdue"
+            remark = "it was expected back, and is overdue"
         elif verdict.state == ReceiptState.SILENT and is_old:
             remark = "a release before 0.5.0 keeps no outcomes"
         return LastRun(verdict, remark=remark)

@@ -209,6 +209,10 @@ class Exchange:
 class PushPullExchange(Exchange):
     """An outgoing state exchange, for periodic anti-entropy or a join."""
 
+    # Older flight records lack these fields.
+    _connected = False
+    _refusal: str | None = None
+
     def __init__(
         self,
         membership: Membership,
@@ -223,8 +227,6 @@ class PushPullExchange(Exchange):
         self.ignore_old = ignore_old
         self._started_at = deadline - membership.config.tcp_timeout
         self._listed = 0  # the records in both states
-        self._connected = False
-        self._refusal: str | None = None
 
     def _merged(self, error: str | None, now: float) -> None:
         membership = self._membership

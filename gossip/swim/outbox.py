@@ -59,10 +59,11 @@ class Outbox:
         last_refusal: for monitoring, which would otherwise blame the network.
     """
 
+    last_refusal: Refusal | None = None  # older flight records lack this field
+
     def __init__(self, packet_codec: PacketCodec) -> None:
         self.packet_codec = packet_codec
         self.stats: Counter[str] = Counter()
-        self.last_refusal: Refusal | None = None
         self._packets: list[tuple[bytes, Address]] = []
         self._dials: list[Exchange] = []
         self._notices: list[str] = []

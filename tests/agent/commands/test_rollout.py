@@ -276,7 +276,7 @@ async def test_a_retired_member_is_not_promised_the_event_and_an_overdue_one_cou
     await pool.run("gossip leave", "retired")
 
     async def is_missing():
-        return "- missing late it was shut down, and is overdue" in (await receipts(pool))[1]
+        return "- missing late it was expected back, and is overdue" in (await receipts(pool))[1]
 
     await eventually(is_missing, within=WITHIN)
     status, output = await pool.run(f"{ROLL} -retain deploy v1")

@@ -66,6 +66,9 @@ def acl_warnings(config: UncheckedConfig) -> Iterator[str]:
         yield "allow_write_http_from has no effect: with http_tokens, other machines need a token"
     if config.http_tokens is not None and config.http_config.trust_local is None:
         yield LOCAL_TRUST
+    for token in config.http_tokens or ():
+        if " " in token.secret:
+            yield f'the secret of the token "{token.name}" has spaces: is it an error message?'
     is_rpc_open = isinstance(config.rpc_bind, tuple) and not config.rpc_auth
     if is_rpc_open and not config.http_config.trusts_local_tcp:
         yield "trust_local does not cover rpc_addr: without rpc_auth, local users can fire events"

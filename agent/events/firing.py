@@ -21,6 +21,7 @@ from agent.events.rendering import render_event
 from agent.events.retained import retain, unretained_warning
 from agent.events.selection import select
 from agent.events.sending import Fired, Refusal, RefusedError
+from agent.join_advice import join_advice
 from agent.overload import BusyError
 from gossip.errors import GossipError, LimitError
 from gossip.serf.event_log.receipts import Receipts
@@ -40,7 +41,15 @@ if TYPE_CHECKING:
     from gossip.consul_events import TagSelector
     from gossip.wire.retained import EventSelector
 
-__all__ = ["FireOptions", "Firing", "JointCollection", "Outcome", "Request", "await_join"]
+__all__ = [
+    "FireOptions",
+    "Firing",
+    "JointCollection",
+    "Outcome",
+    "Request",
+    "await_join",
+    "not_joined",
+]
 
 JOIN_GRACE = 3.0
 """Seconds from the agent's start in which an event without receipts waits for the first join."""
@@ -118,6 +127,13 @@ class FirstJoin(Protocol):
 
     async def joined(self, seconds: float) -> bool:
         """Wait for the join. Return False if `seconds` pass first."""
+
+
+def not_joined(cluster: Cluster) -> str:
+    """Return `NOT_JOINED`, with the remedy if a member has refused the join."""
+    refusal = cluster.last_refusal()
+    step = join_advice(refusal.reason) if refusal and refusal.dialed else ""
+    return f"{NOT_JOINED}: {step}" if step else NOT_JOINED
 
 
 async def await_join(seeds: FirstJoin, options: FireOptions) -> FireOptions:
@@ -222,7 +238,7 @@ class Firing:
         self, request: Request, selection: Selection | None, selector: EventSelector
     ) -> Outcome:
         if self.is_joining:  # an older event would win
-            raise RefusedError(Refusal.TOO_EARLY, f"{NOT_JOINED}; nothing was fired")
+            raise RefusedError(Refusal.TOO_EARLY, f"{not_joined(self.cluster)}; nothing was fired")
         keeper = self.cluster.keeper
         await keeper.up_to_date()
         with ExitStack() as room:

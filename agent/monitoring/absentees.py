@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 
+from agent.monitoring.conclusions import MAY_BE_CUT
 from agent.monitoring.outages import MAX_NAMED, Finding
 from agent.pools.phrases import roughly, some_names
 from gossip.serf.awaited import UNHEARD
@@ -49,10 +50,11 @@ class Absentees:
         if not late:
             return None
         name = late[0].name
+        reason = f"{self._stop(late[0])}, and was expected back by {self._due(late[0]):%H:%M} UTC."
         return Finding(
             "missing",
             f"{_subject(late)} missing",
-            f"{self._stop(late[0])}, and was expected back by {self._due(late[0]):%H:%M} UTC.",
+            f"{reason} {MAY_BE_CUT}" if late[0].key == UNHEARD else reason,
             f"Check whether the machine of {name} and its agent have started. "
             f"If it is gone for good, run `gossip force-leave {name}`.",
             _names(late),

@@ -19,6 +19,7 @@ __all__ = [
     "DATACENTER_PROBLEMS",
     "MACHINE_ANSWERS",
     "MAX_NAMED",
+    "MAY_BE_CUT",
     "PARTITION_WINDOW",
     "cut_off",
     "datacenter_texts",
@@ -31,6 +32,8 @@ __all__ = [
 
 MAX_NAMED = 10
 """Services, datacenters or members that a finding names. A headline names fewer."""
+MAY_BE_CUT = "Nobody saw a stop, so the restarted members may be cut off instead."
+"""Two members that boot behind one firewall cannot tell that from a pool that has not booted."""
 PARTITION_WINDOW = 60.0
 """Failures within this many seconds may have one cause."""
 PARTITION_SHARE = 0.1

@@ -155,8 +155,16 @@ def expiry_times(
         ends[settings.ca_file or settings.ca_path] = max(_end(*one) for one in authorities)
     if settings.cert_file:
         path = Path(settings.cert_file)
-        ends[settings.cert_file] = _end(path, read_pem(path))
+        text = read_pem(path)
+        ends[settings.cert_file] = min([_end(path, text), *_chain_ends(text)])
     return ends
+
+
+def _chain_ends(text: str) -> Iterator[dt.datetime]:
+    """Yield when a chain's CAs expire. Working chains may carry an expired cross-signature."""
+    for seconds in filter(None, map(ca_expiry, split_pem(text))):
+        if (end := dt.datetime.fromtimestamp(seconds, dt.UTC)) > dt.datetime.now(dt.UTC):
+            yield end
 
 
 def is_public(path: str) -> bool:

@@ -10,7 +10,7 @@ from uuid import UUID
 
 from agent.decode import Body, DecodeError
 from agent.events.absence import AWAY, status_of
-from agent.events.answers import NOT_JOINED
+from agent.events.firing import not_joined
 from agent.events.parts import name_order
 from agent.events.recent import SIZE_LIMIT, new_event
 from agent.events.rendering import render_receipt
@@ -332,7 +332,7 @@ async def _look(call: Call, steps: Steps, body: Body, question: Question) -> dic
 def _require_pool(call: Call) -> None:
     """Refuse a step while the member list cannot be trusted. The command tries again."""
     if call.agent.seeds.is_joining:
-        raise HttpError(503, NOT_JOINED)
+        raise HttpError(503, not_joined(call.agent.cluster))
     if call.agent.leaving:
         raise HttpError(503, "this agent is leaving its pool")
 

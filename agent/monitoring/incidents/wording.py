@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from agent.monitoring.conclusions import (
     MAX_NAMED,
+    MAY_BE_CUT,
     datacenter_texts,
     leaderless_texts,
     unseen_since_restart,
@@ -198,6 +199,8 @@ def _missing(entry: Entry, names: list[str]) -> _Texts:
         return _Texts(text, reason, news=f"{_outcome(entry, names)} {reason}")
     down = sorted(entry.down) or names
     text = f"{_with_verb(down, 'is', 'are')} missing"
+    if entry.subject == UNHEARD:
+        reason += f" {MAY_BE_CUT}"
     argument = ("-- " if down[0].startswith("-") else "") + quote(down[0])
     step = (
         f"Check whether {down[0]} has booted and its agent has started. "

@@ -15,7 +15,8 @@ _COMMENT = re.compile(
     r"""
       \# .*
     | (?<![:/]) // .*                            # but not in a URL
-    | ^ [ \t]* ;+ [ \t] .*                       # any other semicolon separates addresses
+    | ^ [ \t]* ;+ (?: [ \t] .* | [^;\n]* $ )     # but not in the list ;a;b
+    | (?<=[ \t]) ; [ \t]* [A-Za-z]+ [ \t]+ [^;\s] .*  # a remark; other semicolons separate addresses
     | (?<![^\s,\[]) /\* (?s:.*?) (?: \*/ | \Z )  # but not in a path
     """,
     re.VERBOSE | re.MULTILINE,

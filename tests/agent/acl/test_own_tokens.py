@@ -185,6 +185,12 @@ def test_an_open_rpc_port_is_warned_of_without_local_trust(tmp_path):
     assert "without rpc_auth" in repr(configured(tmp_path, b"", copies=0, **settings).warnings())
 
 
+def test_a_secret_that_looks_like_an_error_message_is_warned_of(tmp_path):
+    warnings = repr(configured(tmp_path, b"404: Not Found, sorry").warnings())
+    assert "has spaces" in warnings
+    assert "Not Found" not in warnings
+
+
 async def test_no_header_makes_plain_http_count_as_https():
     async with running(http_tokens=TOKENS) as one:
         headers = {"X-Forwarded-Proto": "https", "Authorization": f"Bearer {CI.secret}"}

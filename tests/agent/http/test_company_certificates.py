@@ -207,3 +207,6 @@ async def test_the_metric_shows_the_expiry_of_the_files_in_use(issuing):
         assert await days() == {("https", "cert"): 90, ("https", "ca"): 400, ("server", "cert"): 90}
         await reload(one, SERVING)
         assert await days() == {("https", "cert"): 200, ("server", "cert"): 90}
+        issue("leaf", issuing, NAMES, days=(-1, 500))
+        await reload(one, SERVING)
+        assert (await days())["https", "cert"] == 400  # its CA expires first

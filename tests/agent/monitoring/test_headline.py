@@ -48,6 +48,13 @@ async def try_seed(agent, address):
         await agent.agent.join(address)
 
 
+async def test_a_refused_deployment_names_the_wrong_key():
+    async with running() as one, running("seed", **KEY) as seed:
+        await try_seed(one, seed.gossip)
+        answer = await one.put("/v1/event/fire/deploy?retain&receipts&wait=1ms")
+        assert (answer.status, "same gossip key" in answer.text) == (503, True)
+
+
 async def test_a_pool_without_servers_says_that_other_checks_are_unknown():
     async with running() as one, running("two") as two:
         await one.agent.join(two.gossip)

@@ -216,6 +216,8 @@ async def test_a_young_history_fills_the_chart_and_does_not_move_the_page(page, 
         await page.set_viewport_size({"width": width, "height": 800})
         await page.goto(pool.url)
         await shows(page, "#rows", "web-4")
+        for above in ("#feed", "#map-list"):  # each has its own request, and grows with the answer
+            await shows(page, above, "web-4")
         await shows(page, "#timeline-summary", "Loading")
         before = await page.locator("#members").bounding_box()
         released.set()

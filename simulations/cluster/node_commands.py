@@ -130,6 +130,7 @@ class NodeCommands:
             log=host.agent.folder / "expect.log",
             environment={},
             namespace=host.namespace,
+            host_name=host.host_name,
             output_limit=OUTPUT_LIMIT,
         )
         self._all.append(process)

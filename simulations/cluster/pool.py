@@ -15,6 +15,7 @@ from simulations.campaign.faults import FIRST_KEY
 from simulations.campaign.seeds import SEEDS
 from simulations.cluster.disks import AGENT_DISK, PROGRAM_DISK, Disk
 from simulations.cluster.logs import Logs
+from simulations.cluster.network.machines import GOSSIP_PORT, HTTP_PORT
 from simulations.cluster.network.names import Names
 from simulations.cluster.programs import NodeProgram, search_path
 from simulations.cluster.servers import Servers
@@ -36,8 +37,6 @@ if TYPE_CHECKING:
 
 __all__ = ["Host", "Pool", "check_settings"]
 
-GOSSIP_PORT, HTTP_PORT = 7946, 8500
-"""The ports for nodes that have their own address."""
 START_WITHIN = 60.0
 """The startup timeout in seconds. Fifty agents that cannot be forked take 20 s on two cores."""
 LEAVE_WITHIN = 30.0
@@ -62,6 +61,7 @@ class Host:
 
     Attributes:
         machine: the node's namespace, or None if it shares this process's network.
+        host_name: the host name of the node's commands. Empty for that of the real machine.
         running: the process is up or paused, and has not begun to leave.
         leaving: the node was asked to leave and has not been killed since.
         paused_until: the monotonic time at which the pause ends.
@@ -73,6 +73,7 @@ class Host:
     def __init__(self, agent: LocalAgent, machine: Machine | None, tags: dict[str, str]) -> None:
         self.agent = agent
         self.machine = machine
+        self.host_name = ""
         self.running = False
         self.leaving = False
         self.paused_until = 0.0
@@ -323,6 +324,8 @@ class Pool:
         machine = await self._router.new_machine() if self._router is not None else None
         tags = dict(self.plan.settings.get("tags", {}))
         host = Host(self._agent(name, machine), machine, tags)
+        if self.names.is_open:  # many servers refuse to start if their host name does not resolve
+            host.host_name = name
         self.hosts[name] = host
         self.names.update(self.addresses())
         if "" in self._with_disk:
@@ -331,7 +334,12 @@ class Pool:
             if name in self._places[planned.name]:
                 log = self.logs.of(name, planned.name)
                 process = Program(
-                    planned.name, planned.command, folder=self.plan.folder, log=log, environment={}
+                    planned.name,
+                    planned.command,
+                    folder=self.plan.folder,
+                    log=log,
+                    environment={},
+                    host_name=host.host_name,
                 )
                 folder = host.agent.folder / "programs" / planned.name
                 if planned.name in self._with_disk:

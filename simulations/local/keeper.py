@@ -32,6 +32,7 @@ MAX_LINE = 16384
 PAUSE_WITHIN = 0.5
 """Seconds to wait until stopped processes rest. One that waits for a disk takes longer."""
 _PR_SET_CHILD_SUBREAPER = 36
+_CLONE_NEWUTS = 0x0400_0000
 
 
 class Capture:
@@ -288,6 +289,11 @@ def main() -> None:
             tell(errno=ctypes.get_errno())
             return
         os.close(namespace)
+        # The name is set only if unshare succeeded. Otherwise it would rename the real machine.
+        name = settings["host_name"].encode()
+        if name and (libc.unshare(_CLONE_NEWUTS) or libc.sethostname(name, len(name))):
+            why = os.strerror(ctypes.get_errno())
+            Log(*settings["log"]).add(f"(the node's host name cannot be set: {why})\n".encode())
         if os.getuid():  # as `simulations.local.namespace.drop_capabilities` does
             libc.capset((ctypes.c_uint32 * 2)(0x2008_0522, 0), bytes(24))
     keeper = Keeper(settings)

@@ -59,6 +59,7 @@ class Program:
         log: Path,
         environment: Mapping[str, str],
         namespace: int | None = None,
+        host_name: str = "",
         on_exit: Callable[[int], None] | None = None,
         output_limit: int = SHORT_OUTPUT,
     ) -> None:
@@ -71,6 +72,7 @@ class Program:
             log: the file that output is appended to.
             environment: variables added to those of this process.
             namespace: the descriptor of a network namespace to run in.
+            host_name: the host name that the command sees. It applies only with a `namespace`.
             on_exit: called with the exit status if the command ends without `kill` or `close`.
             output_limit: the bytes of `output`, beyond which its middle is left out.
         """
@@ -87,6 +89,7 @@ class Program:
         self.stdout = ""
         self._output_limit = output_limit
         self._settings = {
+            "host_name": host_name,
             "output_limit": output_limit,
             "folder": str(folder.absolute()),
             "log": [str(log), str(earlier_log(log)), LOG_LIMIT],

@@ -15,6 +15,7 @@ cleanup is needed.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import ctypes
 import os
 import subprocess
@@ -23,8 +24,19 @@ from pathlib import Path
 
 from simulations.local.namespace import isolate
 
-__all__ = ["GATEWAY", "RELAY_DEVICE", "TUN", "Machine", "Router", "private_mounts"]
+__all__ = [
+    "GATEWAY",
+    "GOSSIP_PORT",
+    "HTTP_PORT",
+    "RELAY_DEVICE",
+    "TUN",
+    "Machine",
+    "Router",
+    "private_mounts",
+]
 
+GOSSIP_PORT, HTTP_PORT = 7946, 8500
+"""The ports that our agent takes on a machine."""
 RELAY_DEVICE = "faults0"
 TUN = "/dev/net/tun"
 """The device from which the relay reads packets."""
@@ -154,6 +166,9 @@ def _new_namespace() -> int:
     try:
         _call("unshare", _NEW_NETWORK)
         try:
+            # Allow ports below 1024 without root. The setting belongs to the new namespace.
+            with contextlib.suppress(OSError):  # not every kernel has it
+                Path("/proc/sys/net/ipv4/ip_unprivileged_port_start").write_text("0")
             return os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
         finally:
             _call("setns", ours, _NEW_NETWORK)

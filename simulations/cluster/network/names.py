@@ -32,6 +32,11 @@ class Names:
         self._covered: list[Path] = []
         self._own_entries = b""
 
+    @property
+    def is_open(self) -> bool:
+        """Whether the names of nodes resolve."""
+        return bool(self._covered)
+
     def open(self, nodes: Collection[str]) -> None:
         """Cover the machine's file, keeping its entries except those of `nodes`. Raises OSError."""
         private_mounts()
@@ -48,7 +53,7 @@ class Names:
 
     def update(self, addresses: Mapping[str, str]) -> None:
         """Publish the address of every node, with new nodes last. Does nothing unless open."""
-        if not self._covered:
+        if not self.is_open:
             return
         # A mount would not follow a rename, and truncating would show readers an empty file.
         # So write in place, with padding that keeps each line at its offset.

@@ -78,6 +78,7 @@ class Client:
             log=self._pool.logs.of(self.host.name, name),
             environment={},
             namespace=self.host.namespace,
+            host_name=self.host.host_name,
         )
 
     async def _run(

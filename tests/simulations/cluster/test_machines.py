@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import socket
 import subprocess
 import sys
 
 import pytest
 
+from tests.simulations.cluster.test_chaos import saved
 from tests.support.prerequisites import require_machines
 
 SCRIPT = """
@@ -84,3 +86,33 @@ def test_rules_drop_only_matching_packets() -> None:
         [sys.executable, "-c", SCRIPT], capture_output=True, text=True, timeout=60, check=False
     )
     assert done.returncode == 0, done.stderr
+
+
+IS_A_MACHINE = """
+import os, socket
+assert socket.gethostname() == os.environ["GOSSIP_NODE"]
+assert socket.gethostbyname(socket.gethostname()) == os.environ["GOSSIP_ADDRESS"]
+assert open("/proc/sys/net/ipv4/ip_unprivileged_port_start").read() == "0\\n"
+socket.create_server(("", 443), reuse_port=True)
+"""
+
+
+@pytest.mark.system
+def test_an_isolated_node_has_its_own_host_name_and_low_ports(tmp_path) -> None:
+    require_machines()
+    before = socket.gethostname()
+    command = [sys.executable, "-c", IS_A_MACHINE]
+    plan = saved(
+        tmp_path,
+        nodes=2,
+        seconds=1,
+        network="isolated",
+        programs=[{"name": "app", "command": command}],
+        steps=[{"at": 0, "do": "run", "nodes": "all", "command": command}],
+    )
+
+    run = [sys.executable, "-m", "simulations", "cluster", tmp_path / plan, f"--out={tmp_path}"]
+    done = subprocess.run(run, capture_output=True, text=True, timeout=120, check=False)
+
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert socket.gethostname() == before

@@ -8,7 +8,7 @@ import time
 from typing import TYPE_CHECKING
 
 from simulations.cluster.node_commands import wait_to_retry
-from simulations.cluster.results.evidence import end_of_log, output_excerpts, status_text
+from simulations.cluster.results.evidence import end_of_log, output_excerpts, port_hint, status_text
 from simulations.reports.text import printable, shortened
 
 if TYPE_CHECKING:
@@ -83,8 +83,12 @@ class Readiness:
                 raise self._error(run.program, run.node, problem)
 
     def _error(self, program: str, node: str, problem: str) -> RuntimeError:
-        lines = [f"program {program} on {node} {problem}"]
         excerpts = [end_of_log(self._pool.logs.of(node, program))]
+        outputs = [
+            run.output for run in self._pool.runs if (run.program, run.node) == (program, node)
+        ]
+        hint = port_hint("\n".join([*outputs, *excerpts[0].lines]))
+        lines = [f"program {program} on {node} {problem}{hint}"]
         command = self._tried.get((program, node))
         if command is not None and command.why:
             ready = shortened(shlex.join(command.process.command), 100)

@@ -16,7 +16,7 @@ from simulations.plans.file import save_plan
 from simulations.plans.plan import PlanError
 from simulations.plans.shrink import Shortening
 from simulations.reports.junit import Case
-from simulations.reports.text import markdown, printable
+from simulations.reports.text import link, markdown, printable
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
@@ -151,8 +151,11 @@ class Search(Generic[Run]):
         why = "no random fault happened: give chaos more time, nodes or seeds"
         return [Case("chaos", "a random fault happens", "failure", why)]
 
-    def lines(self) -> Iterator[str]:
-        """Yield the summary. The lines of faults are indented."""
+    def lines(self, *, in_report: bool = False) -> Iterator[str]:
+        """Yield the summary. The lines of faults are indented.
+
+        A report has its own lines for the command and for the first failure.
+        """
         counts = ", ".join(f"{kind} {count}" for kind, count in self._happened.items())
         seeds = f"{self._done} seed{'s' * (self._done != 1)}"
         yield f"In {seeds}, {self._happened.total()} of {self._drawn} random faults happened: {counts}."
@@ -163,9 +166,10 @@ class Search(Generic[Run]):
         if self._without_faults and self._faults:
             yield f"Note: the plan does not pass without random faults either: {self._without_faults}"
         yield from self._overlaps()
-        yield f"Repeat it with: {self.again}"
-        if self._is_shrunk:
-            yield f"The failure before shrinking: {self._folder / FIRST / 'report.md'}"
+        if not in_report:
+            yield f"Repeat it with: {self.again}"
+            if self._is_shrunk:
+                yield f"The failure before shrinking: {self._folder / FIRST / 'report.md'}"
         if self._search is None and self._command == "cluster" and self.has_finding:
             shrink = "--shrink, which runs the plan about 3 to 20 times"
             yield f"To find the faults that matter, run your plan with --seed {self._seed} {shrink}."
@@ -205,10 +209,12 @@ class Search(Generic[Run]):
         """Return the report with the summary after the verdict, before the command that repeats it."""
         place = next(n for n, line in enumerate(document.lines) if line.startswith("Again: "))
         summary: list[str] = []
-        for line in self.lines():
+        for line in self.lines(in_report=True):
             listed = line.startswith(" ")
             summary += [""] * (not listed or not summary[-1].startswith(" "))
             summary.append(f"  {line}" if listed else markdown(line))
+        if self._is_shrunk:
+            summary += ["", f"The failure before shrinking: {link(f'{FIRST}/report.html')}"]
         data = {
             "seeds": self._done, "drawn": self._drawn, "happened": dict(self._happened),
             "faults": [str(fault) for fault in self._faults], "again": self.again,

@@ -224,6 +224,7 @@ def _cluster(options: argparse.Namespace, plan: Plan) -> int:
             if search and options.shrink and search.has_finding:
                 run = _shrink(options, runs, search)
         run.record.warnings += runs.warnings_beside(run)
+        run.record.seed_totals = runs.totals_beside(options.seed)
     if search:
         plan = search.plan
         run.cases += search.cases()

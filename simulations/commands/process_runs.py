@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections import Counter
 from dataclasses import dataclass
 from itertools import chain
 from typing import TYPE_CHECKING, Self
@@ -26,6 +27,13 @@ __all__ = ["Run", "Runs", "Task", "run_task"]
 
 MAX_WARNINGS = 5
 """How many warnings of other runs the reported run shows."""
+_TOTALS = {
+    "acknowledged": "acknowledged writes",
+    "reads": "successful reads",
+    "stale": "stale reads",
+    "duplicates": "duplicates",
+}
+"""The counts of a workload that are added up over seeds. A loss ends the search, so it has no sum."""
 
 
 @dataclass(frozen=True)
@@ -99,6 +107,7 @@ class Runs:
         self._began = time.monotonic()
         self._warnings: dict[str, str] = {}
         """The first run that had each warning."""
+        self._totals = Counter[str]()
 
     def __enter__(self) -> Self:
         self._jobs.__enter__()
@@ -128,6 +137,9 @@ class Runs:
             self._say(f"{title} {summary(run.cases)}")
         for warning in run.record.warnings:
             self._warnings.setdefault(warning, f"Seed {task.seed}")
+        if run.record.workload is not None:
+            counts = run.record.workload.to_dict()
+            self._totals.update({key: counts[key] for key in _TOTALS}, seeds=1)
         return run
 
     def run_quietly(self, tasks: Iterator[Task]) -> Run:
@@ -149,6 +161,13 @@ class Runs:
         if len(others) > MAX_WARNINGS:
             others[MAX_WARNINGS:] = [f"The other runs had {len(others)} warnings in all."]
         return others
+
+    def totals_beside(self, seed: int) -> str:
+        """Return `Record.seed_totals` for the reported run. Tries of shrinking are not counted."""
+        if (seeds := self._totals["seeds"]) <= 1:
+            return ""
+        counts = ", ".join(f"{label} {self._totals[key]}" for key, label in _TOTALS.items())
+        return f"These counts are of one run, with seed {seed}. In all {seeds} seeds: {counts}"
 
     def _work(self, task: Task, folder: Path) -> Run | _Aborted:
         try:

@@ -22,13 +22,16 @@ _SYNTAX = (
     "list",
     "table",
     "image",
+    "link",
     "code",
     "backticks",
     "emphasis",
     "escape",
     "newline",
 )
-"""The Markdown that reports use. Anything else, such as a link or HTML in a name, stays text."""
+"""The Markdown that reports use. Anything else, such as HTML in a name, stays text."""
+_LOCAL = re.compile(r"\./[\w%./~-]+|[\w.-]+\.png")
+"""The targets of links and images: files beside the report. Any other link stays text."""
 _NUMBER = re.compile(r"[+-]?[\d.,]+( %)?|-")
 _STYLE = """
 body { font: 16px/1.5 system-ui, sans-serif; max-width: 60rem; margin: 2rem auto; padding: 0 1rem; color: #222;
@@ -49,6 +52,7 @@ def html(lines: Sequence[str], images: Mapping[str, bytes]) -> str:
     from markdown_it import MarkdownIt  # noqa: PLC0415 - slow, and most commands write no report
 
     markdown = MarkdownIt("zero").enable(_SYNTAX)
+    markdown.validateLink = lambda url: bool(_LOCAL.fullmatch(url))  # type: ignore[method-assign]
     tokens = markdown.parse("\n".join(lines))
     for opening, inline in pairwise(tokens):
         if opening.type == "td_open" and _NUMBER.fullmatch(inline.content):

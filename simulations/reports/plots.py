@@ -53,6 +53,7 @@ STATE_TICKS = {
     "unknown write": (".", "#e69f00", 7),
     "on some nodes": ("|", "#7b3294", 13),
     "lost": ("|", "#c00000", 13),
+    "failed read": ("+", "#555555", 5),
     "stale": ("x", "#7b3294", 4),
 }
 """Mark, colour and size. Later ones are drawn on top, so that one lost write shows among many."""
@@ -245,7 +246,9 @@ def _ticks(axes: Any, plot: Lanes) -> list[Any]:
         ]
         if points:
             style = {"color": colour, "markersize": size, "markeredgewidth": 1.3, "zorder": 4}
-            lines += axes.plot(*zip(*points, strict=True), mark, label=plot.states[state], **style)
+            lines += axes.plot(
+                *zip(*points, strict=True), mark, label=plot.states[state], clip_on=False, **style
+            )
     return lines
 
 

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import re
+from urllib.parse import quote
 
 from simulations.replay.report import printable
 
-__all__ = ["code", "markdown", "printable", "shortened"]
+__all__ = ["code", "link", "markdown", "printable", "shortened"]
 
 _MARKUP = re.compile(r"[\\`*<&~$#]|\](?=[(\[:])|(?<![^\W_])_|_(?![^\W_])")
 """What Markdown could interpret within a line. `markdown_table` escapes the bar."""
@@ -22,6 +23,11 @@ def code(text: str) -> str:
     fence = "`" * (1 + max(map(len, re.findall("`+", text)), default=0))
     space = " " if "`" in text else ""
     return f"{fence}{space}{printable(text)}{space}{fence}"
+
+
+def link(file: str) -> str:
+    """Return a Markdown link to a file in the report's folder."""
+    return f"[{code(file)}](./{quote(file)})"
 
 
 def shortened(text: str, most: int) -> str:

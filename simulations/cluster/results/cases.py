@@ -11,6 +11,7 @@ from simulations.cluster.results.evidence import (
     fault_logs,
     logs_around,
     output_excerpts,
+    port_hint,
     status_text,
 )
 from simulations.cluster.results.workload import workload_cases
@@ -135,6 +136,7 @@ def _expectation(
     message += exception
     if verdict.tries and (step.within or step.throughout):
         message += f" ({verdict.tries_text})"
+    message += port_hint(verdict.output)
     excerpts = list(output_excerpts(verdict.output, verdict.file))
     if with_logs:
         excerpts += fault_logs(record, verdict.until)
@@ -178,7 +180,7 @@ def _programs(record: Record) -> Iterator[Case]:
             group,
             name,
             "failure",
-            f"{name} ended by itself {ends}",
+            f"{name} ended by itself {ends}{port_hint(output)}",
             [*output_excerpts(output), *logs],
             reason=status_text(status) + _exception(output),
             moments=[(at, node)],

@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 from itertools import islice
 from typing import TYPE_CHECKING
 
+from simulations.cluster.network.machines import GOSSIP_PORT, HTTP_PORT
 from simulations.local.program import earlier_log
 from simulations.reports.junit import Excerpt
 from simulations.reports.text import shortened
@@ -19,7 +20,15 @@ if TYPE_CHECKING:
 
     from simulations.cluster.results.record import Deed, Record
 
-__all__ = ["end_of_log", "fault_logs", "logs_around", "output_excerpts", "status_text"]
+__all__ = [
+    "end_of_log",
+    "fault_logs",
+    "logs_around",
+    "output_excerpts",
+    "port_hint",
+    "status_text",
+    "time_stamp",
+]
 
 FIRST_LINES = 5
 """As many as the terminal shows of one excerpt, so that it shows the very first line."""
@@ -32,6 +41,17 @@ MAX_FAULT_LOGS = 6
 WIDTH = 300
 """Characters after which a line of output is cut."""
 _STAMP = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}")
+_PORT_TAKEN = re.compile(r"address (already )?in use|addrinuse", re.IGNORECASE)
+
+
+def port_hint(output: str) -> str:
+    """Return an addition to an error's message if `output` complains of a port that is taken."""
+    if not _PORT_TAKEN.search(output):
+        return ""
+    return (
+        '; a port is in use. With network = "isolated", each node has its own ports, '
+        f"of which our agent takes {GOSSIP_PORT} (gossip) and {HTTP_PORT} (HTTP)"
+    )
 
 
 def status_text(status: int) -> str:
@@ -60,8 +80,8 @@ def end_of_log(log: Path) -> Excerpt:
 
 def logs_around(record: Record, node: str, at: float) -> Iterator[Excerpt]:
     """Yield the lines around second `at` from each log of a node, the agent's last."""
-    moment = _stamp(record.epoch + at)
-    end = _stamp(record.epoch + at + SECONDS_AFTER)
+    moment = time_stamp(record.epoch + at)
+    end = time_stamp(record.epoch + at + SECONDS_AFTER)
     paths = _program_logs(record, node)
     if agent_log := record.logs.get((node, "")):
         paths.append(agent_log)
@@ -71,9 +91,9 @@ def logs_around(record: Record, node: str, at: float) -> Iterator[Excerpt]:
         for stamp, line in _stamped_lines(path):
             if stamp > end or len(after) == LINES_AFTER:
                 break
-            (before if stamp <= moment else after).append(line)
+            (before if stamp <= moment else after).append(_in_plan_time(line, record.epoch))
         if before or after:
-            title = f"{path.name} around {moment[11:]}Z"
+            title = f"{path.name} around {at:.1f} s, {moment[11:]}Z"
             yield Excerpt(title, _shown([*before, *after]), len(after))
 
 
@@ -93,11 +113,12 @@ def fault_logs(record: Record, before: float) -> Iterator[Excerpt]:
 
 
 def _during(fault: Deed, log: Path, epoch: float) -> Excerpt:
-    start = _stamp(epoch + fault.at)
-    end = _stamp(epoch + fault.until + SECONDS_AFTER)
+    start = time_stamp(epoch + fault.at)
+    end = time_stamp(epoch + fault.until + SECONDS_AFTER)
     lines = [line for stamp, line in _stamped_lines(log) if start <= stamp <= end]
     if (extra := len(lines) - FIRST_LINES - LAST_LINES) > 1:
         lines[FIRST_LINES:-LAST_LINES] = [f"({extra} lines left out)"]
+    lines = [_in_plan_time(line, epoch) for line in lines]
     return Excerpt(f"{log.name} from the fault at {fault.at:.1f} s ({fault.what})", _shown(lines))
 
 
@@ -110,7 +131,18 @@ def _shown(lines: Iterable[str]) -> list[str]:
     return [shortened(line.rstrip("\r\n").expandtabs(), WIDTH) for line in lines]
 
 
-def _stamp(unix: float) -> str:
+def _in_plan_time(line: str, epoch: float) -> str:
+    """Replace a line's time of day by the second of the plan, which the rest of a report uses."""
+    stamp, _, text = line.partition(" ")
+    try:
+        at = datetime.strptime(stamp, "%Y-%m-%dT%H:%M:%S.%f%z").timestamp() - epoch
+    except ValueError:
+        return line
+    return f"{at:7.3f} s  {text}"
+
+
+def time_stamp(unix: float) -> str:
+    """Format a time as the logs do: in UTC, but without the final Z."""
     return datetime.fromtimestamp(unix, UTC).strftime("%Y-%m-%dT%H:%M:%S.%f")[:-3]
 
 

@@ -119,6 +119,8 @@ class Record:
         self.verdicts: list[Verdict] = []
         self.runs: list[ProgramRun] = []
         self.workload: Findings | None = None
+        self.seed_totals = ""
+        """A sentence with the workload's counts over all seeds, if this run stands for several."""
         self.guests: set[str] = set()
         """Members that are not nodes of the plan, such as programs that embed the library."""
         self.logs: dict[tuple[str, str], Path] = {}

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
+from itertools import groupby
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from simulations.cluster.results.cases import cases_of, expected, summary
 from simulations.cluster.results.comparison import WITHIN
+from simulations.cluster.results.evidence import time_stamp
 from simulations.cluster.results.record import ONE_WAY, figures
 from simulations.cluster.results.shares import compared_plots, record_plots
 from simulations.cluster.results.story import is_about_programs, lanes
@@ -16,7 +18,7 @@ from simulations.plans.plan import ACTIONS
 from simulations.reports import plots
 from simulations.reports.document import Document
 from simulations.reports.tables import markdown_table
-from simulations.reports.text import code, markdown, printable, shortened
+from simulations.reports.text import code, link, markdown, printable, shortened
 from simulations.reports.units import number, unit_of
 
 if TYPE_CHECKING:
@@ -75,6 +77,8 @@ Table: TypeAlias = tuple[Sequence[str], list[Sequence[str]]]
 def findings(record: Record, cases: Sequence[Case]) -> list[str]:
     """Return the workload's result and all other failures, the most important first."""
     own = list(workload_lines(record.workload, cases)) if record.workload else []
+    if record.seed_totals:
+        own.append(record.seed_totals)
     others = [case.message for case in cases if case.failed and case.group != GROUP]
     if any(case.group == GROUP and case.result == "failure" for case in cases):
         return [*own, *others]
@@ -278,7 +282,7 @@ def _result(plan: Plan, record: Record, cases: Sequence[Case]) -> Iterator[str]:
     if cases:
         yield from (f"**{summary(cases)}**", "")
     if found := findings(record, cases):
-        yield from (*(f"* {markdown(line)}" for line in found), "")
+        yield from (*(f"* {_finding(line)}" for line in found), "")
     for line in record.warnings:
         yield from (f"**Warning:** {markdown(line)}", "")
     for line in untouched(record, plan):
@@ -314,12 +318,21 @@ def _passed_output(plan: Plan, record: Record) -> Iterator[str]:
 
 
 def _files(record: Record) -> Iterator[str]:
-    if record.logs:
-        name = next(iter(record.logs.values())).name
-        yield f"The logs of agents and programs are in this folder, such as {code(name)}."
-        if record.files:
-            yield f"It also has {', '.join(map(code, record.files))}."
-        yield ""
+    if not record.logs and not record.files:
+        return
+    yield from ("## Files", "")
+    if record.files:
+        yield f"* {', '.join(map(link, record.files))}"
+    for _, logs in groupby(sorted(record.logs.items()), key=lambda item: item[0][0]):
+        yield f"* {', '.join(link(path.name) for _, path in logs)}"
+    yield from ("", f"In the logs, second 0 of the plan is {time_stamp(record.epoch)}Z.", "")
+
+
+def _finding(line: str) -> str:
+    """Return a finding as Markdown, with a link if it ends with the file of lost writes."""
+    if line.endswith(f": {LOST}"):
+        return markdown(line.removesuffix(LOST)) + link(LOST)
+    return markdown(line)
 
 
 def _evidence(failed: Sequence[Case]) -> Iterator[str]:

@@ -13,6 +13,7 @@ from simulations.reports.text import shortened
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
+    from simulations.cluster.results.history import Read
     from simulations.cluster.results.outcomes import ProgramRun, Verdict
     from simulations.cluster.results.record import Deed, Record
     from simulations.plans.plan import Step
@@ -46,6 +47,7 @@ STATES: Final = {
     "unknown write": "write with an unknown outcome",
     "on some nodes": "write on only some nodes",
     "lost": "write LOST",
+    "failed read": "failed read",
     "stale": "stale read",
     "final reads": "final reads",
     "agent alive": "our agent is seen alive",
@@ -145,7 +147,7 @@ def _interest(lane: Lane) -> tuple[bool, int]:
 
 
 def _operations(record: Record) -> list[Lane]:
-    """Return a lane of writes per node, then one for each node that had stale reads."""
+    """Return a lane of writes per node, then lanes for the nodes with stale or failed reads."""
     if (found := record.workload) is None:
         return []
     fates = dict.fromkeys(found.disputed, "on some nodes")
@@ -156,9 +158,6 @@ def _operations(record: Record) -> list[Lane]:
         state = fates.get(write.value, usual if write.ok else "unknown write")
         at = write.end if write.ok else write.start
         writes.setdefault(write.node, {}).setdefault(state, []).append(at)
-    stale: dict[str, list[float]] = {}
-    for read, _ in found.stale:
-        stale.setdefault(read.node, []).append(read.start)
     final: dict[str, list[tuple[float, float, str]]] = {}
     for read in found.history.reads:
         if read.final:
@@ -169,10 +168,18 @@ def _operations(record: Record) -> list[Lane]:
         )
         for node, ticks in sorted(writes.items())
     ]
-    return shown + [
-        Lane(f"stale reads on {node}", (), thin=True, ticks={"stale": times})
-        for node, times in sorted(stale.items())
-    ]
+    shown += _reads("stale reads", "stale", (read for read, _ in found.stale))
+    shown += _reads("failed reads", "failed read", (r for r in found.history.reads if not r.ok))
+    return shown
+
+
+def _reads(name: str, state: str, reads: Iterable[Read]) -> Iterator[Lane]:
+    """Yield a lane for each node that made some of these reads."""
+    starts: dict[str, list[float]] = {}
+    for read in reads:
+        starts.setdefault(read.node, []).append(read.start)
+    for node, times in sorted(starts.items()):
+        yield Lane(f"{name} on {node}", (), thin=True, ticks={state: times})
 
 
 def _guests(record: Record) -> list[Lane]:

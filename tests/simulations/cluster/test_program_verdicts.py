@@ -171,5 +171,5 @@ def test_a_late_failure_shows_the_log_of_the_faulted_node_from_then(tmp_path):
 
     case = cases_of(Plan.parse({"steps": [expect(40, "all", alive="all")]}), record)[0]
 
-    assert [line.split()[1] for line in case.excerpts[0].lines] == ["6", "9"]
+    assert case.excerpts[0].lines == ["  6.000 s  6", "  9.000 s  9"]
     assert case.reason == "sees a member failed"

@@ -343,3 +343,11 @@ def test_run_checks_the_one_history_that_it_reports(tmp_path, capsys, monkeypatc
 
 def test_consistency_takes_the_durations_of_plans():
     assert [duration(text) for text in ("1m30s", "0.5h", "60s")] == [90, 1800, 60]
+
+
+def test_the_page_has_one_command_and_links_to_the_first_failure(search):
+    search(loses_writes, "--shrink")
+
+    page = (OUT / "report.html").read_text()
+    assert page.count("gossip simulate cluster") == 1
+    assert 'href="./first-failure/report.html"' in page

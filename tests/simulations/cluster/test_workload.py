@@ -175,9 +175,13 @@ def test_the_result_comes_first_and_our_agents_last():
     story = lanes(record, "")
 
     assert terminal.lstrip().startswith(result)
-    for text in (terminal, "\n".join(lines), html(lines, {})):
+    for text, file in (
+        (terminal, "lost.txt"),
+        ("\n".join(lines), "[`lost.txt`](./lost.txt)"),
+        (html(lines, {}), '<a href="./lost.txt">'),
+    ):
         parts = [
-            result,
+            result.replace("lost.txt", file),
             "was at least 7.0 s, from 3.0 to 10.0 s",
             "was busy",
             "partition",

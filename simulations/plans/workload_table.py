@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Workload", "default_seconds"]
 
-FORBIDDABLE = ("stale", "duplicate")
+FORBIDDABLE = ("stale", "duplicate", "vanished")
 RECOVERY = 3.0
 """Seconds for which the clients go on after the last fault, in a plan without ``seconds``."""
 LEAST_SECONDS = 10.0
@@ -62,7 +62,7 @@ class Workload:
     timeout: float = 2.0
     """Seconds after which a command is killed."""
     agree_within: float = 60.0
-    """Seconds after the final heal in which all nodes must read the same."""
+    """Seconds after the final heal for a write to succeed, and then again for the nodes to agree."""
     stable_for: float = 5.0
     """Seconds for which the final reads must stay the same. Every run waits this long."""
     forbid: tuple[str, ...] = ()
@@ -81,7 +81,7 @@ class Workload:
         check_selector(self.nodes, "workload.nodes")
         for word in self.forbid:
             if word not in FORBIDDABLE:
-                hint = suggestion(str(word), FORBIDDABLE, "it takes stale and duplicate")
+                hint = suggestion(str(word), FORBIDDABLE, "it takes stale, duplicate and vanished")
                 raise PlanError(f"workload.forbid {word!r} is unknown{hint}")
 
     @classmethod

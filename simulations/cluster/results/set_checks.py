@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from dataclasses import dataclass, field
+from enum import Enum
 from itertools import filterfalse, islice, pairwise
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
@@ -15,7 +16,7 @@ if TYPE_CHECKING:
 
     from simulations.cluster.results.history import History, Read, Write
 
-__all__ = ["FinalReads", "Findings", "Gap", "check", "lost_values", "unwritten_values"]
+__all__ = ["FinalReads", "Findings", "Gap", "Recovery", "check", "lost_values", "unwritten_values"]
 
 _Value = TypeVar("_Value")
 
@@ -45,6 +46,15 @@ class FinalReads:
         return self.stable and bool(self.answers) and not self.failures
 
 
+class Recovery(Enum):
+    """Whether a write that began after the final heal was acknowledged."""
+
+    OBSERVED = "observed"
+    FAILED = "failed"
+    EXCUSED = "excused"
+    """None was, but the plan left a node or a program down, which the store may need."""
+
+
 class Gap(NamedTuple):
     """A time without an acknowledged write."""
 
@@ -64,6 +74,10 @@ class Findings:
     """The longest one, over all nodes together."""
     node_gaps: dict[str, Gap]
     lost: list[Write] = field(default_factory=list)
+    recovery: Recovery | None = None
+    """None if the run was stopped early."""
+    vanished: dict[int, Read] = field(default_factory=dict)
+    """Unknown writes that were read and are in no final read, each with its first read."""
     disputed: set[int] = field(default_factory=set)
     """Values that some final reads have, and others lack."""
     unwritten: dict[int, Read] = field(default_factory=dict)
@@ -85,6 +99,8 @@ class Findings:
             "acknowledged": acknowledged,
             "unknown": len(self.history.writes) - acknowledged,
             "lost": len(self.lost) if self.is_conclusive else None,
+            "vanished": len(self.vanished) if self.is_conclusive else None,
+            "recovery": self.recovery.value if self.recovery else None,
             "never_written": len(self.unwritten),
             "disputed": len(self.disputed),
             "reads": reads,
@@ -101,6 +117,7 @@ def check(history: History, final: FinalReads | None, wrote_until: float) -> Fin
     acknowledged = history.acknowledged()
     gap = _longest_gap([0.0, *(write.end for write in acknowledged), wrote_until])
     found = Findings(history, final, gap, _node_gaps(history.writes))
+    reads = sorted((read for read in history.reads if read.ok), key=lambda read: read.end)
     if final is not None and final.answers:
         sets = [set(values) for values in {read.values for read in final.answers}]
         anywhere = set.union(*sets)
@@ -108,7 +125,10 @@ def check(history: History, final: FinalReads | None, wrote_until: float) -> Fin
         if final.is_conclusive:
             writes = {write.value: write for write in acknowledged}
             found.lost = [writes[value] for value in lost_values(writes, anywhere)]
-    reads = sorted((read for read in history.reads if read.ok), key=lambda read: read.end)
+            absent = {write.value for write in history.writes if not write.ok} - anywhere
+            for read in reads:
+                for value in absent.intersection(read.values):
+                    found.vanished.setdefault(value, read)
     found.unwritten = _unwritten(reads, history.writes)
     for read in reads:
         for value in read.duplicates:

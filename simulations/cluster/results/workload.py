@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
 from simulations.cluster.results.evidence import logs_around
+from simulations.cluster.results.set_checks import Recovery
 from simulations.reports.junit import Case, Excerpt
 from simulations.reports.text import printable
 
@@ -43,6 +44,8 @@ _CLAIMS: Final = {
     "never agree": "the nodes read the same values in the end",
     "stale": "no read is stale",
     "duplicate": "no value appears twice",
+    "vanished": "no value vanishes after it was read",
+    "did not recover": "a write is acknowledged after the final heal",
 }
 """The name of each case, by the reason for which it fails."""
 
@@ -71,6 +74,10 @@ def workload_cases(workload: Workload, record: Record) -> Iterator[Case]:
         problems["stale"] = _stale(found)
     if "duplicate" in workload.forbid:
         problems["duplicate"] = _duplicates(found)
+    if "vanished" in workload.forbid:
+        problems["vanished"] = _vanished(found)
+    if found.recovery in {Recovery.OBSERVED, Recovery.FAILED}:
+        problems["did not recover"] = _not_recovered(found, workload)
     undecided = _undecided(found, workload)
     for reason, problem in problems.items():
         name = f"{GROUP}: {_CLAIMS[reason]}"
@@ -104,6 +111,8 @@ def workload_lines(found: Findings, cases: Sequence[Case]) -> Iterator[str]:
         yield f"{stale.message} (allowed)" if stale else f"0 of {counts['reads']} reads were stale"
     if "duplicate" not in failures and (duplicates := _duplicates(found)):
         yield f"{duplicates.message} (allowed)"
+    if "vanished" not in failures and (vanished := _vanished(found)):
+        yield f"{vanished.message} (allowed)"
     if counts["acknowledged"]:
         is_open = found.gap.end > found.history.acknowledged()[-1].end
         length = f"at least {_gap(found.gap)}" if is_open else _gap(found.gap)
@@ -130,12 +139,16 @@ def warnings_of(found: Findings, nodes: Collection[str]) -> Iterator[str]:
         )
     if not _has_early_read(found):
         yield f"{_NO_EARLY_READ.capitalize()}."
-    if found.lost and not _was_ever_read(found):
-        yield "No read ever showed a lost write. If the store may just be slow, raise workload.stable_for."
+    if 0 < (unread := _count_unread_losses(found)) < len(found.lost):
+        yield (
+            f"No read ever showed {unread} of the lost writes, so these may only be late. "
+            "The run did not wait for them, because the others were read and are gone."
+        )
+    elif unread:
+        yield "No read ever showed a lost write. If the store may just be slow, raise workload.agree_within."
     if idle := set(nodes) - {write.node for write in found.history.acknowledged()}:
         yield f"No write was acknowledged on {_listed(idle)}."
-    last_writes = {write.node: write for write in found.history.writes if write.node in asked}
-    if not any(write.ok for write in last_writes.values()):
+    if found.recovery is Recovery.EXCUSED:
         yield "Each node's last write failed, so the run does not show that writing recovers."
     if texts := [read.text for read in found.history.reads if read.text]:
         yield f"{_count(len(texts), 'read')} counted as failed for printing text, such as '{texts[0]}'."
@@ -174,6 +187,22 @@ def _stale(found: Findings) -> _Problem | None:
 
 def _duplicates(found: Findings) -> _Problem | None:
     return _odd_values(found.duplicates, "appeared more than once in a read")
+
+
+def _vanished(found: Findings) -> _Problem | None:
+    return _odd_values(found.vanished, "vanished after being read")
+
+
+def _not_recovered(found: Findings, workload: Workload) -> _Problem | None:
+    acknowledged = found.history.acknowledged()
+    if found.recovery is not Recovery.FAILED or not acknowledged:
+        return None  # if no write ever worked, the command may be wrong: the run is undecided
+    last = found.history.writes[-1]
+    message = (
+        f"The store did not recover within {workload.agree_within:g} s of the final heal: no write "
+        f"was acknowledged after {acknowledged[-1].end:.1f} s (the last try: {last.why})"
+    )
+    return _Problem(message, [last], ("the last write", last))
 
 
 def _odd_values(first_reads: Mapping[int, Read], what: str) -> _Problem | None:
@@ -215,7 +244,9 @@ def _undecided(found: Findings, workload: Workload) -> _Problem | None:
         message = f"no final read on {nodes} (the last try: {failures[0].why})"
         return _Problem(message, shown=("the last read", failures[0]))
     if not found.final.answers:
-        return _Problem("no node was running for a final read")
+        wedged = found.recovery is Recovery.FAILED
+        why = "the store did not recover" if wedged else "no node was running for a final read"
+        return _Problem(why)
     return _Problem(f"the values still changed {workload.agree_within:g} s after the final heal")
 
 
@@ -223,10 +254,10 @@ def _has_early_read(found: Findings) -> bool:
     return any(read.ok and not read.final for read in found.history.reads)
 
 
-def _was_ever_read(found: Findings) -> bool:
-    """Whether a read has shown one of the lost writes."""
+def _count_unread_losses(found: Findings) -> int:
+    """Count the lost writes that no read has shown."""
     lost = {write.value for write in found.lost}
-    return any(not lost.isdisjoint(read.values) for read in found.history.reads)
+    return len(lost.difference(*(read.values for read in found.history.reads))) if lost else 0
 
 
 def _excerpts(problem: _Problem, record: Record) -> Iterator[Excerpt]:

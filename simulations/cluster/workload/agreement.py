@@ -6,6 +6,7 @@ late failover may still discard one. So the values must also stay the same for a
     nodes differ, or one has no answer  <-->  all agree  --(unchanged for stable_for)-->  stable
 
 ``agree_within`` bounds the time until the last change. An agreement that began by then may finish.
+Missing writes that nobody has read get all of that time, because they may still be in a queue.
 """
 
 from __future__ import annotations
@@ -22,8 +23,8 @@ if TYPE_CHECKING:
 
 __all__ = ["Agreement"]
 
-PATIENCE = 3
-"""Multiplies ``stable_for`` while the missing writes may just be the end of a queue."""
+FIRST_READ_PERIODS = 3
+"""How many times ``stable_for`` to wait if no read of the whole run has succeeded."""
 
 
 class Agreement:
@@ -35,8 +36,8 @@ class Agreement:
         self._began_at = now
         self._deadline = now + workload.agree_within
         self._changed_at = now
-        self._needed = workload.stable_for
-        """Seconds for which the present values must stay the same."""
+        self._stable_at = now + workload.stable_for
+        """Until when the present values must stay the same."""
         self._answers: dict[str, Read] = {}
         """Each node's latest successful read."""
         self._seen: set[int] = set()
@@ -48,7 +49,7 @@ class Agreement:
         """Take one read of each node. Return the result, or None if another round is needed."""
         self._note(reads, now)
         answers = list(self._answers.values())
-        stable_at = self._changed_at + self._needed
+        stable_at = self._stable_at
         confirmed = {read.node for read in answers if read.start >= stable_at}
         agree = len(answers) == len(reads) and len({read.values for read in answers}) == 1
         if agree and len(confirmed) == len(reads):
@@ -57,7 +58,7 @@ class Agreement:
         if agree and self._changed_at <= deadline:
             deadline = max(deadline, stable_at + self._stable_for)
         elif self._never_read:  # the command is probably wrong, and the user is waiting
-            deadline = min(deadline, self._began_at + PATIENCE * self._stable_for)
+            deadline = min(deadline, self._began_at + FIRST_READ_PERIODS * self._stable_for)
         if any(read.start < deadline for read in reads):
             return None
         return FinalReads(
@@ -79,14 +80,15 @@ class Agreement:
             self._never_read = False
         if changed:
             self._changed_at = now
-            self._needed = self._stable_for * (PATIENCE if self._may_be_queued() else 1)
+            self._stable_at = now + self._stable_for
+            if self._may_be_queued():
+                self._stable_at = max(self._stable_at, self._deadline)
 
     def _may_be_queued(self) -> bool:
-        """Whether writes are missing, but none was ever read, or overtaken by one of its node."""
+        """Whether writes are missing, and none of them was ever read.
+
+        One that was read and is gone fails the run, so waiting for the others would only cost time.
+        """
         present = set[int]().union(*(read.values for read in self._answers.values()))
-        nodes = {write.value: write.node for write in self._history.acknowledged()}
-        newest = {node: value for value, node in nodes.items() if value in present}
-        missing = lost_values(nodes, present)
-        return bool(missing) and not any(
-            value in self._seen or value < newest.get(nodes[value], 0) for value in missing
-        )
+        missing = lost_values((write.value for write in self._history.acknowledged()), present)
+        return bool(missing) and self._seen.isdisjoint(missing)

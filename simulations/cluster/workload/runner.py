@@ -12,7 +12,7 @@ import json
 from typing import TYPE_CHECKING, TextIO
 
 from simulations.cluster.results.history import History, Read, Write
-from simulations.cluster.results.set_checks import FinalReads, check
+from simulations.cluster.results.set_checks import FinalReads, Recovery, check
 from simulations.cluster.results.workload import HISTORY, LOST, lost_lines, warnings_of
 from simulations.cluster.workload.agreement import Agreement
 from simulations.cluster.workload.client import WATCH_INTERVAL, Client
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 __all__ = ["WorkloadRunner"]
 
 ROUND_INTERVAL = 0.5
-"""Seconds between two rounds of final reads, at most."""
+"""Seconds between two rounds of final writes or reads, at most."""
 
 
 class WorkloadRunner:
@@ -74,14 +74,16 @@ class WorkloadRunner:
                 self._loops.append(asyncio.create_task(self._repeat(node, operate, rate, phase)))
 
     async def finish(self) -> None:
-        """Let the running operations end, read until the nodes agree, and check the history."""
-        self._wrote_until = self._clock()
+        """Write until the store has recovered, read until the nodes agree, and check the history."""
         self._stopping.set()
         await asyncio.gather(*self._loops)
+        recovery = await self._write_until_acknowledged()
+        self._wrote_until = self._clock()
         final = FinalReads()
-        if self._history.acknowledged():
+        if self._history.acknowledged() and recovery is not Recovery.FAILED:
             final = await self._read_until_stable()
         found = check(self._history, final, self._wrote_until)
+        found.recovery = recovery
         self._record.workload = found
         self._record.warnings += warnings_of(found, self._nodes)
         if found.lost and self._folder is not None:
@@ -126,7 +128,7 @@ class WorkloadRunner:
             else:
                 due = self._clock() + WATCH_INTERVAL
 
-    async def _write(self, client: Client, limit: float) -> None:
+    async def _write(self, client: Client, limit: float) -> Write:
         now = self._clock()
         write = Write(client.host.name, now, now, value=next(self._values))
         try:
@@ -134,6 +136,7 @@ class WorkloadRunner:
         finally:
             self._history.writes.append(write)
             self._save(write)
+        return write
 
     async def _read(self, client: Client, limit: float) -> Read:
         now = self._clock()
@@ -148,6 +151,31 @@ class WorkloadRunner:
     def _save(self, operation: Read | Write) -> None:
         if self._file is not None:
             self._file.write(json.dumps(operation.to_dict()) + "\n")
+
+    async def _write_until_acknowledged(self) -> Recovery:
+        """Wait for a new write to succeed. Until then, quiet reads may come from an old copy."""
+        workload = self._workload
+        deadline = self._clock() + workload.agree_within
+        while any(client.host.running for client in self._clients.values()):
+            is_last_try = self._clock() >= deadline
+            clients = self._running_clients()
+            writes = await asyncio.gather(*(self._write(one, workload.timeout) for one in clients))
+            if any(write.ok for write in writes):
+                return Recovery.OBSERVED
+            if is_last_try:
+                break
+            await asyncio.sleep(ROUND_INTERVAL)
+        return Recovery.EXCUSED if self._is_anything_left_down() else Recovery.FAILED
+
+    def _is_anything_left_down(self) -> bool:
+        """Whether the plan stopped a node or a program for good. A program's crash does not count."""
+        latest = {(run.node, run.program): run for run in self._pool.runs}
+        if any(run.ended is not None and run.status is None for run in latest.values()):
+            return True
+        return not all(host.running for host in self._pool.hosts.values())
+
+    def _running_clients(self) -> list[Client]:
+        return [client for client in map(self._client_of, self._nodes) if client and client.is_up]
 
     async def _read_until_stable(self) -> FinalReads:
         workload = self._workload
@@ -171,6 +199,6 @@ class WorkloadRunner:
             for (node, program), run in latest.items()
             if run.ended is not None and run.status != 0 and self._workload.program in {"", program}
         }
-        up = [client for client in map(self._client_of, self._nodes) if client and client.is_up]
+        up = self._running_clients()
         # If a program is down everywhere, the store may not need it.
         return [client for client in up if client.host.name not in down] or up

@@ -65,8 +65,9 @@ def reasons(cases):
 ALL = [1, 2, 3]
 STORES = {
     "correct": (lambda _n, _t: ALL, [], 6),
-    "loses one": (lambda _n, _t: [1, 3], ["lost"], 6),
-    "loses all": (lambda _n, _t: [], ["lost"], 16),
+    "loses one": (lambda _n, _t: [1, 3], ["lost"], 60),
+    "loses all": (lambda _n, _t: [], ["lost"], 60),
+    "drops a read value beside an unread one": (lambda _, t: [1] if t else [1, 2], ["lost"], 7),
     "agrees before a write shows": (lambda _, t: ALL if t >= 4 else [1, 3], [], 10),
     "flushes its queue late": (lambda _, t: ALL if t >= 12 else [1], [], 18),
     "fails over late": (lambda _, t: [1] if t >= 4 else ALL, ["lost"], 10),
@@ -239,7 +240,7 @@ def test_clients_find_a_loss_on_processes(tmp_path):
         "nodes": 4,
         "seconds": 2,
         "programs": [{"name": "app", "command": ["sh", "-c", "echo hello; exec sleep 600"]}],
-        "workload": workload | {"timeout": 60, "stable_for": 0.1},
+        "workload": workload | {"timeout": 60, "stable_for": 0.1, "agree_within": 10},
         "steps": [
             {"at": 1, "do": "kill", "nodes": "node-002"},
             {"at": 1, "do": "pause", "nodes": "node-003", "seconds": 60},
@@ -265,7 +266,7 @@ def test_clients_find_a_loss_on_processes(tmp_path):
 
 @pytest.mark.slow
 def test_writes_that_time_out_leave_the_run_undecided():
-    workload = COMMANDS | {"write": ["sleep", "600"], "timeout": 0.1}
+    workload = COMMANDS | {"write": ["sleep", "600"], "timeout": 0.1, "agree_within": 0.1}
     plan = Plan.parse({"nodes": 1, "seconds": 1, "workload": workload})
 
     case = cases_of(plan, run_processes(plan, lambda _: None))[-1]

@@ -32,6 +32,7 @@ _TOTALS = {
     "reads": "successful reads",
     "stale": "stale reads",
     "duplicates": "duplicates",
+    "vanished": "values known to have vanished",
 }
 """The counts of a workload that are added up over seeds. A loss ends the search, so it has no sum."""
 
@@ -139,7 +140,7 @@ class Runs:
             self._warnings.setdefault(warning, f"Seed {task.seed}")
         if run.record.workload is not None:
             counts = run.record.workload.to_dict()
-            self._totals.update({key: counts[key] for key in _TOTALS}, seeds=1)
+            self._totals.update({key: counts[key] or 0 for key in _TOTALS}, seeds=1)
         return run
 
     def run_quietly(self, tasks: Iterator[Task]) -> Run:

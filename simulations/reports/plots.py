@@ -52,6 +52,7 @@ STATE_TICKS = {
     "acknowledged": ("|", "#555555", 6),
     "unknown write": (".", "#e69f00", 7),
     "on some nodes": ("|", "#7b3294", 13),
+    "vanished": ("d", "#cc79a7", 5),
     "lost": ("|", "#c00000", 13),
     "failed read": ("+", "#555555", 5),
     "stale": ("x", "#7b3294", 4),

@@ -46,6 +46,7 @@ STATES: Final = {
     "acknowledged": "write acknowledged, not checked",
     "unknown write": "write with an unknown outcome",
     "on some nodes": "write on only some nodes",
+    "vanished": "write read, then vanished",
     "lost": "write LOST",
     "failed read": "failed read",
     "stale": "stale read",
@@ -151,6 +152,7 @@ def _operations(record: Record) -> list[Lane]:
     if (found := record.workload) is None:
         return []
     fates = dict.fromkeys(found.disputed, "on some nodes")
+    fates |= dict.fromkeys(found.vanished, "vanished")
     fates |= {write.value: "lost" for write in found.lost}
     usual = "kept" if found.is_conclusive else "acknowledged"
     writes: dict[str, dict[str, list[float]]] = {}

@@ -87,3 +87,7 @@ def test_a_clash_of_ports_names_those_of_the_agent(output, named):
     [case] = cases_of(Plan.parse(PLAN), record)
 
     assert ("7946" in case.message and "8500" in case.message) is named
+
+
+def test_the_picture_marks_a_vanished_value_at_its_write():
+    assert lanes(with_workload(), "").lanes[0].ticks == {"vanished": [0], "kept": [2]}

@@ -15,11 +15,11 @@ from simulations.campaign.faults import FIRST_KEY
 from simulations.campaign.seeds import SEEDS
 from simulations.cluster.disks import AGENT_DISK, PROGRAM_DISK, Disk
 from simulations.cluster.logs import Logs
-from simulations.cluster.network.machines import GOSSIP_PORT, HTTP_PORT
 from simulations.cluster.network.names import Names
 from simulations.cluster.programs import NodeProgram, search_path
 from simulations.cluster.servers import Servers
 from simulations.local.agent import DEFAULT_COMMAND, HOST, LocalAgent
+from simulations.local.ports import GOSSIP_PORT, HTTP_PORT
 from simulations.local.program import Program
 from simulations.local.usage import cpu_seconds
 from simulations.plans.plan import PlanError, select

@@ -11,8 +11,10 @@ from typing import TYPE_CHECKING, Self
 if TYPE_CHECKING:
     from types import TracebackType
 
-__all__ = ["Ports", "is_free"]
+__all__ = ["GOSSIP_PORT", "HTTP_PORT", "Ports", "is_free"]
 
+GOSSIP_PORT, HTTP_PORT = 7946, 8500
+"""The ports of our agent on a node that has its own address."""
 _FIRST, _LAST = 20_000, 31_999
 """Below Linux's ephemeral range (from 32,768), so outgoing connections never take these ports."""
 

@@ -24,19 +24,8 @@ from pathlib import Path
 
 from simulations.local.namespace import isolate
 
-__all__ = [
-    "GATEWAY",
-    "GOSSIP_PORT",
-    "HTTP_PORT",
-    "RELAY_DEVICE",
-    "TUN",
-    "Machine",
-    "Router",
-    "private_mounts",
-]
+__all__ = ["GATEWAY", "RELAY_DEVICE", "TUN", "Machine", "Router", "private_mounts"]
 
-GOSSIP_PORT, HTTP_PORT = 7946, 8500
-"""The ports that our agent takes on a machine."""
 RELAY_DEVICE = "faults0"
 TUN = "/dev/net/tun"
 """The device from which the relay reads packets."""

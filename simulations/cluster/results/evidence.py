@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from itertools import islice
 from typing import TYPE_CHECKING
 
-from simulations.cluster.network.machines import GOSSIP_PORT, HTTP_PORT
+from simulations.local.ports import GOSSIP_PORT, HTTP_PORT
 from simulations.local.program import earlier_log
 from simulations.reports.junit import Excerpt
 from simulations.reports.text import shortened

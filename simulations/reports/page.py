@@ -30,8 +30,8 @@ _SYNTAX = (
     "newline",
 )
 """The Markdown that reports use. Anything else, such as HTML in a name, stays text."""
-_LOCAL = re.compile(r"\./[\w%./~-]+|[\w.-]+\.png")
-"""The targets of links and images: files beside the report. Any other link stays text."""
+_LINK = re.compile(r"\[`[^`]+`\]\(\./[\w%./~-]+\)")
+"""A link to a file beside the report, as `text.link` writes it. Any other link stays text."""
 _NUMBER = re.compile(r"[+-]?[\d.,]+( %)?|-")
 _STYLE = """
 body { font: 16px/1.5 system-ui, sans-serif; max-width: 60rem; margin: 2rem auto; padding: 0 1rem; color: #222;
@@ -50,9 +50,13 @@ pre code { padding: 0 }
 def html(lines: Sequence[str], images: Mapping[str, bytes]) -> str:
     """Render Markdown lines. Images missing from `images`, PNG data by name, are omitted."""
     from markdown_it import MarkdownIt  # noqa: PLC0415 - slow, and most commands write no report
+    from markdown_it.rules_inline import link  # noqa: PLC0415
 
     markdown = MarkdownIt("zero").enable(_SYNTAX)
-    markdown.validateLink = lambda url: bool(_LOCAL.fullmatch(url))  # type: ignore[method-assign]
+    markdown.inline.ruler.at(
+        "link",
+        lambda state, silent: bool(_LINK.match(state.src, state.pos)) and link(state, silent),
+    )
     tokens = markdown.parse("\n".join(lines))
     for opening, inline in pairwise(tokens):
         if opening.type == "td_open" and _NUMBER.fullmatch(inline.content):

@@ -45,7 +45,7 @@ def test_the_page_links_to_files_and_logs(tmp_path):
 
 @pytest.mark.parametrize("target", ["https://example.com", "//example.com", "javascript:x", "/x"])
 def test_other_links_stay_text(target):
-    assert "href" not in html([f"[a]({target})"], {})
+    assert "href" not in html([f"[`a`]({target})"], {})
 
 
 def test_excerpts_have_the_seconds_of_the_plan(tmp_path):

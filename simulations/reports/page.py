@@ -22,13 +22,16 @@ _SYNTAX = (
     "list",
     "table",
     "image",
+    "link",
     "code",
     "backticks",
     "emphasis",
     "escape",
     "newline",
 )
-"""The Markdown that reports use. Anything else, such as a link or HTML in a name, stays text."""
+"""The Markdown that reports use. Anything else, such as HTML in a name, stays text."""
+_LINK = re.compile(r"\[`[^`]+`\]\(\./[\w%./~-]+\)")
+"""A link to a file beside the report, as `text.link` writes it. Any other link stays text."""
 _NUMBER = re.compile(r"[+-]?[\d.,]+( %)?|-")
 _STYLE = """
 body { font: 16px/1.5 system-ui, sans-serif; max-width: 60rem; margin: 2rem auto; padding: 0 1rem; color: #222;
@@ -47,8 +50,13 @@ pre code { padding: 0 }
 def html(lines: Sequence[str], images: Mapping[str, bytes]) -> str:
     """Render Markdown lines. Images missing from `images`, PNG data by name, are omitted."""
     from markdown_it import MarkdownIt  # noqa: PLC0415 - slow, and most commands write no report
+    from markdown_it.rules_inline import link  # noqa: PLC0415
 
     markdown = MarkdownIt("zero").enable(_SYNTAX)
+    markdown.inline.ruler.at(
+        "link",
+        lambda state, silent: bool(_LINK.match(state.src, state.pos)) and link(state, silent),
+    )
     tokens = markdown.parse("\n".join(lines))
     for opening, inline in pairwise(tokens):
         if opening.type == "td_open" and _NUMBER.fullmatch(inline.content):

@@ -15,6 +15,7 @@ cleanup is needed.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import ctypes
 import os
 import subprocess
@@ -154,6 +155,9 @@ def _new_namespace() -> int:
     try:
         _call("unshare", _NEW_NETWORK)
         try:
+            # Allow ports below 1024 without root. The setting belongs to the new namespace.
+            with contextlib.suppress(OSError):  # not every kernel has it
+                Path("/proc/sys/net/ipv4/ip_unprivileged_port_start").write_text("0")
             return os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
         finally:
             _call("setns", ours, _NEW_NETWORK)

@@ -161,6 +161,7 @@ class _Experiment:
         self._faults = RealFaults(self._pool, self._network, self._observer, self._record, seed)
         self._commands = NodeCommands(self._pool)
         self._files = SavedFiles(logs, self._record)
+        self._aimed_kills: list[asyncio.Event] = []
         self._aiming = Aiming(self._pool, self._commands, seed)
         self._expectations = Expectations(
             self._pool, self._commands, self._observer, self._record, self._files, seed=seed
@@ -308,9 +309,15 @@ class _Experiment:
         elif step.has_verdicts:
             await self._expectations.decide(number, step)
         else:
+            if step.revives_program:  # the kill that it undoes may still be looking for its node
+                for done in list(self._aimed_kills):
+                    await done.wait()
             await self._faults.do(step, number)
 
     async def _do_aimed(self, number: int, step: Step) -> None:
+        done = asyncio.Event()
+        if step.do == "kill":
+            self._aimed_kills.append(done)
         try:
             step = await self._aiming.aim(step)
         except AimError as error:
@@ -318,6 +325,7 @@ class _Experiment:
                 self._expectations.fail(number, str(error))
             else:
                 self._record.step_failed(number, step, str(error))
+            done.set()
             return
         began = self._observer.now
         if any(step.at < other.at <= began for other in self.plan.steps):
@@ -327,6 +335,7 @@ class _Experiment:
             )
         self._announce(step)
         await self._do(number, step)
+        done.set()
         # The final heal waits for this, so a slow answer does not shorten the fault or its recovery.
         await asyncio.sleep(self.plan.seconds + (began - step.at) - self._observer.now)
 

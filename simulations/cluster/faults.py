@@ -141,7 +141,10 @@ class RealFaults:
     def _chosen(self, step: Step, number: int, selector: str = "", *, running: bool) -> list[Host]:
         """Resolve `selector`, or else the step's nodes. With `running`, the step needs them to run."""
         selector = selector or step.nodes
-        hosts = self._pool.select(selector, self._rng, step.program)
+        if step.revives_program:
+            hosts = self._pool.without_program(selector, self._rng, step.program)
+        else:
+            hosts = self._pool.select(selector, self._rng, step.program)
         stopped = [host.name for host in hosts if running and not host.running]
         if why := shortfall(selector, [host.name for host in hosts], stopped):
             self._no_effect(number, step, why)

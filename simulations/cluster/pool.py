@@ -178,6 +178,12 @@ class Pool:
         dead = [host.name for host in hosts if not host.running]
         return [self.hosts[name] for name in select(selector, running, dead, rng)]
 
+    def without_program(self, selector: str, rng: Random, program: str) -> list[Host]:
+        """Resolve ``dead:N`` among the running nodes on which a program has stopped."""
+        hosts = [host for host in self.running() if program in host.programs]
+        idle = [host.name for host in hosts if not host.programs[program].running]
+        return [self.hosts[name] for name in select(selector, (), idle, rng)]
+
     def environment(self, host: Host, program: str = "") -> dict[str, str]:
         """Return the variables for a command on a node, as `program` or its first one gets them."""
         seeds = dict.fromkeys([host, *self.running()[:SEEDS]])

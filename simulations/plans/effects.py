@@ -122,9 +122,12 @@ class _Nodes:
         self._places = {program.name: set(plan.nodes_of(program)) for program in plan.programs}
         self._runs: dict[str, bool | None] = dict.fromkeys(plan.names, True)
         """By name, in the order of the first start. None if it may be running or stopped."""
+        self._killed_programs: set[str] = set()
 
     def objection(self, step: Step) -> str:
         """Say why a step is certain to miss its nodes. Empty if it may work."""
+        if step.revives_program and step.program in self._killed_programs:
+            return ""
         for key, selector, found in self._selections(step):
             if not found.possible:
                 reason = "no node is stopped" if _is_dead(selector) else "none is running"
@@ -143,6 +146,8 @@ class _Nodes:
         """Note which nodes a step starts or stops."""
         if step.do == "join":
             self._runs |= dict.fromkeys(step.names(), True)
+        elif step.do == "kill" and step.program:
+            self._killed_programs.add(step.program)
         elif step.do in {"kill", "restart", "leave", "reuse_address"} and not step.program:
             found = self._targets(step)
             runs = step.do == "restart"

@@ -103,6 +103,12 @@ class Step:
         """The planned duration in seconds, or 0 for an instantaneous step."""
         return self.seconds if self.do != "jump" else 0.0
 
+    @property
+    def revives_program(self) -> bool:
+        """Whether its ``dead:N`` means the nodes on which only the program has stopped."""
+        is_dead = self.nodes.partition(":")[0] == "dead"
+        return is_dead and self.do == "restart" and bool(self.program)
+
     def display_name(self, number: int) -> str:
         """Return the label, or else ``steps[N]`` for the step with this index in its plan."""
         return self.label or f"steps[{number}]"

@@ -112,6 +112,16 @@ def test_etcd_keeps_its_writes_under_random_faults(stores):
 
 
 @pytest.mark.timeout(260)
+def test_a_paused_holder_of_an_etcd_lock_loses_updates(stores):
+    etcd = stores / "etcd"
+    (etcd / "lock.toml").replace(etcd / "plan.toml")
+
+    status, output, _ = run_plan(etcd)
+
+    assert (status, bool(counts(etcd)["lost"])) == (1, True), output
+
+
+@pytest.mark.timeout(260)
 def test_serializable_reads_of_etcd_are_stale(stores):
     etcd = stores / "etcd"
     plan = etcd / "plan.toml"

@@ -24,6 +24,7 @@ def program_warnings(plan: Plan, record: Record) -> Iterator[str]:
     """Yield sentences for `Record.warnings`."""
     yield from _early_ends(plan, record)
     yield from _spared_disks(plan, record)
+    yield from _undamaged_files(plan, record)
     yield from _slow_tries(plan, record)
 
 
@@ -60,6 +61,17 @@ def _spared_disks(plan: Plan, record: Record) -> Iterator[str]:
             yield (
                 f"{plan.steps[deed.step].display_name(deed.step)} filled only the agent's disk. "
                 f'Add program = "{spared[0]}" to fill that program\'s GOSSIP_FOLDER.'
+            )
+
+
+def _undamaged_files(plan: Plan, record: Record) -> Iterator[str]:
+    for deed in record.deeds:
+        if deed.what != "disk_damage" or deed.step is None:
+            continue
+        if plan.workload or any(run.node in deed.whom for run in record.runs):
+            yield (
+                f"{plan.steps[deed.step].display_name(deed.step)} damaged only the agent's snapshot. "
+                "It cannot reach the files of your programs, and no fault drops unsynced data."
             )
 
 

@@ -87,10 +87,9 @@ class Client:
         program.environment = {**self._pool.environment(self.host, self._program), **variables}
         program.namespace = self.host.namespace
         operation.why = "the run was stopped"  # stays if this task is cancelled
-        began = time.monotonic()
         try:
             await program.start()
-            operation.why = await self._wait(program, began, limit)
+            operation.why = await self._wait(program, limit)
             if program.has_processes:
                 await program.kill()
             operation.output = program.output[-KEPT_OUTPUT:].strip()
@@ -99,14 +98,17 @@ class Client:
         finally:
             operation.end = self._clock()
 
-    async def _wait(self, program: Program, began: float, limit: float) -> str:
+    async def _wait(self, program: Program, limit: float) -> str:
         """Wait for a command. Return why its outcome is unknown, or nothing if it succeeded."""
         deadline = time.monotonic() + limit
         while True:
             if not self.host.answers:
                 return "its node was stopped"
-            if self.host.paused_until > began:
-                return "its node was paused"
+            if program.has_processes and not self.is_up:
+                paused_at = time.monotonic()
+                if not await self._sit_out_pause(program):
+                    return "its node was stopped"
+                deadline += time.monotonic() - paused_at
             if program is self._reader and self._printed_too_much():
                 return f"printed more than {MAX_READ >> 20} MiB"
             if program.exit_status:
@@ -120,6 +122,16 @@ class Client:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(min(left, WATCH_INTERVAL)):
                     await program.wait_for_descendants()
+
+    async def _sit_out_pause(self, program: Program) -> bool:
+        """Stop a command for as long as its node is paused. Return False if the node is killed."""
+        await program.pause()
+        while self.host.answers:
+            if self.is_up:
+                await program.resume()
+                return True
+            await asyncio.sleep(WATCH_INTERVAL)
+        return False
 
     def _printed_too_much(self) -> bool:
         return self._printed.exists() and self._printed.stat().st_size > MAX_READ

@@ -234,7 +234,7 @@ def test_a_mistake_is_refused_before_anything_starts(keys):
 @pytest.mark.slow
 def test_clients_find_a_loss_on_processes(tmp_path):
     write = """
-        case $GOSSIP_NODE in node-00[23]) mkdir $GOSSIP_NODE || exit; exec sleep 600; esac
+        case $GOSSIP_NODE in node-002) mkdir $GOSSIP_NODE || exit; exec sleep 600; esac
         [ $GOSSIP_NODE = node-001 ] && mkdir once 2>/dev/null && echo $VALUE >dropped && exit
         echo $VALUE >>values
     """
@@ -248,7 +248,7 @@ def test_clients_find_a_loss_on_processes(tmp_path):
         "steps": [
             {"at": 1, "do": "kill", "nodes": "node-002"},
             {"at": 1, "do": "pause", "nodes": "node-003", "seconds": 60},
-            {"at": 1, "do": "expect", "nodes": A, "within": 60, "command": ["sh", "-c", "grep -q 'was paused' out/history.jsonl && test -s dropped -a -s values"]},
+            {"at": 1, "do": "expect", "nodes": A, "within": 60, "command": ["sh", "-c", "grep -q 'was stopped' out/history.jsonl && test -s dropped -a -s values"]},
         ],
     }  # fmt: skip
     plan = Plan.parse(data, tmp_path)
@@ -263,9 +263,56 @@ def test_clients_find_a_loss_on_processes(tmp_path):
     assert (tmp_path / "out/lost.txt").read_text().split()[:-1] == [dropped, B]
     lines = map(json.loads, (tmp_path / "out/history.jsonl").read_text().splitlines())
     unknown = {(line["node"], line.get("why")) for line in lines if line["op"] == "write"}
-    assert unknown >= {("node-002", "its node was stopped"), ("node-003", "its node was paused")}
+    assert ("node-002", "its node was stopped") in unknown
     assert {"history.jsonl", "lost.txt"} <= set(record.files)
     assert any("final reads left out node-002," in warning for warning in record.warnings)
+
+
+@pytest.mark.slow
+def test_a_write_is_paused_with_its_node_for_longer_than_its_timeout(tmp_path):
+    write = "echo $$ >pid; until [ -e go ]; do sleep 0.05; done; echo $VALUE >>values"
+    writing = f"until [ -s pid ]; do sleep 0.05; done; echo {A}"
+    is_stopped = "grep -q '^State:.[TD]' /proc/$(cat pid)/status && touch go"
+    workload = {"write": ["sh", "-c", write], "read": ["cat", "values"], "nodes": A}
+    data = {
+        "nodes": 2,
+        "workload": workload | {"timeout": 8, "stable_for": 0.1},
+        "steps": [
+            {"at": 0, "do": "pause", "seconds": 9, "nodes_from": ["sh", "-c", writing]},
+            {"at": 1, "do": "expect", "nodes": B, "within": 60, "command": ["sh", "-c", is_stopped]},
+        ],
+    }  # fmt: skip
+    plan = Plan.parse(data, tmp_path)
+
+    record = run_processes(plan, lambda _: None)
+
+    first = record.workload.history.writes[0]
+    assert (first.why, first.end - first.start > 8) == ("", True)
+    assert reasons(cases_of(plan, record)) == []
+
+
+@pytest.mark.slow
+def test_an_aimed_kill_of_a_program_can_be_undone_and_damage_misses_it():
+    is_back = ["sh", "-c", "[ $(wc -l <$GOSSIP_FOLDER/starts) = 2 ]"]
+    started = f"until [ -s $GOSSIP_FOLDER/starts ]; do sleep 0.05; done; echo {B}"
+    data = {
+        "nodes": 2,
+        "seconds": 1,
+        "programs": [{"name": "db", "command": ["sh", "-c", "echo >>$GOSSIP_FOLDER/starts; exec sleep 600"]}],
+        "steps": [
+            {"at": 0, "do": "kill", "program": "db", "run_on": B, "nodes_from": ["sh", "-c", f"sleep 1; {started}"]},
+            {"at": 0.1, "do": "restart", "program": "db", "nodes": "dead:1"},
+            {"at": 0.2, "do": "disk_damage", "nodes": B},
+            {"at": 0.3, "do": "expect", "nodes": B, "within": 30, "command": is_back},
+        ],
+    }  # fmt: skip
+    plan = Plan.parse(data)
+
+    record = run_processes(plan, lambda _: None)
+
+    assert reasons(cases_of(plan, record)) == []
+    assert sorted(run.node for run in record.runs) == [A, B, B]
+    assert any("damaged only the agent's snapshot" in warning for warning in record.warnings)
 
 
 @pytest.mark.slow

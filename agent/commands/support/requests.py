@@ -68,6 +68,7 @@ _NEXT_STEPS = {
     "invalid session": "`gossip session list` shows the live sessions",
     "(Endpoint is blocked by agent configuration)": "see http_config.block_endpoints of the agent",
     "(Access is restricted)": "see http_config.allow_write_http_from of the agent",
+    " support disabled)": "",  # the agent's own 401
     "response code: 401": "a proxy may need CONSUL_HTTP_AUTH=user:password",
     "* Failed to join ": (
         "once a member answers, repeat this; an agent with -retry-join does so by itself"

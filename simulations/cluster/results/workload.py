@@ -139,19 +139,34 @@ def warnings_of(found: Findings, nodes: Collection[str]) -> Iterator[str]:
         )
     if not _has_early_read(found):
         yield f"{_NO_EARLY_READ.capitalize()}."
-    if 0 < (unread := _count_unread_losses(found)) < len(found.lost):
+    yield from _doubts_about_losses(found)
+    if idle := set(nodes) - {write.node for write in found.history.acknowledged()}:
+        yield f"No write was acknowledged on {_listed(idle)}."
+    last_writes = {write.node: write for write in found.history.writes}
+    if found.recovery is Recovery.EXCUSED:
+        yield "Each node's last write failed, so the run does not show that writing recovers."
+    elif stuck := {node for node in asked - idle if not last_writes[node].ok}:
+        yield (
+            f"The last write failed on {_listed(stuck)}, so the run shows no recovery there. "
+            "If a node may return late and discard writes, raise workload.stable_for."
+        )
+    if texts := [read.text for read in found.history.reads if read.text]:
+        yield f"{_count(len(texts), 'read')} counted as failed for printing text, such as '{texts[0]}'."
+
+
+def _doubts_about_losses(found: Findings) -> Iterator[str]:
+    if not found.lost:
+        return
+    unread = _count_unread_losses(found)
+    if unread == len(found.lost):
+        yield "No read ever showed a lost write. If the store may just be slow, raise workload.agree_within."
+        return
+    if unread:
         yield (
             f"No read ever showed {unread} of the lost writes, so these may only be late. "
             "The run did not wait for them, because the others were read and are gone."
         )
-    elif unread:
-        yield "No read ever showed a lost write. If the store may just be slow, raise workload.agree_within."
-    if idle := set(nodes) - {write.node for write in found.history.acknowledged()}:
-        yield f"No write was acknowledged on {_listed(idle)}."
-    if found.recovery is Recovery.EXCUSED:
-        yield "Each node's last write failed, so the run does not show that writing recovers."
-    if texts := [read.text for read in found.history.reads if read.text]:
-        yield f"{_count(len(texts), 'read')} counted as failed for printing text, such as '{texts[0]}'."
+    yield "If the store takes writes while it still loads its data, raise workload.stable_for."
 
 
 def lost_lines(found: Findings) -> Iterator[str]:
@@ -257,7 +272,7 @@ def _has_early_read(found: Findings) -> bool:
 def _count_unread_losses(found: Findings) -> int:
     """Count the lost writes that no read has shown."""
     lost = {write.value for write in found.lost}
-    return len(lost.difference(*(read.values for read in found.history.reads))) if lost else 0
+    return len(lost.difference(*(read.values for read in found.history.reads)))
 
 
 def _excerpts(problem: _Problem, record: Record) -> Iterator[Excerpt]:

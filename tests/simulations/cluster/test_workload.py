@@ -15,6 +15,7 @@ from simulations.cluster.results.record import Record
 from simulations.cluster.results.report import record_document
 from simulations.cluster.results.set_checks import FinalReads, check
 from simulations.cluster.results.story import lanes
+from simulations.cluster.results.workload import warnings_of
 from simulations.cluster.workload.agreement import Agreement
 from simulations.plans.plan import Plan, PlanError
 from simulations.reports.page import html
@@ -229,6 +230,22 @@ def test_a_workload_ends_soon_after_the_last_fault(keys, seconds):
 def test_a_mistake_is_refused_before_anything_starts(keys):
     with pytest.raises(PlanError, match=f"workload.*{next(iter(keys))}"):
         run_processes(plan_with(**keys), pytest.fail)
+
+
+@pytest.mark.parametrize(("why", "is_named"), [("exit status 1", True), ("", False)])
+def test_a_node_that_never_wrote_again_is_named(why, is_named):
+    writes = [Write(B, 0, 1, "", value=1), Write(B, 8, 9, why, value=2), wrote(3, 9)]
+    record, _ = judged(lambda _n, _t: ALL, writes)
+
+    warnings = " ".join(warnings_of(record.workload, [A, B]))
+    assert (f"last write failed on {B}," in warnings) == is_named
+
+
+@pytest.mark.parametrize("shown", [[1], ALL])
+def test_a_loss_that_was_not_waited_for_names_the_remedy(shown):
+    record, _ = judged(lambda _n, _t: [], reads=[read(shown, 5)])
+
+    assert "raise workload.stable_for" in " ".join(warnings_of(record.workload, [A, B]))
 
 
 @pytest.mark.slow

@@ -22,6 +22,7 @@ from agent.monitoring.incidents.roll_call import MAX_FAILED, TIMEOUT, RollCall
 from agent.monitoring.incidents.schedule import Schedule
 from agent.monitoring.incidents.wording import describe
 from gossip.errors import GossipError
+from gossip.swim.clock import WAKE_GRACE
 from gossip.swim.evidence import Probe, State
 from gossip.system.machine import machine_of
 
@@ -237,8 +238,9 @@ class Tracker:
         for at, seconds in stalls:
             self._stalled_at = at
             if seconds >= MIN_GAP:
-                # A stall is measured from the first timer that it delayed.
-                began = max(at - seconds - cluster.config.probe_interval, self._started_at)
+                # A stall is measured from the first timer that it delayed, until the wake-up.
+                due_at = at - WAKE_GRACE - seconds
+                began = max(due_at - cluster.config.probe_interval, self._started_at)
                 self._add_stall(self.wall_time(began), self.wall_time(at))
         self._updated_at = now
 

@@ -114,12 +114,12 @@ def workload_lines(found: Findings, cases: Sequence[Case]) -> Iterator[str]:
     if "vanished" not in failures and (vanished := _vanished(found)):
         yield f"{vanished.message} (allowed)"
     if counts["acknowledged"]:
-        is_open = found.gap.end > found.history.acknowledged()[-1].end
-        length = f"at least {_gap(found.gap)}" if is_open else _gap(found.gap)
-        line = f"The longest time without an acknowledged write was {length}"
+        writes = found.history.writes
+        line = f"The longest time without an acknowledged write was {_gap(found.gap, writes)}"
         node, gap = max(found.node_gaps.items(), key=lambda item: item[1])
         if gap.seconds > found.gap.seconds + 1:
-            line += f"; on {node} alone {_gap(gap)}"
+            own = [write for write in writes if write.node == node]
+            line += f"; on {node} alone {_gap(gap, own)}"
         yield line
     yield (
         f"{counts['unknown']} of {len(found.history.writes)} writes had an unknown outcome, and "
@@ -144,11 +144,14 @@ def warnings_of(found: Findings, nodes: Collection[str]) -> Iterator[str]:
         yield f"No write was acknowledged on {_listed(idle)}."
     last_writes = {write.node: write for write in found.history.writes}
     if found.recovery is Recovery.EXCUSED:
-        yield "Each node's last write failed, so the run does not show that writing recovers."
+        yield (
+            "Each node's last write failed, so the run does not show that writing recovers. "
+            "That is no failure only because the plan leaves a node or a program down."
+        )
     elif stuck := {node for node in asked - idle if not last_writes[node].ok}:
         yield (
             f"The last write failed on {_listed(stuck)}, so the run shows no recovery there. "
-            "If a node may return late and discard writes, raise workload.stable_for."
+            "If a node may return late and discard writes, raise workload.agree_within."
         )
     if texts := [read.text for read in found.history.reads if read.text]:
         yield f"{_count(len(texts), 'read')} counted as failed for printing text, such as '{texts[0]}'."
@@ -164,7 +167,7 @@ def _doubts_about_losses(found: Findings) -> Iterator[str]:
     if unread:
         yield (
             f"No read ever showed {unread} of the lost writes, so these may only be late. "
-            "The run did not wait for them, because the others were read and are gone."
+            "The others were read and are gone."
         )
     yield "If the store takes writes while it still loads its data, raise workload.stable_for."
 
@@ -225,7 +228,7 @@ def _odd_values(first_reads: Mapping[int, Read], what: str) -> _Problem | None:
         return None
     first = reads[0]
     message = (
-        f"{_count(len(reads), 'value')} {what}, first on {first.node} at {first.end:.1f} s: "
+        f"{_count(len(reads), 'value')} {what}, first read on {first.node} at {first.end:.1f} s: "
         f"{_listed(first_reads.keys())}"
     )
     return _Problem(message, reads, ("the first such read", first))
@@ -300,8 +303,10 @@ def _were(operations: Sequence[Operation], what: str) -> str:
     return f"were {what}, {made} on {_listed(nodes)} from {first.end:.1f} to {operations[-1].end:.1f} s"
 
 
-def _gap(gap: Gap) -> str:
-    return f"{gap.seconds:.1f} s, from {gap.start:.1f} to {gap.end:.1f} s"
+def _gap(gap: Gap, writes: Sequence[Operation]) -> str:
+    text = f"{gap.seconds:.1f} s, from {gap.start:.1f} to {gap.end:.1f} s"
+    has_ended = any(write.ok and write.end >= gap.end for write in writes)
+    return text if has_ended else f"at least {text}"
 
 
 def _count(number: int, noun: str) -> str:

@@ -30,9 +30,14 @@ FIRST_READ_PERIODS = 3
 class Agreement:
     """Follows the rounds of final reads, which begin at `now`. Add each read to `history` first."""
 
-    def __init__(self, workload: Workload, history: History, now: float) -> None:
+    def __init__(
+        self, workload: Workload, history: History, now: float, *, healed_at: float
+    ) -> None:
         self._stable_for = workload.stable_for
         self._history = history
+        self._recovery_values = {
+            write.value for write in history.acknowledged() if write.start >= healed_at
+        }
         self._began_at = now
         self._deadline = now + workload.agree_within
         self._changed_at = now
@@ -85,10 +90,14 @@ class Agreement:
                 self._stable_at = max(self._stable_at, self._deadline)
 
     def _may_be_queued(self) -> bool:
-        """Whether writes are missing, and none of them was ever read.
+        """Whether waiting for missing writes that nobody has read could change the verdict.
 
-        One that was read and is gone fails the run, so waiting for the others would only cost time.
+        It cannot once the store shows a write from after the heal, yet lacks one that was read.
+        A store that shows none of those may still be loading.
         """
         present = set[int]().union(*(read.values for read in self._answers.values()))
         missing = lost_values((write.value for write in self._history.acknowledged()), present)
-        return bool(missing) and self._seen.isdisjoint(missing)
+        if self._seen.issuperset(missing):
+            return False
+        is_behind = bool(self._recovery_values) and self._seen.isdisjoint(self._recovery_values)
+        return is_behind or self._seen.isdisjoint(missing)

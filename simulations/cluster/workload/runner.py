@@ -77,11 +77,12 @@ class WorkloadRunner:
         """Write until the store has recovered, read until the nodes agree, and check the history."""
         self._stopping.set()
         await asyncio.gather(*self._loops)
+        healed_at = self._clock()
         recovery = await self._write_until_acknowledged()
         self._wrote_until = self._clock()
         final = FinalReads()
         if self._history.acknowledged() and recovery is not Recovery.FAILED:
-            final = await self._read_until_stable()
+            final = await self._read_until_stable(healed_at)
         found = check(self._history, final, self._wrote_until)
         found.recovery = recovery
         self._record.workload = found
@@ -153,14 +154,22 @@ class WorkloadRunner:
             self._file.write(json.dumps(operation.to_dict()) + "\n")
 
     async def _write_until_acknowledged(self) -> Recovery:
-        """Wait for a new write to succeed. Until then, quiet reads may come from an old copy."""
+        """Wait for a new write to succeed on each node where one ever did.
+
+        Until then, quiet reads may come from an old copy, which a late node can still discard.
+        At the deadline one node is enough, because the others may now be read-only replicas.
+        """
         workload = self._workload
         deadline = self._clock() + workload.agree_within
+        writers = {write.node for write in self._history.acknowledged()}
+        recovered: set[str] = set()
         while any(client.host.running for client in self._clients.values()):
             is_last_try = self._clock() >= deadline
             clients = self._running_clients()
             writes = await asyncio.gather(*(self._write(one, workload.timeout) for one in clients))
-            if any(write.ok for write in writes):
+            recovered.update(write.node for write in writes if write.ok)
+            expected = writers.intersection(one.host.name for one in self._survivors())
+            if recovered and (expected <= recovered or is_last_try):
                 return Recovery.OBSERVED
             if is_last_try:
                 break
@@ -177,10 +186,10 @@ class WorkloadRunner:
     def _running_clients(self) -> list[Client]:
         return [client for client in map(self._client_of, self._nodes) if client and client.is_up]
 
-    async def _read_until_stable(self) -> FinalReads:
+    async def _read_until_stable(self, healed_at: float) -> FinalReads:
         workload = self._workload
         clients = self._survivors()
-        agreement = Agreement(workload, self._history, self._clock())
+        agreement = Agreement(workload, self._history, self._clock(), healed_at=healed_at)
         limit = workload.timeout
         while True:
             reads = await asyncio.gather(*(self._read(client, limit) for client in clients))

@@ -20,7 +20,10 @@ VERDICTS = {
     "slow": [],
     "late": [],
     "noisy": [],
+    "takes writes while it loads": [],
+    "demotes a node": [],
     "loses": ["lost"],
+    "a late node rolls back": ["lost"],
     "invents": ["never written"],
     "wedges": ["did not recover"],
     "rolls back": ["lost"],
@@ -50,6 +53,9 @@ class Store:
     async def write(self, write, _limit):
         await self.travel(write)
         down = self.kind in {"late", "rolls back"} and write.end < self.back_at
+        if write.node == "node-001":
+            down |= self.kind == "demotes a node"
+            down |= self.kind == "a late node rolls back" and write.end < self.back_at
         if write.end > 3 and (down or self.kind == "wedges"):
             write.why = "no leader"
             return
@@ -62,11 +68,12 @@ class Store:
         await self.travel(read)
         values = {value for value, at in self.visible_at.items() if at <= read.end}
         drops_at = {"loses": 0, "rolls back": self.back_at, "drops an unknown write": HEAL}
+        drops_at["a late node rolls back"] = self.back_at
         if self.kind in drops_at and read.end >= drops_at[self.kind]:
             values.discard(self.victim)
         if self.kind == "invents":
             values.add(-self.victim)
-        if self.kind == "late" and 3 < read.end < self.back_at:
+        if self.kind in {"late", "takes writes while it loads"} and 3 < read.end < self.back_at:
             values.clear()
         if read.ok:
             read.values = Values.of(values)

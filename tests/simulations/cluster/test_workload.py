@@ -44,7 +44,7 @@ def judged(store, writes=None, reads=(), **keys):
     """Read `store(node, seconds since the heal)` until there is a verdict. The heal is at second 10."""
     plan = plan_with(**keys)
     history = History(writes or [wrote(n, n) for n in (1, 2, 3)], list(reads))
-    agreement = Agreement(plan.workload, history, 10)
+    agreement = Agreement(plan.workload, history, 10, healed_at=10)
     for now in range(10, 200):
         latest = [read(store(node, now - 10), now, node) for node in (A, B)]
         for one in latest:

@@ -3,7 +3,8 @@
 Many projects have a package called ``agent`` or ``simulations``, and pip lets one distribution
 overwrite the files of another. A wheel therefore holds these two packages in a private folder.
 A ``.pth`` file adds it to the path, for ``python -m`` and for type checkers.
-The wheel also gets the manual's examples, for ``gossip simulate examples``.
+The wheel also gets the manual's examples, for ``gossip simulate examples``,
+and its systemd unit and rules, for ``gossip init``.
 An editable install does not run this step.
 """
 
@@ -18,6 +19,8 @@ PATH_FILE = "zz-gossip-agent.pth"
 """These files are read in alphabetical order. Type checkers should see other projects first."""
 EXAMPLES = ("*.py", "*/*.py", "*/*.sh", "*/*.toml")
 """Not all of docs/examples: following the manual leaves reports and a gossip key there."""
+TEMPLATES = ("gossip-agent.service", "systemd/deploy.conf", "systemd/50-gossip-deploy.rules")
+"""What agent/commands/setup/service.py reads."""
 
 
 class InstallPrivately(install_lib):
@@ -31,11 +34,17 @@ class InstallPrivately(install_lib):
         for package in ("agent", "simulations"):
             (site / package).rename(site / PRIVATE / package)
         (site / PATH_FILE).write_text(f"import gossip_agent_path\n{PRIVATE}\n")
-        for pattern in EXAMPLES:
-            for file in Path("docs/examples").glob(pattern):
-                copy = site / PRIVATE / "simulations" / file.relative_to("docs")
-                copy.parent.mkdir(parents=True, exist_ok=True)
-                copy.write_bytes(file.read_bytes())
+        copy_examples(EXAMPLES, site / PRIVATE / "simulations")
+        copy_examples(TEMPLATES, site / PRIVATE / "agent")
+
+
+def copy_examples(patterns: tuple[str, ...], package: Path) -> None:
+    """Copy files of docs/examples into the package's folder ``examples``."""
+    for pattern in patterns:
+        for file in Path("docs/examples").glob(pattern):
+            copy = package / file.relative_to("docs")
+            copy.parent.mkdir(parents=True, exist_ok=True)
+            copy.write_bytes(file.read_bytes())
 
 
 setup(cmdclass={"install_lib": InstallPrivately})

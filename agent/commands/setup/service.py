@@ -1,0 +1,216 @@
+"""Installs the agent as a service of systemd, as docs/systemd.md does by hand.
+
+The unit, the drop-in and the polkit rule are the manual's examples, with the user's names in place
+of the examples' names. `service_files` and `check_machine` change nothing. `create_user` and
+`start` skip what is already done, so an interrupted ``gossip init`` can be repeated.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import pwd
+import re
+import shlex
+import subprocess
+import sys
+import sysconfig
+import time
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from agent.commands.setup.files import File
+from agent.commands.support.base import CommandError
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+__all__ = [
+    "CONFIG_DIR",
+    "DATA_DIR",
+    "USER",
+    "check_machine",
+    "create_user",
+    "service_files",
+    "start",
+]
+
+USER = "gossip-agent"
+"""The service's user, and its group."""
+CONFIG_DIR = Path("/etc/gossip-agent")
+DATA_DIR = Path("/var/lib/gossip-agent")
+
+_UNIT = "gossip-agent.service"
+_UNITS = Path("/etc/systemd/system")
+_RULES = Path("/etc/polkit-1/rules.d")
+_IN_WHEEL = Path(__file__).parents[2] / "examples"
+_IN_CHECKOUT = Path(__file__).parents[3] / "docs" / "examples"
+_PRIVATE_TMP = ("/tmp", "/var/tmp")  # noqa: S108 - only compared
+_UNIT_NAME = re.compile(r"\w[\w:.@\\-]*", re.ASCII)
+_UNIT_TYPES = (".service", ".socket", ".target", ".timer", ".path", ".mount", ".automount")
+_WITHOUT_SERVICE = "-dir=DIR sets up an agent in one folder, without a service"
+
+
+def service_files(may_write: Sequence[str], may_restart: Sequence[str]) -> list[File]:
+    """Plan the unit, and the files that let handlers write to folders and restart units."""
+    unit = _example(_UNIT)
+    # The flag would override `expect_back` of the configuration.
+    unit = re.sub(r"# Remove -expect-back.*\n| -expect-back=\w+", "", unit)
+    unit = unit.replace("/opt/gossip-agent/bin/gossip", " ".join(map(_quoted, _program())))
+    files = [File(_UNITS / _UNIT, unit)]
+    if folders := sorted({_folder(text) for text in may_write}):
+        paths = " ".join(_quoted(f"-{folder}") for folder in folders)
+        drop_in = _example("systemd/deploy.conf").replace("-/srv/web", paths)
+        files.append(File(_UNITS / f"{_UNIT}.d" / "deploy.conf", drop_in))
+    if names := sorted({_unit_name(text) for text in may_restart}):
+        rule = _example("systemd/50-gossip-deploy.rules")
+        rules = [rule.replace("web.service", json.dumps(name)[1:-1]) for name in names]
+        files.append(File(_RULES / "50-gossip-deploy.rules", "\n".join(rules)))
+    return files
+
+
+def check_machine(may_write: Sequence[str], may_restart: Sequence[str]) -> None:
+    """Raise `CommandError` if the service could not be installed, or could not run."""
+    if not Path("/run/systemd/system").is_dir():
+        raise CommandError(f"this machine does not run systemd; {_WITHOUT_SERVICE}")
+    if os.geteuid() != 0:
+        raise CommandError(f"installing the service needs root, so use sudo; {_WITHOUT_SERVICE}")
+    if may_restart and not _RULES.is_dir():
+        raise CommandError(
+            f"-may-restart needs polkit 0.106 or later, but there is no {_RULES}; "
+            "on Debian, install the package polkitd"
+        )
+    for folder in map(_folder, may_write):
+        nearest = next(path for path in (folder, *folder.parents) if os.path.lexists(path))
+        if not nearest.is_dir():
+            raise CommandError(f"flag -may-write: {nearest} is not a directory")
+    if (trial := _run_as_service(*_program(), "agent", "-help")).returncode:
+        raise CommandError(
+            f"the service's user cannot run {shlex.join(_program())}\n{trial.stdout}"
+            "Install gossip-agent and its Python outside home directories and /tmp, "
+            "readable by all (umask 022). For example:\n"
+            "  sudo PIPX_HOME=/opt/pipx PIPX_BIN_DIR=/usr/local/bin pipx install gossip_agent-*.whl"
+        )
+
+
+def create_user(may_write: Sequence[str]) -> list[str]:
+    """Create the service's user and its missing folders, and return warnings.
+
+    An existing folder keeps its owner, because other programs may depend on that.
+    """
+    if not _has_user():
+        _require("groupadd", "--system", "--force", USER)
+        no_login = ("--no-create-home", "--shell=/usr/sbin/nologin")
+        _require("useradd", "--system", f"--gid={USER}", *no_login, USER)
+    warnings = []
+    for folder in sorted({str(_folder(text)) for text in may_write}):
+        if not Path(folder).exists():
+            _require("install", "--directory", f"--owner={USER}", f"--group={USER}", folder)
+        if _run("runuser", f"--user={USER}", "--", "test", "-w", folder).returncode:
+            warnings.append(
+                f"Handlers cannot write to {folder} yet: its permissions, or those of a parent, "
+                f"exclude their user. One way to allow it: sudo chown {USER} {shlex.quote(folder)}"
+            )
+    return warnings
+
+
+def start(files: Sequence[File]) -> None:
+    """Enable and start the service. Restart it only if it is older than one of `files`."""
+    _require("systemctl", "daemon-reload")
+    _require("systemctl", "enable", _UNIT)
+    started_us = _require(
+        "systemctl", "show", "--value", "--property=ExecMainStartTimestampMonotonic", _UNIT
+    )
+    now = time.time()
+    started_at = now - time.monotonic() + int(started_us) / 1e6
+    is_outdated = any(file.path.stat().st_mtime > started_at for file in files)
+    if (job := _run("systemctl", "restart" if is_outdated else "start", _UNIT)).returncode:
+        _run("journalctl", "--sync")
+        log = _run("journalctl", "--quiet", f"--unit={_UNIT}", f"--since=@{now:f}", "--output=cat")
+        raise CommandError(
+            f"the agent did not start:\n{log.stdout or job.stdout}"
+            f"systemd keeps trying. The settings are in {CONFIG_DIR}."
+        )
+
+
+def _example(name: str) -> str:
+    for folder in (_IN_WHEEL, _IN_CHECKOUT):
+        if (folder / name).is_file():
+            return (folder / name).read_text(encoding="utf-8")
+    raise CommandError(f"this installation was built without {name}; {_WITHOUT_SERVICE}")
+
+
+def _program() -> list[str]:
+    """Return the command that runs this installation, also after an upgrade."""
+    script = Path(sysconfig.get_path("scripts"), "gossip")
+    return [str(script)] if script.exists() else [sys.executable, "-P", "-m", "agent"]
+
+
+def _quoted(word: str) -> str:
+    """Write one word of a unit file, where ``%`` would begin a specifier."""
+    if re.fullmatch(r"[\w/.-]+", word):
+        return word
+    return json.dumps(word, ensure_ascii=False).replace("%", "%%")
+
+
+def _folder(text: str) -> Path:
+    """Check a value of -may-write. systemd would ignore a bad one, with only a line in its log."""
+    folder = Path(text)
+    if not folder.is_absolute() or ".." in folder.parts or not text.isprintable():
+        raise CommandError(f"flag -may-write: {text!r} is not a plain absolute path, like /srv/web")
+    if not folder.name:
+        raise CommandError("flag -may-write: name a directory below /, like /srv/web")
+    if any(folder.is_relative_to(private) for private in _PRIVATE_TMP):
+        raise CommandError(
+            f"flag -may-write: handlers cannot see {folder}, as they have their own /tmp and /var/tmp"
+        )
+    return folder
+
+
+def _unit_name(text: str) -> str:
+    """Check a value of -may-restart, and complete it as systemctl does before it asks polkit."""
+    if not _UNIT_NAME.fullmatch(text):
+        raise CommandError(f"flag -may-restart: {text!r} is not one unit's name, like web.service")
+    return text if text.endswith(_UNIT_TYPES) else f"{text}.service"
+
+
+def _has_user() -> bool:
+    try:
+        pwd.getpwnam(USER)
+    except KeyError:
+        return False
+    return True
+
+
+def _run_as_service(*command: str) -> subprocess.CompletedProcess[str]:
+    """Run a command in the unit's sandbox, which `DynamicUser` implies, without creating a user."""
+    properties = ["Type=oneshot", "DynamicUser=yes", "StandardOutput=null", "StandardError=journal"]
+    if _has_user():
+        properties.append(f"User={USER}")
+    flags = [f"--property={one}" for one in properties]
+    return _run("systemd-run", "--collect", *flags, *command)
+
+
+def _require(*command: str) -> str:
+    """Run a command that must succeed, and return its output."""
+    done = _run(*command)
+    if done.returncode:
+        raise CommandError(f"{shlex.join(command)} failed: {done.stdout.strip()}")
+    return done.stdout
+
+
+def _run(*command: str) -> subprocess.CompletedProcess[str]:
+    # After a plain `su`, and in cron jobs, PATH lacks the folder of useradd.
+    path = os.pathsep.join([*os.get_exec_path(), "/usr/sbin", "/sbin"])
+    try:
+        return subprocess.run(
+            command,
+            env=os.environ | {"PATH": path},
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            errors="replace",
+            check=False,
+        )
+    except OSError as error:
+        raise CommandError(f"cannot run {command[0]}: {error.strerror}") from None

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from simulations.local.process import Process
-from tests.support.howto import script
+from tests.support.howto import receiver, script
 from tests.support.pages import ROOT, blocks, section
 from tests.support.prerequisites import require, require_namespaces, require_program
 
@@ -71,12 +71,7 @@ if fire deploy 405 || fire deploy?serf 477; then exit 1; fi
 echo
 """
 
-_RECEIVER = (
-    "import http.server as s; H = type('H', (s.BaseHTTPRequestHandler,), {'do_POST': lambda h: "
-    "(print(h.rfile.read(int(h.headers['Content-Length'])).decode(), flush=True), "
-    "h.send_response(200), h.end_headers())}); s.HTTPServer(('127.0.0.1', 8065), H).serve_forever()"
-)
-RECEIVER = f"""python -c {shlex.quote(_RECEIVER)} >posted 2>/dev/null &
+RECEIVER = f"""python -c {shlex.quote(receiver("127.0.0.1"))} >posted 2>/dev/null &
 before_long 30 curl -d ready http://127.0.0.1:8065/ 2>/dev/null
 """
 
@@ -92,7 +87,38 @@ nsenter -t ${namespace[$host]} -n -m nginx -e stderr -p "$PWD" -c "$PWD/nginx.co
 before_long 30 listens 10.0.0.1 8443
 """
 
+FLEET_JOB = blocks("sh", section("fleet", "Deploy from CI"))[1].replace("30s", "1s")
+(FLEET_OPERATION,) = blocks("sh", section("fleet", "Operate it"))
+FLEET_LIFE = f"""# on 10.0.0.3
+gossip init -dir=web-3 -node=web-3 -invitation=- -tag=app=web -event-handler='latest:deploy=cat >web-3.version' <invitation
+gossip agent -config-dir=web-3
+third=$!
+before_long 60 at_least 3 "unix://$PWD/web-1/data/http.sock"
+# on 10.0.0.9
+(cd web-1; {FLEET_JOB})
+test "$(cat web-?.version | grep -c v2)" = 3
+# on 10.0.0.2
+before_long 60 at_least 3 127.0.0.1:8500
+{FLEET_OPERATION}
+# on 10.0.0.1
+first=$(jobs -p '%gossip agent -config-dir=web-1'); kill $first; wait $first
+gossip agent -config-dir=web-1
+before_long 60 at_least 3 "unix://$PWD/web-1/data/http.sock"
+# on 10.0.0.9
+(cd web-1; {FLEET_JOB.replace("v2", "v3")})
+test "$(cat web-?.version | grep -c v3)" = 3
+kill -9 $third
+before_long 90 grep -q 'Open in prod: web-3' posted
+"""
+"""The story of systemd/fleet_cases.py: a rollout from CI, a rotation, a restart and an alert."""
+
 HOW_TOS = [
+    HowTo(
+        "fleet",
+        "Without root or systemd",
+        before=f"# on 10.0.0.9\n{RECEIVER.replace('127.0.0.1', '10.0.0.9')}# on 10.0.0.1\n",
+        after=FLEET_LIFE,
+    ),
     HowTo("README", "Try it", before=ONE, shows={"curl http": '"Payload":"djI="'}),
     HowTo(
         "README",

@@ -212,6 +212,16 @@ def test_the_wheel_hands_out_the_examples_and_holds_no_key(env, wheel):
     assert not list(env.site.rglob(".env"))
 
 
+def test_the_wheel_has_the_unit_and_the_rules(env, wheel):
+    env.unpack(wheel)
+    flags = ["-datacenter=prod", "-bind=127.0.0.1", "-may-write=/srv/web", "-may-restart=web"]
+
+    shown = env.run("python", "-m", "agent", "init", "-dry-run", *flags)
+
+    for line in ("ProtectSystem=strict", "ReadWritePaths=-/srv/web", "polkit.addRule"):
+        assert line in shown
+
+
 def test_a_type_checker_finds_the_simulations(env, wheel):
     env.unpack(wheel)
     program = "from simulations.local.python import LAUNCHER; reveal_type(LAUNCHER)"

@@ -88,6 +88,16 @@ once() { "$@" || { echo "$last"; echo "!! failed: $*"; exit 1; }; }
 """
 
 
+def receiver(address: str) -> str:
+    """Return a Python program of one line that prints what is posted to port 8065."""
+    return (
+        "import http.server as s; H = type('H', (s.BaseHTTPRequestHandler,), {'do_POST': lambda h: "
+        "(print(h.rfile.read(int(h.headers['Content-Length'])).decode(), flush=True), "
+        "h.send_response(200), h.end_headers())}); "
+        f"s.HTTPServer(({address!r}, 8065), H).serve_forever()"
+    )
+
+
 def script(commands: str, shows: dict[str, str]) -> str:
     """Turn the commands of a how-to into a bash script.
 

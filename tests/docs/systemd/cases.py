@@ -4,68 +4,25 @@ The tests are the steps of one story, as the page's sections are, so each needs 
 """
 
 import json
-import os
-import shutil
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
-from pathlib import Path
 
 import pytest
 
-from tests.docs.systemd.machines import CHECKOUT, Machine, host
-from tests.support.pages import ROOT, blocks, page, section
+from tests.docs.systemd.machines import MAIN_PID, RUNNING, booted_machines
+from tests.support.pages import blocks, page, section
 
 pytestmark = [pytest.mark.system, pytest.mark.timeout(900)]
 
-WEB_SERVICE = """
-[Service]
-DynamicUser=yes
-RuntimeDirectory=web
-ExecStartPre=grep -qv broken /srv/web/version
-ExecStartPre=cp /srv/web/version /run/web/running
-ExecStart=sleep infinity
-
-[Install]
-WantedBy=multi-user.target
-"""
-"""The reader's own service. It shows the version with which it started."""
-RUNNING = "cat /run/web/running"
 BOTH_ALIVE = "test $(gossip members | grep -c alive) = 2"
-MAIN_PID = "systemctl show --value --property=MainPID gossip-agent"
 
 
 def steps(heading):
     return blocks("sh", section("systemd", heading))
 
 
-def copy_checkout(target):
-    listed = host("git", "-C", ROOT, "ls-files", "--cached", "--others", "--exclude-standard")
-    for name in listed.splitlines():
-        if (ROOT / name).is_file():
-            (target / name).parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy(ROOT / name, target / name)
-
-
 @pytest.fixture(scope="module")
 def machines(tmp_path_factory):
-    cache = Path(os.environ["GOSSIP_SYSTEMD_CACHE"])
-    machines = [Machine(name, tmp_path_factory.getbasetemp() / name) for name in ("web-1", "web-2")]
-    host("ip", "link", "add", "web-1", "type", "veth", "peer", "name", "web-2")
-    with ExitStack() as stack:
-        for number, machine in enumerate(machines, 1):
-            name = machine.name
-            host("ip", "netns", "add", name)
-            host("ip", "link", "set", name, "netns", name)
-            host("ip", "-n", name, "address", "add", f"10.0.0.{number}/24", "dev", name)
-            host("ip", "-n", name, "link", "set", name, "up")
-            host("ip", "-n", name, "link", "set", "lo", "up")
-            host("cp", "--archive", "--reflink=auto", cache / "debian", machine.root)
-            (machine.root / "etc/hostname").write_text(f"{name}\n")
-            (machine.root / "etc/machine-id").write_text(f"{number:032}\n")
-            (machine.root / "etc/resolv.conf").write_text("")
-            (machine.root / "etc/systemd/system/web.service").write_text(WEB_SERVICE)
-            copy_checkout(machine.root / CHECKOUT)
-            stack.enter_context(machine.booted(cache / "wheels"))
+    with booted_machines(tmp_path_factory.mktemp("by-hand"), {"web-1": 1, "web-2": 2}) as machines:
         yield machines
 
 
@@ -213,3 +170,11 @@ def test_a_retired_machine_stays_out(machines):
     two.until("systemctl is-active gossip-agent | grep -x inactive")
     one.until("gossip members | grep 'web-2.*left'")
     assert two.run("systemctl is-enabled gossip-agent", status=1) == "disabled\n"
+
+
+def test_the_removal_leaves_nothing(machines):
+    _, two = machines
+
+    two.run(*steps("Remove it all"))
+
+    assert two.run("find /etc /var/lib -name '*gossip*'") == ""

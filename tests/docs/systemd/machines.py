@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shlex
+import shutil
 import signal
 import subprocess
 import threading
@@ -12,23 +13,75 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from tests import ROOT
+
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
 CHECKOUT = "root/checkout"
-ENVIRONMENT = {
-    "PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
-    "PIP_NO_INDEX": "1",
-    "PIP_FIND_LINKS": "/wheels",
-}
+ENVIRONMENT = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
 REBOOT = 133
 """The exit status by which `systemd-nspawn --keep-unit` asks to be started again."""
 PATIENCE = 120
+WEB_SERVICE = """
+[Service]
+DynamicUser=yes
+RuntimeDirectory=web
+ExecStartPre=grep -qv broken /srv/web/version
+ExecStartPre=cp /srv/web/version /run/web/running
+ExecStart=sleep infinity
+
+[Install]
+WantedBy=multi-user.target
+"""
+"""The reader's own service. It shows the version with which it started."""
+RUNNING = "cat /run/web/running"
+MAIN_PID = "systemctl show --value --property=MainPID gossip-agent"
 
 
 def host(*command: str | Path) -> str:
     """Run a command outside the containers, and return its output."""
     return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout
+
+
+@contextmanager
+def booted_machines(folder: Path, numbers: dict[str, int]) -> Iterator[list[Machine]]:
+    """Boot a fresh machine for each name, at the address 10.0.0.NUMBER."""
+    cache = Path(os.environ["GOSSIP_SYSTEMD_CACHE"])
+    machines = [Machine(name, folder / name) for name in numbers]
+    hosts = "".join(f"10.0.0.{number} {name}\n" for name, number in numbers.items())
+    with ExitStack() as stack:
+        host("ip", "link", "add", "lan", "up", "type", "bridge")
+        stack.callback(host, "ip", "link", "delete", "lan")
+        for machine in machines:
+            name, number = machine.name, numbers[machine.name]
+            host("ip", "netns", "add", name)
+            stack.callback(host, "ip", "netns", "delete", name)
+            host("ip", "link", "add", name, "type", "veth", "peer", "name", "eth0", "netns", name)
+            stack.callback(host, "ip", "link", "delete", name)
+            host("ip", "link", "set", name, "master", "lan", "up")
+            host("ip", "-n", name, "address", "add", f"10.0.0.{number}/24", "dev", "eth0")
+            host("ip", "-n", name, "link", "set", "eth0", "up")
+            host("ip", "-n", name, "link", "set", "lo", "up")
+            host("cp", "--archive", "--reflink=auto", cache / "debian", machine.root)
+            etc = machine.root / "etc"
+            (etc / "hostname").write_text(f"{name}\n")
+            (etc / "hosts").write_text(f"127.0.0.1 localhost\n{hosts}")
+            (etc / "machine-id").write_text(f"{number:032}\n")
+            (etc / "resolv.conf").write_text("")
+            (etc / "pip.conf").write_text("[global]\nno-index = true\nfind-links = /wheels\n")
+            (etc / "systemd/system/web.service").write_text(WEB_SERVICE)
+            _copy_checkout(machine.root / CHECKOUT)
+            stack.enter_context(machine.booted(cache / "wheels"))
+        yield machines
+
+
+def _copy_checkout(target: Path) -> None:
+    listed = host("git", "-C", ROOT, "ls-files", "--cached", "--others", "--exclude-standard")
+    for name in listed.splitlines():
+        if (ROOT / name).is_file():
+            (target / name).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(ROOT / name, target / name)
 
 
 class Machine:

@@ -1,5 +1,5 @@
 #!/bin/sh
-# `make test-systemd`: downloads what the containers need, and then runs cases.py without a network.
+# `make test-systemd`: downloads what the containers need, and then runs the cases without a network.
 # Usage: run.sh PYTHON CACHE [ARGUMENTS OF PYTEST]
 set -eu
 python=$1
@@ -11,14 +11,16 @@ for program in debootstrap systemd-nspawn git ip nsenter pgrep unshare; do
     command -v $program >/dev/null || { echo "make test-systemd needs $program" >&2; exit 1; }
 done
 
-if [ ! -d "$cache/debian" ]; then
+# polkitd needs libpam-systemd through a virtual package, which debootstrap does not resolve.
+packages=systemd,systemd-sysv,dbus,libpam-systemd,polkitd,python3-venv,sudo,pipx,openssh-server
+if ! grep -qsxF "$packages" "$cache/debian/packages"; then
     rm -rf --one-file-system "$cache/partial"
     mkdir -p "$cache"
     # In a mount namespace, an interrupted debootstrap leaves nothing mounted.
-    # polkitd needs libpam-systemd through a virtual package, which debootstrap does not resolve.
-    unshare --mount debootstrap --variant=minbase \
-        --include=systemd,systemd-sysv,dbus,libpam-systemd,polkitd,python3-venv,sudo \
+    unshare --mount debootstrap --variant=minbase --include="$packages" \
         bookworm "$cache/partial" ${MIRROR:+"$MIRROR"}
+    echo "$packages" >"$cache/partial/packages"
+    rm -rf --one-file-system "$cache/debian"
     mv "$cache/partial" "$cache/debian"
 fi
 
@@ -26,8 +28,8 @@ fi
 "$python" -m pip download --quiet --disable-pip-version-check --dest "$cache/wheels" \
     --only-binary=:all: --python-version=3.11 \
     --platform="manylinux_2_28_$(uname -m)" --platform="manylinux2014_$(uname -m)" \
-    -c constraints.txt . setuptools
+    -c constraints.txt . pip setuptools wheel
 
 # A private /run keeps the names of the network namespaces, and nspawn's locks, off the host.
 GOSSIP_SYSTEMD_CACHE=$cache exec unshare --mount --net sh -ec 'mount -t tmpfs run /run; exec "$@"' sh \
-    "$python" -m pytest --exitfirst --verbose --basetemp="$cache/run" tests/docs/systemd/cases.py "$@"
+    "$python" -m pytest --exitfirst --verbose --basetemp="$cache/run" tests/docs/systemd/*cases.py "$@"

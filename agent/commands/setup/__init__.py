@@ -1,0 +1,1 @@
+"""The parts of ``gossip init`` and ``gossip invite``. The agent knows only the files they write."""

@@ -1,0 +1,85 @@
+"""Planned files: compare them with the disk, then create those that are missing.
+
+No file is ever replaced. Each appears whole and with its final mode, so an interrupted run can be
+repeated.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+from typing import TYPE_CHECKING, NamedTuple
+
+from agent.commands.support.base import CommandError
+from gossip.system.files import create_private, remove_unfinished, sync_folder
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+    from pathlib import Path
+
+__all__ = ["File", "create", "missing_files"]
+
+
+class File(NamedTuple):
+    """A file that should exist. The text of a secret one is never shown."""
+
+    path: Path
+    text: str
+    is_secret: bool = False
+
+
+def missing_files(files: Sequence[File]) -> list[File]:
+    """Return the files that do not exist yet, or raise `CommandError` if another one differs."""
+    missing = [file for file in files if not os.path.lexists(file.path)]
+    if lines := [line for file in files if file not in missing for line in _differences(file)]:
+        advice = "Nothing was written. Edit such a file yourself, or remove it and run this again."
+        raise CommandError("\n".join([*lines, advice]))
+    return missing
+
+
+def _differences(file: File) -> Iterator[str]:
+    """Describe how the disk differs, without quoting it: somebody may have added a secret."""
+    found = _statements(file.path.read_text("utf-8", "replace"))
+    wanted = list(_statements(file.text).values())
+    if list(found.values()) == wanted:
+        return
+    yield f"{file.path} differs from what this command would write"
+    yield from (f"  line {n} would not be there" for n, line in found.items() if line not in wanted)
+    if not file.is_secret:
+        yield from (f"  it lacks: {line}" for line in wanted if line not in found.values())
+
+
+def _statements(text: str) -> dict[int, str]:
+    """The lines by number, without comments, which another release may word differently."""
+    lines = enumerate(map(str.strip, text.split("\n")), 1)
+    return {number: line for number, line in lines if line and not line.startswith(("#", "//"))}
+
+
+def create(file: File, group: str | None) -> None:
+    """Create a file and its folders. Besides its owner, only `group` may read a secret.
+
+    Raises:
+        OSError: the write failed, or another process created the file meanwhile.
+    """
+    path = file.path
+    umask = os.umask(0o022)  # root's may be so strict that the service could not enter the folders
+    try:
+        path.parent.mkdir(parents=True, exist_ok=True)
+    finally:
+        os.umask(umask)
+    remove_unfinished(path.parent, path.name)
+    temporary = path.with_name(f".{path.name}.{os.urandom(4).hex()}.new")
+    try:
+        with os.fdopen(create_private(temporary), "wb") as stream:
+            if not file.is_secret:
+                temporary.chmod(0o644)
+            elif group:
+                shutil.chown(temporary, group=group)
+                temporary.chmod(0o640)
+            stream.write(file.text.encode())
+            stream.flush()
+            os.fsync(stream.fileno())
+        path.hardlink_to(temporary)  # a rename would replace the key of a simultaneous run
+    finally:
+        temporary.unlink(missing_ok=True)
+    sync_folder(path.parent)

@@ -11,15 +11,20 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from agent.commands.support.base import Context
 
-__all__ = ["COMMAND"]
+__all__ = ["COMMAND", "new_key"]
 
 KEY_BYTES = 32  # AES-256
+
+
+def new_key() -> str:
+    """Return a random key in base64."""
+    return base64.b64encode(os.urandom(KEY_BYTES)).decode("ascii")
 
 
 def run(context: Context) -> int:
     """Print a random key."""
     no_args(context)
-    key = base64.b64encode(os.urandom(KEY_BYTES)).decode("ascii")
+    key = new_key()
     if context.json:
         context.print_json({"Key": key})
     else:

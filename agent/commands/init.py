@@ -107,7 +107,8 @@ def _set_up(context: Context) -> None:
         return
 
     if is_service:
-        service.create_user(may_write)
+        for warning in service.create_user(may_write):
+            context.note(warning)
     for file in missing:
         create(file, service.USER if is_service else None)
         if not context.json:
@@ -115,7 +116,7 @@ def _set_up(context: Context) -> None:
     config = read_config(folder)
     lines = [] if missing else ["All files are in place, and none was changed."]
     if is_service:
-        service.start()
+        service.start(files)
         alive = await_agent(config, must_join=has_seeds and has_pools_key)
         lines.append(f'{config.node_name} runs in "{config.datacenter}". Live members: {alive}.')
     steps = _next_steps(config, None if is_service else folder, flags)
@@ -163,8 +164,6 @@ def _next_steps(config: AgentConfig, folder: Path | None, flags: ParsedFlags) ->
     steps = {}
     if folder:
         steps["Start the agent"] = shlex.join(["gossip", "agent", f"-config-dir={folder}"])
-    if not config.http_binds and not config.https_binds:
-        return steps  # no command can reach this agent
     invite = shlex.join([*gossip, "invite", *place])
     remote = shlex.join([*gossip, "init", "-invitation=-", *place, *same])
     if "'" in remote:  # ssh passes the words through a second shell

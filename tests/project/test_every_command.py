@@ -29,6 +29,7 @@ ALONE = [
     "completion fish",
     "completion zsh",
     "decode 0b81a55365714e6f0c",
+    "init -dir=pool -datacenter=prod",
     "keygen",
     "record replay -set=suspicion_mult=8 -until=5 -explain=db old.rec",
     "simulate campaign --seeds 1 --minutes 0.2",

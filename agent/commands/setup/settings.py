@@ -61,6 +61,8 @@ def plan_settings(
     ]
     own = {"agent.hcl", *(_file_name(*item) for item in values.items() if item[0] != "encrypt")}
     own |= {file.path.name for file in added}
+    if flags.text("ci"):
+        own.add("ci.hcl")  # it may name a certificate that was deleted to renew it
     others = [path for path in _existing(folder) if path.name not in own]
     already_set = _values_in(others, added)
     values = {f: v for f, v in _DEFAULTS.items() if _BY_FLAG[f].key not in already_set} | values

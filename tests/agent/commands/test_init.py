@@ -1,0 +1,195 @@
+"""``gossip init`` writes what the agent reads back, and replaces nothing."""
+
+import json
+import os
+import shlex
+import stat
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from agent.commands.keygen import new_key
+from agent.commands.setup.files import File, create
+from agent.commands.setup.hcl_text import to_hcl
+from agent.commands.setup.invitation import Invitation
+from agent.config.files import read_document
+from agent.config.parse import parse
+
+KEY = new_key()
+URL = "http://127.0.0.1:9/hush"
+PROD = "-datacenter=prod"
+
+
+@pytest.fixture
+def folder(tmp_path_factory):
+    return tmp_path_factory.mktemp("i") / "p"  # short enough for a socket
+
+
+@pytest.fixture
+def init(gossip, folder):
+    return lambda *flags: gossip("init", f"-dir={folder}", *flags)
+
+
+@pytest.fixture
+def invited(tmp_path):
+    def flag(key=KEY, seed="127.0.0.1:1", datacenter="prod"):
+        receiver = {"url": URL, "headers": {"X-Key": "hush"}}
+        (tmp_path / "line").write_text(Invitation(datacenter, key, (seed,), (receiver,)).encode())
+        return f"-invitation={tmp_path / 'line'}"
+
+    return flag
+
+
+def read(folder):
+    return parse([f"-config-dir={folder}"])
+
+
+def contents(folder):
+    return {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()}
+
+
+PIECES = st.sampled_from(["${", "}", "$", "{", '"', "\\", "\n", "a", "true", "e", "\ue000", "#"])
+
+
+@given(st.text() | st.lists(PIECES).map("".join))
+def test_any_text_stays_text_in_hcl(text):
+    values = {"tags": {text: text}, "list": [text, text]}
+
+    assert read_document(to_hcl(values).encode(), "hcl") == (values, [])
+
+
+def test_the_files_mean_what_the_flags_mean(init, folder):
+    flags = (
+        PROD, "-server", "-tag=a=b=c", "-node-meta=rack:1", "-dns-port=-1", "-http-port=1234",
+        "-allow-host=web", f"-encrypt={KEY}", f"-notify={URL}", '-hcl=session_ttl_min="3s"',
+        '-event-handler=latest:deploy=echo "${V:-"x"}" \\',
+    )  # fmt: skip
+
+    assert init(*flags).code == 0
+    assert read(folder) == parse(
+        [*flags, f"-data-dir={folder}/data", "-rejoin", "-expect-back=10m"]
+    )
+
+
+@pytest.mark.parametrize("umask", [0, 0o077])
+def test_secrets_are_private_and_never_shown(init, folder, umask):
+    flags = (
+        PROD, f"-encrypt={KEY}", f"-notify={URL}", "-rpc-auth=hush", '-hcl=acl_token="hush"',
+        "-retry-join=exec=echo hush",
+    )  # fmt: skip
+    dry = init(*flags, "-dry-run")
+    assert 'datacenter = "prod"' in dry.out
+    assert not folder.exists()
+    before = os.umask(umask)
+    try:
+        real = init(*flags)
+    finally:
+        os.umask(before)
+    other = init(*(flag.replace("hush", "hush2") for flag in flags))
+
+    modes = {path.name: stat.S_IMODE(path.stat().st_mode) for path in (folder, *folder.iterdir())}
+    assert (modes.pop("p"), modes.pop("agent.hcl"), set(modes.values())) == (0o755, 0o644, {0o600})
+    assert other.code == 1
+    public = "".join(r.out + r.err for r in (dry, real, other)) + (folder / "agent.hcl").read_text()
+    assert "hush" not in public
+    assert KEY not in public
+
+
+def test_a_run_can_be_repeated_after_any_of_its_files(init, folder):
+    flags = (PROD, "-bind=127.0.0.1", "-ci=deploy", f"-notify={URL}", "-format=json")
+    written = json.loads(init(*flags).out)["Written"]
+    for done in range(len(written) + 1):
+        for path in written[done:]:
+            (folder / path).unlink()
+        before = contents(folder)
+
+        assert json.loads(init(*flags).out)["Written"] == written[done:]
+        assert before.items() <= contents(folder).items()
+
+
+def test_an_edited_file_is_reported_and_nothing_is_written(init, folder):
+    init(PROD)
+    with (folder / "agent.hcl").open("a") as file:
+        file.write('acl_token = "hush"\n')
+    before = contents(folder)
+
+    result = init(PROD, "-tag=app=web", f"-notify={URL}")
+
+    assert (result.code, contents(folder)) == (1, before)
+    assert 'it lacks: tags = { app = "web" }' in result.err
+    assert "hush" not in result.err
+
+
+def test_a_file_of_a_simultaneous_run_is_not_replaced(folder):
+    create(File(folder / "key", "first"), None)
+
+    with pytest.raises(FileExistsError):
+        create(File(folder / "key", "second"), None)
+    assert contents(folder) == {folder / "key": b"first"}
+
+
+@pytest.mark.parametrize(
+    ("flags", "reason"),
+    [
+        ((), "name a new pool"),
+        (("-datacenter=",), "empty value"),
+        (("-datacenter=a b",), "flag -datacenter"),
+        ((PROD, "-datacenter=test"), "given twice"),
+        ((PROD, "-dir=", "-dry-run"), "empty value"),
+        ((PROD, "-tag=app="), "empty value"),
+        ((PROD, "-tag=app"), "flag -tag"),
+        ((PROD, "-node=\udcff"), "UTF-8"),
+        ((PROD, "-dev"), "keeps nothing"),
+        ((PROD, "-http-port=0"), "0 disables"),
+        ((PROD, "-may-write=/srv/web"), "-dir installs none"),
+        ((PROD, "-event-handler=nonsense=true"), "flag -event-handler"),
+    ],
+)
+def test_bad_flags_write_nothing(init, folder, flags, reason):
+    result = init(*flags)
+
+    assert (result.code, folder.exists()) == (1, False)
+    assert reason in result.err
+
+
+def test_own_files_override_defaults_but_not_flags(init, folder):
+    folder.mkdir()
+    (folder / "own.json").write_text(json.dumps({"expect_back": "1m", "encrypt": KEY}))
+
+    assert "another file" in init(PROD, "-expect-back=2m").err
+    assert init(PROD).code == 0
+    assert (read(folder).expect_back, read(folder).encrypt) == (60, KEY)
+
+
+def test_an_own_file_may_be_added_between_two_runs(init, folder):
+    init(PROD)
+    (folder / "own.hcl").write_text('expect_back = "1m"')
+
+    assert init(PROD).code == 0
+
+
+def test_a_newer_invitation_of_the_pool_changes_nothing(init, folder, invited):
+    assert init(invited()).code == 0
+    config, rotated = read(folder), new_key()
+    assert (config.datacenter, config.encrypt, config.retry_join) == ("prod", KEY, ("127.0.0.1:1",))
+    assert [(one.url, one.headers) for one in config.notify] == [(URL, (("X-Key", "hush"),))]
+    create(File(config.keyring_path("local"), json.dumps([rotated])), None)
+    before = contents(folder)
+
+    assert init(invited(rotated, "127.0.0.1:2")).code == 0
+    assert "another gossip key" in init(invited(new_key())).err
+    assert "agent.hcl differs" in init(invited(datacenter="test")).err
+    assert 'is for "prod"' in init(invited(), "-datacenter=test").err
+    assert contents(folder) == before
+
+
+def test_the_next_commands_survive_both_shells(init):
+    handler = "-event-handler=latest:ship=./ship 'a b' >$HOME/x"
+
+    result = init(PROD, "-tag=app=web", handler, "-format=json")
+
+    _, invite, deploy = json.loads(result.out)["Next"]
+    assert shlex.split(" ".join(shlex.split(invite.partition(" HOST ")[2])))[-1] == handler
+    assert deploy.endswith("-where=app=web -retain -batch=1 -healthy=30s -wait=5m ship VERSION")
+    assert "give its full path" in result.err

@@ -12,7 +12,7 @@ import ipaddress
 import os
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
@@ -32,7 +32,15 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
     from pathlib import Path
 
-__all__ = ["MAX_DAYS", "Authority", "Pair", "make_authority", "make_certificate", "save_new"]
+__all__ = [
+    "MAX_DAYS",
+    "Authority",
+    "Pair",
+    "UnsavedAuthority",
+    "make_authority",
+    "make_certificate",
+    "save_new",
+]
 
 MAX_DAYS = 100 * 365
 BACKDATED = dt.timedelta(minutes=10)
@@ -68,6 +76,16 @@ class Authority:
         if loaded.public_key() != self.certificate.public_key():
             raise GossipError(f"{key} is not the key of {ca}")
         self.key = loaded
+
+
+class UnsavedAuthority(Authority):
+    """A new CA that is valid for `days`. Its key ends with this object, so nobody must guard it."""
+
+    def __init__(self, days: int) -> None:
+        pair = make_authority(days)
+        self.pem = pair.certificate
+        self.certificate = x509.load_pem_x509_certificate(pair.certificate)
+        self.key = cast("ec.EllipticCurvePrivateKey", load_pem_private_key(pair.key, None))
 
 
 def make_authority(days: int) -> Pair:

@@ -1,0 +1,124 @@
+"""``gossip invite``: print what another machine needs to join this agent's pool."""
+
+from __future__ import annotations
+
+import json
+from ipaddress import ip_address
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from agent.commands.setup.invitation import Invitation, is_portable, receiver_entry
+from agent.commands.setup.running import client_for, describe_agent, read_config
+from agent.commands.setup.service import CONFIG_DIR
+from agent.commands.support.base import FORMAT, Command, CommandError, no_args
+from agent.commands.support.client import ApiError
+from agent.flags import Flag, UsageError
+from gossip.wire.address import join_host_port
+
+if TYPE_CHECKING:
+    from agent.commands.support.base import Context
+    from agent.commands.support.client import Client
+    from agent.config.schema import AgentConfig
+
+__all__ = ["COMMAND"]
+
+MAX_SEEDS = 5
+ALIVE = 1
+"""A member's ``Status``."""
+
+
+def run(context: Context) -> int:
+    """Print the invitation."""
+    no_args(context)
+    folder = _folder(context)
+    config = read_config(folder)
+    try:
+        client = client_for(config)
+        own = describe_agent(client, config)
+        seeds = _seeds(client, own["NodeName"])
+        key, *other_keys = _stored_keys(config) or _listed_keys(client)
+    except ApiError as error:
+        raise CommandError(f"an invitation needs the running agent of {folder}: {error}") from None
+    line = Invitation(
+        own["Datacenter"],
+        key,
+        tuple(join_host_port(*seed) for seed in seeds),
+        tuple(map(receiver_entry, filter(is_portable, config.notify))),
+    ).encode()
+    context.print_result(line, {"Invitation": line})
+    context.note(
+        f"This invitation is a secret: its holder can join {own['Datacenter']} and fire any event."
+        " It is valid until the key is rotated (`gossip keyring -rotate`)."
+    )
+    if other_keys:
+        context.note("The pool has several keys. If a rotation is under way, invite after its end.")
+    if all(ip_address(host).is_loopback for host, _ in seeds):
+        context.note("Its seeds are loopback addresses, so it works only on this machine.")
+    for receiver in config.notify:
+        if not is_portable(receiver):
+            context.note(
+                f"It lacks the receiver {receiver.host}, which uses a local file or program."
+            )
+    return 0
+
+
+def _folder(context: Context) -> Path:
+    name = context.flags.values.get("dir", CONFIG_DIR)
+    if not name:  # an unset shell variable must not invite to the machine's own pool
+        raise UsageError(["flag -dir: is empty"])
+    return Path(name).absolute()
+
+
+def _seeds(client: Client, own_name: str) -> list[tuple[str, int]]:
+    """Return the addresses of some live members. This agent is first, since it has just answered."""
+    live = [one for one in client.get("/v1/agent/members").objects() if one["Status"] == ALIVE]
+    if not live:
+        raise ApiError("it lists no live member")
+    live.sort(key=lambda one: (one["Name"] != own_name, one["Name"]))
+    return [(one["Addr"], one["Port"]) for one in live[:MAX_SEEDS]]
+
+
+def _stored_keys(config: AgentConfig) -> list[str]:
+    """Return the keys of the keyring file, the primary first; none if it cannot be read.
+
+    The setting ``encrypt`` is outdated after a rotation, and asking the pool fails while any member
+    is silent. `read_keyring` would refuse root a file that belongs to the service's user.
+    """
+    try:
+        return json.loads(path.read_bytes()) if (path := config.keyring_path("local")) else []
+    except (OSError, ValueError):
+        return []
+
+
+def _listed_keys(client: Client) -> list[str]:
+    """Ask the pool for its keys. The one with which most members encrypt is first."""
+    try:
+        pool = client.get("/v1/operator/keyring", {"local-only": "true"}).objects()[0]
+    except ApiError as error:
+        if "encryption not enabled" in str(error):
+            raise CommandError("this pool has no gossip key, and an invitation needs one") from None
+        raise CommandError(f"cannot tell which key is in use: {error}") from None
+    primary = pool.get("PrimaryKeys") or {}
+    return sorted(pool["Keys"], key=lambda key: -primary.get(key, 0))
+
+
+COMMAND = Command(
+    "invite",
+    "[options]",
+    "Prints one line for `gossip init -invitation` on another machine. It holds the datacenter, the "
+    f"gossip key that is in use now, up to {MAX_SEEDS} live members as seeds, and the receivers of "
+    "notifications in the agent's configuration files. The agent must run.\n\n"
+    "The line is a secret, and valid for any number of machines until the key is rotated. It carries "
+    "no handler, no command, and no receiver that uses a local file.",
+    flags=(
+        Flag("dir", f"Folder with the agent's settings (default {CONFIG_DIR}).", value="path"),
+        FORMAT,
+    ),
+    examples=(
+        (
+            "gossip invite | ssh web-2 sudo gossip init -invitation=-",
+            "As root, add the machine web-2 to the pool.",
+        ),
+    ),
+    run=run,
+)

@@ -1,0 +1,114 @@
+"""The files of ``gossip init -ci``: HTTPS, and a token that may fire one event.
+
+The private key, its certificate and the CA's certificate share one file, so that an interruption
+cannot leave parts that do not match. The job's copy of the CA is taken from that file.
+"""
+
+from __future__ import annotations
+
+import re
+import secrets
+import shlex
+from typing import TYPE_CHECKING, Any
+
+from agent.commands.setup.files import File
+from agent.commands.setup.hcl_text import to_hcl
+from agent.commands.setup.running import socket_address
+from agent.commands.support.base import CommandError
+from agent.tls.certificates import UnsavedAuthority, make_certificate
+from gossip.errors import ConfigError
+from gossip.system.sockets import own_ip
+from gossip.wire.address import join_host_port, plain_ip
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from agent.config.schema import AgentConfig
+
+__all__ = ["ci_files"]
+
+PORT = 8501
+DAYS = 5 * 365
+"""As long as a CA of ``gossip tls``, because a renewal replaces the job's CA too."""
+
+
+def ci_files(event: str, config: AgentConfig, folder: Path) -> tuple[list[File], str]:
+    """Plan the files, in the order in which to write them, and say what the job needs.
+
+    A token or a certificate that exists is kept. So are the HTTPS settings that `config` has.
+
+    Raises:
+        CommandError: the event's name, the settings or an existing file cannot be used.
+    """
+    if not re.fullmatch(r"[\w.:/@-]+", event):  # an empty name would allow all events
+        raise CommandError("flag -ci: name one event, in letters, digits and characters of _.:/@-")
+    if config.acl_datacenter or config.http_config.trust_local:
+        raise CommandError("flag -ci: cannot be combined with ACLs, or with trust_local = true")
+    local, host = socket_address(config), _host(config)
+    port = config.ports.https if config.ports.https > 0 else PORT
+    # In a subfolder, or the agent would warn of files that it does not read as settings.
+    token, key, ca = (folder / "ci" / name for name in ("ci.token", "agent-key.pem", "ca.pem"))
+    files = [File(token, _existing(token) or f"{secrets.token_hex(32)}\n", is_secret=True)]
+    rules = f'event "{event}" {{ policy = "write" }} node "" {{ policy = "read" }}'
+    by_comment: dict[str, dict[str, Any]] = {
+        f"A CI job may fire the events whose names begin with {event}, and read their receipts.": {
+            "http_tokens": [{"name": "ci", "secret_file": str(token), "rules": rules}]
+        },
+        "Local users need a token too. Root and handlers use http.sock in the data directory.": {
+            "http_config": {"trust_local": False}
+        },
+        "The job connects over HTTPS.": {
+            "addresses": {"https": config.addresses.https or config.lan_bind},
+            "ports": {"https": port},
+        },
+    }
+    copies = {"CONSUL_HTTP_TOKEN_FILE": token}
+    if config.https.cert_file in {"", str(key)}:
+        files += _certificate_files(key, ca, host)
+        copies["CONSUL_CACERT"] = ca
+        by_comment["For a new certificate and CA, delete ci/*.pem and repeat `gossip init`."] = {
+            "tls": {"https": {"cert_file": str(key), "key_file": str(key)}}
+        }
+    parts = (f"# {comment}\n{to_hcl(values)}" for comment, values in by_comment.items())
+    files.append(File(folder / "ci.hcl", "\n".join(parts)))
+    url = shlex.quote(f"https://{join_host_port(host, port)}")
+    variables = " ".join(f"{name}={file.name}" for name, file in copies.items())
+    return files, (
+        f"Copy {' and '.join(map(str, copies.values()))} to the CI job."
+        " The token is a secret. In the job:\n"
+        f"  export CONSUL_HTTP_ADDR={url} {variables}\n"
+        "On this machine, commands now need the agent's socket, as root or as the agent's user:\n"
+        f"  gossip members -http-addr={shlex.quote(local)}"
+    )
+
+
+def _host(config: AgentConfig) -> str:
+    """Return the IP address that the job calls: that of HTTPS, or else the one that members use."""
+    place = config.addresses.https
+    if place in {"", config.lan_bind}:
+        place = config.advertise_addr or config.lan_bind
+    try:
+        return plain_ip(own_ip(place.split()[0]))
+    except ConfigError as error:
+        raise CommandError(f"flag -ci: {error}") from None
+
+
+def _certificate_files(key: Path, ca: Path, host: str) -> list[File]:
+    if not (chain := _existing(key)):
+        authority = UnsavedAuthority(DAYS)
+        pair = make_certificate(authority, "localhost", DAYS, ip_addresses=[host])
+        chain = (pair.key + pair.certificate + authority.pem).decode()
+    # Match only the certificates, since a user may have moved the key behind them.
+    found = re.findall(r"-+BEGIN CERTIFICATE-+[^-]+-+END CERTIFICATE-+", chain)
+    if not found:
+        raise CommandError(f"{key} has no certificate; delete it and {ca.name} to get new ones")
+    return [File(key, chain, is_secret=True), File(ca, f"{found[-1]}\n")]
+
+
+def _existing(path: Path) -> str:
+    try:
+        return path.read_text("utf-8", "replace")
+    except FileNotFoundError:
+        return ""
+    except OSError as error:
+        raise CommandError(f"cannot read {path}: {error.strerror}") from None

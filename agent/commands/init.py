@@ -64,10 +64,12 @@ def _usage_errors(flags: ParsedFlags) -> Iterator[str]:
     given = flags.values
     if flags.args:  # not quoted, because it may be an invitation
         yield "this command takes only flags; pass an invitation with -invitation=FILE or -"
+    if len({value for name, value in flags.given if name == "ci"}) > 1:
+        yield "flag -ci: takes one event; add further rules to ci.hcl afterwards"
     for name, value in flags.given:
         if name in _REFUSED:
             yield f"flag -{name}: {_REFUSED[name]}"
-        elif not str(value).strip():
+        elif not str(value.split("=", 1)[-1] if name == "tag" else value).strip():
             yield f"flag -{name}: has an empty value; is a shell variable unset?"
         elif re.search(r"[\ud800-\udfff]", str(value)):
             yield f"flag -{name}: is not valid UTF-8"
@@ -109,10 +111,7 @@ def _set_up(context: Context) -> None:
     if is_service:
         for warning in service.create_user(may_write):
             context.note(warning)
-    for file in missing:
-        create(file, service.USER if is_service else None)
-        if not context.json:
-            context.print(f"Wrote {file.path}{' (secret)' if file.is_secret else ''}")
+    _write(context, missing, service.USER if is_service else None)
     config = read_config(folder)
     lines = [] if missing else ["All files are in place, and none was changed."]
     if is_service:
@@ -127,6 +126,14 @@ def _set_up(context: Context) -> None:
         lines += [f"\n{job.strip()}"] if job else []
         lines += (f"\n{purpose}:\n  {command}" for purpose, command in steps.items())
         context.print("\n".join(lines))
+
+
+def _write(context: Context, files: Sequence[File], group: str | None) -> None:
+    """Report each file at once, because a later step may fail."""
+    for file in files:
+        create(file, group)
+        if not context.json:
+            context.print(f"Wrote {file.path}{' (secret)' if file.is_secret else ''}")
 
 
 def _handler_warnings(config: AgentConfig) -> Iterator[str]:

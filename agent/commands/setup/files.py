@@ -44,7 +44,9 @@ def _differences(file: File) -> Iterator[str]:
     if list(found.values()) == wanted:
         return
     yield f"{file.path} differs from what this command would write"
-    yield from (f"  line {n} would not be there" for n, line in found.items() if line not in wanted)
+    yield from (
+        f"  line {n} is changed or added" for n, line in found.items() if line not in wanted
+    )
     if not file.is_secret:
         yield from (f"  it lacks: {line}" for line in wanted if line not in found.values())
 

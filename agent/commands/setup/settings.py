@@ -64,17 +64,17 @@ def plan_settings(
     if flags.text("ci"):
         own.add("ci.hcl")  # it may name a certificate that was deleted to renew it
     others = [path for path in _existing(folder) if path.name not in own]
-    already_set = _values_in(others, added)
-    values = {f: v for f, v in _DEFAULTS.items() if _BY_FLAG[f].key not in already_set} | values
     wanted = parse([*_arguments(values | {"config-file": others, "hcl": flags.list("hcl")})])
 
-    stored_key = already_set.get("encrypt", "")
+    earlier = _values_in((path for path in others if path.name < "agent.hcl"), added)
+    written: dict[str, Any] = {f: v for f, v in _DEFAULTS.items() if _BY_FLAG[f].key not in earlier}
+    stored_key = _values_in(others, added).get("encrypt", "")
     key = _choose_key(values.pop("encrypt", ""), stored_key, wanted.keyring_path("local"))
-    written = values if stored_key else values | {"encrypt": key}
+    written |= values if stored_key else values | {"encrypt": key}
     if invitation and invitation.receivers:
-        urls = values.pop("notify", [])
+        urls = values.get("notify", [])
         invited = [one for one in invitation.receivers if one["url"] not in urls]
-        written = written | {"notify": [*({"url": url} for url in urls), *invited]}
+        written["notify"] = [*({"url": url} for url in urls), *invited]
     files = [*_files(written, folder), *added]
     if invitation and folder / "join.hcl" not in others:  # a newer invitation has other seeds
         seeds = to_hcl({"retry_join": invitation.seeds})

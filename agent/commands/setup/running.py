@@ -102,5 +102,7 @@ def await_agent(config: AgentConfig, *, must_join: bool) -> int:
                 return alive
             problem = f"The agent runs, but has not joined. {overview['Reason']} {overview['Next']}"
         if time.monotonic() >= deadline:
+            if "could decrypt" in problem:
+                problem += " A key rotation ends all earlier invitations, so get a new one."
             raise CommandError(problem)
         time.sleep(POLL_INTERVAL)

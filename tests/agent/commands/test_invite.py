@@ -144,7 +144,9 @@ def test_invite_refuses_another_agent_at_the_port(folder, gossip):
 
 
 def overview(alive):
-    return Answer.of({"Counts": {"alive": alive}, "Reason": "Wrong key.", "Next": "Change it."})
+    return Answer.of(
+        {"Counts": {"alive": alive}, "Reason": "No key could decrypt it.", "Next": "Change it."}
+    )
 
 
 def test_the_wait_lasts_until_the_agent_has_joined(folder, fake):
@@ -158,7 +160,7 @@ def test_the_wait_fails_with_the_agents_reason(folder, fake, monkeypatch):
     fake.answer("/v1/agent/overview", overview(1), overview(1))
 
     assert await_agent(read_config(folder), must_join=False) == 1
-    with pytest.raises(CommandError, match=r"not joined\. Wrong key\. Change it\."):
+    with pytest.raises(CommandError, match=r"not joined\. No key .* Change it\. .* rotation"):
         await_agent(read_config(folder), must_join=True)
 
 

@@ -95,7 +95,7 @@ gossip agent -config-dir=web-3
 third=$!
 before_long 60 at_least 3 "unix://$PWD/web-1/data/http.sock"
 # on 10.0.0.9
-(cd web-1; {FLEET_JOB})
+(cd web-1/ci; {FLEET_JOB})
 test "$(cat web-?.version | grep -c v2)" = 3
 # on 10.0.0.2
 before_long 60 at_least 3 127.0.0.1:8500
@@ -105,12 +105,12 @@ first=$(jobs -p '%gossip agent -config-dir=web-1'); kill $first; wait $first
 gossip agent -config-dir=web-1
 before_long 60 at_least 3 "unix://$PWD/web-1/data/http.sock"
 # on 10.0.0.9
-(cd web-1; {FLEET_JOB.replace("v2", "v3")})
+(cd web-1/ci; {FLEET_JOB.replace("v2", "v3")})
 test "$(cat web-?.version | grep -c v3)" = 3
 kill -9 $third
 before_long 90 grep -q 'Open in prod: web-3' posted
 """
-"""The story of systemd/fleet_cases.py: a rollout from CI, a rotation, a restart and an alert."""
+"""The story of systemd/fleet.py: a rollout from CI, a rotation, a restart and an alert."""
 
 HOW_TOS = [
     HowTo(

@@ -15,6 +15,7 @@ import shlex
 import subprocess
 import sys
 import sysconfig
+import textwrap
 import time
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -84,13 +85,7 @@ def check_machine(may_write: Sequence[str], may_restart: Sequence[str]) -> None:
         nearest = next(path for path in (folder, *folder.parents) if os.path.lexists(path))
         if not nearest.is_dir():
             raise CommandError(f"flag -may-write: {nearest} is not a directory")
-    if (trial := _run_as_service(*_program(), "agent", "-help")).returncode:
-        raise CommandError(
-            f"the service's user cannot run {shlex.join(_program())}\n{trial.stdout}"
-            "Install gossip-agent and its Python outside home directories and /tmp, "
-            "readable by all (umask 022). For example:\n"
-            "  sudo PIPX_HOME=/opt/pipx PIPX_BIN_DIR=/usr/local/bin pipx install gossip_agent-*.whl"
-        )
+    _check_program()
 
 
 def create_user(may_write: Sequence[str]) -> list[str]:
@@ -125,10 +120,8 @@ def start(files: Sequence[File]) -> None:
     started_at = now - time.monotonic() + int(started_us) / 1e6
     is_outdated = any(file.path.stat().st_mtime > started_at for file in files)
     if (job := _run("systemctl", "restart" if is_outdated else "start", _UNIT)).returncode:
-        _run("journalctl", "--sync")
-        log = _run("journalctl", "--quiet", f"--unit={_UNIT}", f"--since=@{now:f}", "--output=cat")
         raise CommandError(
-            f"the agent did not start:\n{log.stdout or job.stdout}"
+            f"the agent did not start:\n{_log(_UNIT, now) or job.stdout}"
             f"systemd keeps trying. The settings are in {CONFIG_DIR}."
         )
 
@@ -182,13 +175,28 @@ def _has_user() -> bool:
     return True
 
 
-def _run_as_service(*command: str) -> subprocess.CompletedProcess[str]:
-    """Run a command in the unit's sandbox, which `DynamicUser` implies, without creating a user."""
+def _check_program() -> None:
+    """Try this installation in the unit's sandbox, which `DynamicUser` implies. No user remains."""
     properties = ["Type=oneshot", "DynamicUser=yes", "StandardOutput=null", "StandardError=journal"]
     if _has_user():
         properties.append(f"User={USER}")
-    flags = [f"--property={one}" for one in properties]
-    return _run("systemd-run", "--collect", *flags, *command)
+    unit = f"gossip-init-{os.getpid()}.service"
+    flags = ["--collect", f"--unit={unit}", *(f"--property={one}" for one in properties)]
+    now = time.time()
+    if (job := _run("systemd-run", *flags, *_program(), "agent", "-help")).returncode:
+        raise CommandError(
+            f"the service's user cannot run {shlex.join(_program())}:\n"
+            f"{_log(unit, now) or job.stdout}"
+            "Install gossip-agent and its Python outside home directories and /tmp, "
+            "readable by all (umask 022). For example:\n"
+            "  sudo PIPX_HOME=/opt/pipx PIPX_BIN_DIR=/usr/local/bin pipx install gossip_agent-*.whl"
+        )
+
+
+def _log(unit: str, since: float) -> str:
+    _run("journalctl", "--sync")
+    log = _run("journalctl", "--quiet", f"--unit={unit}", f"--since=@{since:f}", "--output=cat")
+    return textwrap.indent(log.stdout, "  ")
 
 
 def _require(*command: str) -> str:

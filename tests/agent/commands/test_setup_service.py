@@ -1,4 +1,4 @@
-"""The service's files. tests/docs/systemd/fleet_cases.py installs them under real systemd."""
+"""The service's files. tests/docs/systemd/fleet.py installs them under real systemd."""
 
 import pytest
 
@@ -34,7 +34,7 @@ def test_names_stay_text():
     assert '== "c.socket"' in rule.text
 
 
-@pytest.mark.parametrize("folder", ["", "web", "/", "/srv/..", "/a\nUser=root", "/var/tmp/web"])
+@pytest.mark.parametrize("folder", ["", "web", "/", "/srv/..", "/a\nUser=root", "/var/tmp/web"])  # noqa: S108 - refused
 def test_an_unusable_folder_is_refused(folder):
     with pytest.raises(CommandError, match="-may-write"):
         service_files([folder], [])

@@ -32,4 +32,5 @@ fi
 
 # A private /run keeps the names of the network namespaces, and nspawn's locks, off the host.
 GOSSIP_SYSTEMD_CACHE=$cache exec unshare --mount --net sh -ec 'mount -t tmpfs run /run; exec "$@"' sh \
-    "$python" -m pytest --exitfirst --verbose --basetemp="$cache/run" tests/docs/systemd/*cases.py "$@"
+    "$python" -m pytest --exitfirst --verbose --basetemp="$cache/run" \
+    tests/docs/systemd/fleet.py tests/docs/systemd/cases.py "$@"

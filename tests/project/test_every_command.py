@@ -5,6 +5,7 @@ import json
 import shutil
 import signal
 from base64 import b64encode
+from urllib.parse import urlsplit
 
 import pytest
 
@@ -63,6 +64,7 @@ WITH_AN_AGENT = [
     "reachability",
     "query -timeout=30s load",
     "keyring -list",
+    "invite -dir=etc",
     "event deploy v2",
     "event -member=one -batch=1 -wait=30s deploy v3",
     "receipts deploy",
@@ -192,6 +194,9 @@ async def test_the_commands_that_need_an_agent(project):
 
 async def run_in_order(agent, project, **fields):
     variables = {"CONSUL_HTTP_ADDR": agent.url}
+    (project / "etc").mkdir()
+    found_at = {"data_dir": str(fields["data"]), "ports": {"http": urlsplit(agent.url).port}}
+    settings(project / "etc", "agent", found_at)
     for line in WITH_AN_AGENT:
         command, _, file = line.format(**fields).partition(" >")
         output = await asyncio.to_thread(gossip, command, project, **variables)

@@ -223,6 +223,7 @@ SHOWS_THE_TIME = {
     "agent.clock": {"clock_gettime"},  # CLOCK_BOOTTIME, which is monotonic
     "agent.process.watchdog": {"clock_gettime"},  # CLOCK_BOOTTIME, which is monotonic
     "agent.commands.tls": {"now"},
+    "agent.commands.setup.service": {"time"},  # compared with the times of files and the journal
     "agent.tls.contexts": {"now"},
     "agent.tls.https": {"now"},
     "agent.commands.members": {"strftime"},  # timestamps of -watch

@@ -10,7 +10,7 @@ from tests.agent.commands.test_commands import member
 SETTINGS = {
     "address", "ca-file", "cert-file", "explain", "flags", "key-file", "label", "limit", "log-level",
     "monitor-retry", "n", "password-file", "payload-file", "port", "reason", "relay-factor", "rules",
-    "timeout", "ttl", "until", "user", "wait", "batch", "max-failures", "healthy", "for",
+    "timeout", "ttl", "until", "user", "wait", "batch", "max-failures", "healthy", "for", "dir",
 }  # fmt: skip
 """Flags with a value that select nothing."""
 

@@ -124,7 +124,8 @@ def test_a_rebooted_machine_returns_with_its_version(machines):
 
     assert (one.boots, two.boots) == (1, 2)
     assert two.run(RUNNING) == "v2\n"
-    assert "v2" in one.run("gossip receipts -member=web-2 deploy")
+    # The status is 2 because the rollout of the broken version is unfinished.
+    assert "v2  handled" in one.run("gossip receipts -member=web-2 deploy", status=2)
     assert "stopped exit=0" in two.run("journalctl -u gossip-agent --boot=-1 --lines=15")
 
 

@@ -240,9 +240,9 @@ class Agent:
 
     def _share_local_state(self) -> None:
         """Let the cluster's reports and retained events see this agent's services and checks."""
-        self.local.on_service_change = self.cluster.keeper.recheck
-        self.cluster.keeper.services = self._services
-        self.cluster.reports.sources += (self.rollouts.report, self._report)
+        self.local.on_service_change = self.cluster.internals.keeper.recheck
+        self.cluster.internals.keeper.services = self._services
+        self.cluster.internals.reports.sources += (self.rollouts.report, self._report)
 
     def _new_https(self) -> HttpsCertificates | None:
         if self.config.ports.https < 0:
@@ -282,7 +282,7 @@ class Agent:
             await self.leading.open()
         await self.local.start()
         describe_files(self.pools, self.config, self.node_id)
-        self.cluster.directory.on_claimed = self.rollouts.open
+        self.cluster.internals.directory.on_claimed = self.rollouts.open
         before_bind()
         events = self.cluster.subscribe(limit=BACKLOG, kinds=_FOLLOWED)  # before a rejoin
         if self.config.dev:
@@ -291,7 +291,7 @@ class Agent:
             pool.cluster.on_address_lost = self._lose_address
             await pool.start()
             self._tasks.spawn(self._resend_after_changes(pool.cluster))
-            if pool.cluster.directory.former_names:
+            if pool.cluster.internals.directory.former_names:
                 self._tasks.spawn(retire_former_names(pool.cluster, self.node_id))
         if self.wan and not self.config.ports.serf_wan:  # the port is known only after binding
             await self.announce(self.config)

@@ -20,16 +20,16 @@ from typing import TYPE_CHECKING, Self
 from gossip.api.admission import Admission
 from gossip.api.answering import MAX_ANSWERING, Answering
 from gossip.api.asking import Asking
-from gossip.api.directory.directory import Directory, Files
+from gossip.api.directory.directory import Files
 from gossip.api.event_feed import EventFeed
 from gossip.api.firing import Firing, Sent
 from gossip.api.insight import PoolInsight
+from gossip.api.internals import Internals, with_released_names
 from gossip.api.member_data import DATA_QUERY, DATA_TAG, MemberData, without_digest
 from gossip.api.owner_calls import ask_owner
 from gossip.api.publishing import Publisher
 from gossip.api.queries import HANDLER_THREADS, QueryHandlers, QueryReplies
 from gossip.api.reports import MAX_ASKED, MAX_ASKERS, Reports
-from gossip.api.retained.keeper import Keeper
 from gossip.api.retry import Joiner
 from gossip.api.subscriptions import Subscription
 from gossip.arguments import (
@@ -90,6 +90,7 @@ if TYPE_CHECKING:
 __all__ = ["Cluster", "Subscription"]
 
 
+@with_released_names
 class Cluster(PoolInsight):
     """One member of a gossip pool.
 
@@ -196,12 +197,8 @@ class Cluster(PoolInsight):
         )
         self.takes_calls = True
         """Set before `start`: whether other members may `ask` this one. The agent turns it off."""
-        self.reports = self._new_reports()
-        """What members say about their runs, services and checks. It is for the agent."""
-        self.keeper = self._new_keeper(files.event_log)
-        """Keeps the retained events. The agent uses it directly."""
-        self.directory = Directory(self, self.keeper, files)
-        """Knows whose the files are. The agent adds its own before `start`."""
+        self.internals = self._new_internals(files)
+        """The parts that only the agent needs. They can change in any version."""
         self._notices = NoticeLog(self._clock, self._stats)
         self._data = MemberData(
             config.name, self.member, self._announce_tags, self._asking.ask, self._stats
@@ -257,8 +254,8 @@ class Cluster(PoolInsight):
         try:
             stored_keys = await self._open_directory()
             event_log = await self._load_files(machine)  # before anything is sent or received
-            await self.keeper.open()
-            await self.directory.claim()
+            await self.internals.keeper.open()
+            await self.internals.directory.claim()
             keyring = await self._keyring(stored_keys)  # a new file would hide an unclaimed move
             await self._load_cursors()
             port = await self._bind(machine)
@@ -294,12 +291,12 @@ class Cluster(PoolInsight):
             await self._stop()
             raise
         self._history.resume(self._node)
-        self.directory.start(self._node, self.joiner)
+        self.internals.directory.start(self._node, self.joiner)
         self.feed.open(event_log)
         if self._recorder is not None:
             self._recorder.attach(self._node, self._clock())
         self._context = copy_context()
-        self.keeper.start(machine, self._context)
+        self.internals.keeper.start(machine, self._context)
         self._start_handlers()
         self.joiner.start(self._node, self._history, machine)
         self._start_calls()
@@ -344,9 +341,9 @@ class Cluster(PoolInsight):
         await self.joiner.close()
         await self._asking.close()
         await self._answering.close()
-        await self.directory.close()
-        await self.keeper.close()
-        await self.reports.close()
+        await self.internals.directory.close()
+        await self.internals.keeper.close()
+        await self.internals.reports.close()
         await self.query_handlers.close()
         if self._keyring_file is not None:
             await self._keyring_file.close()
@@ -385,11 +382,6 @@ class Cluster(PoolInsight):
         from gossip.api.keys import KeyManager  # noqa: PLC0415 - rarely needed
 
         return KeyManager(self)
-
-    @property
-    def ignores_configured_key(self) -> bool:
-        """Whether the keyring in use lacks the configured key, as after a rotation."""
-        return bool(self.config.keys) and self.config.keys[0] not in self.gossip_keys()
 
     async def join(self, addresses: Sequence[str], *, ignore_old_events: bool = True) -> int:
         """Join the pool of any of these nodes.
@@ -540,8 +532,8 @@ class Cluster(PoolInsight):
     async def retained(self) -> list[RetainedEvent]:
         """Return the pool's retained events, oldest first. After a join, this waits up to 5 s for them."""
         self._usable()
-        await self.keeper.up_to_date()
-        return self.keeper.table.events()
+        await self.internals.keeper.up_to_date()
+        return self.internals.keeper.table.events()
 
     async def forget(self, event: str | RetainedEvent) -> bool:
         """Stop retaining an event, and return whether it was retained.
@@ -554,9 +546,9 @@ class Cluster(PoolInsight):
             key = event.name, event.selector
         else:
             key = checked_text("event name", event), EventSelector()
-        if await self.keeper.forget(*key) is None:
+        if await self.internals.keeper.forget(*key) is None:
             return False
-        await self.keeper.confirm_stored(*key)
+        await self.internals.keeper.confirm_stored(*key)
         return True
 
     def set_aside_events(self) -> list[RetainedEvent]:
@@ -565,12 +557,12 @@ class Cluster(PoolInsight):
         They reach neither handlers nor other members until `adopt_events`.
         """
         self._usable()
-        return self.keeper.aside.events
+        return self.internals.keeper.aside.events
 
     def set_aside_reason(self) -> str:
         """Say why `set_aside_events` has events. Empty if it has none."""
         self._usable()
-        return self.keeper.aside.reason
+        return self.internals.keeper.aside.reason
 
     async def adopt_events(self) -> list[RetainedEvent]:
         """Have the pool retain `set_aside_events`, and return them.
@@ -579,7 +571,7 @@ class Cluster(PoolInsight):
             OSError: the change could not be stored.
         """
         self._usable()
-        return await self.keeper.adopt()
+        return await self.internals.keeper.adopt()
 
     async def discard_events(self) -> list[RetainedEvent]:
         """Delete this member's `set_aside_events`, and return them.
@@ -588,7 +580,7 @@ class Cluster(PoolInsight):
             OSError: the change could not be stored.
         """
         self._usable()
-        return await self.keeper.discard()
+        return await self.internals.keeper.discard()
 
     async def deliver(
         self,
@@ -906,7 +898,7 @@ class Cluster(PoolInsight):
     ) -> Sent:
         if not retain:
             sent = await self.firing.send(name, payload, coalesce=coalesce, large=large)
-            self.keeper.note_unretained(name)
+            self.internals.keeper.note_unretained(name)
             return sent
         self._usable()
         if not checked_text("event name", name) or name.startswith(CONSUL_PREFIX):
@@ -914,16 +906,16 @@ class Cluster(PoolInsight):
                 f"a retained event needs a name that does not begin with {CONSUL_PREFIX}"
             )
         payload = checked_payload("event payload", payload)
-        if not self.has_joined and (self.joiner.misses_seeds or self.rejoining):
+        if not self.internals.has_joined and (self.joiner.misses_seeds or self.rejoining):
             self.joiner.log.warning(
                 "retaining before the join, so an older event may win name=%r", name
             )
-        await self.keeper.up_to_date()
-        with self.keeper.room_for(name, payload, EventSelector()):
+        await self.internals.keeper.up_to_date()
+        with self.internals.keeper.room_for(name, payload, EventSelector()):
             sent = await self.firing.begin(name, payload, coalesce=coalesce, large=large)
             ident = serf_event(name, payload, sent.ltime).id
-            await self.keeper.retain(RetainedEvent(name, payload, ident, sent.ltime))
-        await self.keeper.confirm_stored(name, EventSelector())
+            await self.internals.keeper.retain(RetainedEvent(name, payload, ident, sent.ltime))
+        await self.internals.keeper.confirm_stored(name, EventSelector())
         await self.firing.stored()
         return sent
 
@@ -951,38 +943,38 @@ class Cluster(PoolInsight):
         if self._event_handlers is None:
             self._event_handlers = EventHandlers(
                 self,
-                self.keeper,
+                self.internals.keeper,
                 self._cursors_path,
                 lambda: self._left is not None,
                 self._stats,
                 exit_wait=self._exit_wait,
             )
-            self.reports.sources.append(self._event_handlers.report)
+            self.internals.reports.sources.append(self._event_handlers.report)
         return self._event_handlers
 
     async def _open_directory(self) -> tuple[bytes, ...]:
         """Set aside the files of another member or pool. Return the stored keys that still count."""
         stored_keys = await self._keyring_file.read() if self._keyring_file else ()
-        change = await self.directory.open(stored_keys)
-        if self.directory.files.keyring is None:
+        change = await self.internals.directory.open(stored_keys)
+        if self.internals.directory.files.keyring is None:
             self._keyring_file = None
         return () if change.replaces_keyring else stored_keys
 
     async def _load_files(self, machine: Machine) -> EventLog:
         """Open the snapshot and the event log's file, if there are any. Return the log."""
-        if (path := self.directory.files.snapshot) is not None:
+        if (path := self.internals.directory.files.snapshot) is not None:
             self._snapshot = await SnapshotWriter.open(
                 path,
                 self._stats,
                 rejoin_after_leave=self.config.rejoin_after_leave,
                 machine=machine,
             )
-            self._snapshot.snapshot.drop_names(self.directory.former_names)
+            self._snapshot.snapshot.drop_names(self.internals.directory.former_names)
             self._snapshot.meter = self._meter
             self._snapshot.snapshot.set_epoch(machine.wall() - self._clock())
             self._history = self._snapshot.history
         event_log = self.feed.new_log(self.config, machine.nonce())
-        if (path := self.directory.files.event_log) is not None:
+        if (path := self.internals.directory.files.event_log) is not None:
             await self._publisher.open(path, event_log, self._stats, machine)
         if self._snapshot is not None:
             self._snapshot.log = self._publisher.writer
@@ -1005,7 +997,7 @@ class Cluster(PoolInsight):
     def _announce_tags(self, tags: Mapping[str, str]) -> None:
         self.node.set_tags(tags, self._clock())
         self.feed.note_tags(tags)
-        self.keeper.recheck()
+        self.internals.keeper.recheck()
         self._driver.wake()
 
     async def _keyring(self, stored_keys: tuple[bytes, ...]) -> Keyring | None:
@@ -1037,14 +1029,13 @@ class Cluster(PoolInsight):
         )
         return Reports(asking, answering, is_leaving=lambda: self._left is not None)
 
-    def _new_keeper(self, event_log: Path | None) -> Keeper:
-        path = event_log and Path(f"{event_log}.retained")
-        return Keeper(self, self.reports, path, self._stats)
+    def _new_internals(self, files: Files) -> Internals:
+        return Internals(self, self._new_reports(), files, self._stats, lambda: self._machine)
 
     def _start_calls(self) -> None:
         codec, nonce = self.node.membership.stream_codec, self._machine.nonce
         self._asking.start(codec, nonce)
-        self.reports.start(codec, self._machine, self._driver.streams)
+        self.internals.reports.start(codec, self._machine, self._driver.streams)
         if self.takes_calls:
             self._driver.streams.on_channel = partial(self._answering.serve, codec, nonce)
 
@@ -1074,8 +1065,8 @@ class Cluster(PoolInsight):
         elif isinstance(event, MemberFailed):
             self._asking.member_failed(event.member.name)
         elif isinstance(event, MemberJoined):
-            self.keeper.note_join(event.member.name)
-            self.directory.note_join(event.member.name)
+            self.internals.keeper.note_join(event.member.name)
+            self.internals.directory.note_join(event.member.name)
 
     def _publish(self, node: Node) -> None:
         """Deliver the node's output to subscribers, handlers and waiting callers."""
@@ -1086,9 +1077,11 @@ class Cluster(PoolInsight):
             self._journal_changes.check()
         if notices := node.take_notices():
             self._notices.write(notices)
-            self.directory.note_keys(self.gossip_keys())  # each change of keys has a notice
+            self.internals.directory.note_keys(
+                self.gossip_keys()
+            )  # each change of keys has a notice
         for summary in node.take_summaries():
-            self.keeper.see(summary)
+            self.internals.keeper.see(summary)
         self._check_changes()
         if node.lifecycle is Lifecycle.LEFT and self._left and not self._left.done():
             self._left.set_result(None)

@@ -27,7 +27,7 @@ def known_members(cluster: Cluster) -> list[Member]:
 
     The former name of a renamed member is left out, since that member answers under its new one.
     """
-    members = cluster.members() + [departure.member for departure in cluster.departures()]
+    members = cluster.members() + [departure.member for departure in cluster.internals.departures()]
     running = {one.tags.get(ID_TAG) for one in members if one.status is MemberStatus.ALIVE}
     running -= {None, ""}
     return [
@@ -41,7 +41,7 @@ def status_of(cluster: Cluster, name: str) -> MemberStatus:
     """Return the status of one of the `known_members`, or `NONE` for any other name."""
     if member := cluster.member(name):
         return member.status
-    return MemberStatus.LEFT if cluster.departure(name) else MemberStatus.NONE
+    return MemberStatus.LEFT if cluster.internals.departure(name) else MemberStatus.NONE
 
 
 def in_pool_since(cluster: Cluster, seconds: float) -> list[str]:
@@ -55,7 +55,7 @@ def in_pool_since(cluster: Cluster, seconds: float) -> list[str]:
 
 def left_within(cluster: Cluster, name: str, seconds: float) -> bool:
     """Whether a member that is away began to leave in the last `seconds`, of its own accord."""
-    if departure := cluster.departure(name):
+    if departure := cluster.internals.departure(name):
         return departure.seconds - ROUNDING <= seconds
     gone_for = cluster.gone_for(name)
     if change := cluster.last_changes().get(name):

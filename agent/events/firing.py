@@ -195,7 +195,7 @@ class Firing:
     async def _fire_unretained(self, request: Request, selection: Selection | None) -> Outcome:
         fired = await self._send(request, selection)
         notes = _repeat_notes(fired)
-        notes |= unretained_warning(self.cluster.keeper.note_unretained(request.name))
+        notes |= unretained_warning(self.cluster.internals.keeper.note_unretained(request.name))
         return Outcome(fired, notes, selection, self.is_joining)
 
     async def _send(self, request: Request, selection: Selection | None) -> Fired:
@@ -239,7 +239,7 @@ class Firing:
     ) -> Outcome:
         if self.is_joining:  # an older event would win
             raise RefusedError(Refusal.TOO_EARLY, f"{not_joined(self.cluster)}; nothing was fired")
-        keeper = self.cluster.keeper
+        keeper = self.cluster.internals.keeper
         await keeper.up_to_date()
         with ExitStack() as room:
             try:
@@ -266,7 +266,11 @@ class Firing:
     def _retained_with_id(self, request: Request) -> RetainedEvent | None:
         """Return the entry with the request's name and ID. Prefer one with its selector too."""
         key = request.name, request.options.ident
-        entries = (one for one in self.cluster.keeper.table.entries() if (one.name, one.id) == key)
+        entries = (
+            one
+            for one in self.cluster.internals.keeper.table.entries()
+            if (one.name, one.id) == key
+        )
         return max(entries, key=lambda one: one.selector == request.retain_for, default=None)
 
     def _differences(
@@ -310,7 +314,9 @@ class Firing:
         """Return the members that owe a receipt to a repeat, even if they have left since."""
         if not fired.repeat:
             return None
-        return in_pool_since(self.cluster, self.cluster.age_of(fired.series or b"", fired.seq or 0))
+        return in_pool_since(
+            self.cluster, self.cluster.internals.age_of(fired.series or b"", fired.seq or 0)
+        )
 
     async def _collect(
         self, options: FireOptions, outcome: Outcome, owing: list[str] | None

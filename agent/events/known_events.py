@@ -97,7 +97,7 @@ class KnownEvents:
                 informed[news.id] = max(informed.get(news.id, source), source)
             await asyncio.sleep(0)
         newest = sorted(informed, key=informed.__getitem__)[-MAX_REPORTED:]
-        ask = self._cluster.reports.ask
+        ask = self._cluster.internals.reports.ask
         asking = (ask(informed[ident][-1], Question(self._name, rollout=ident)) for ident in newest)
         for whole in await asyncio.gather(*asking):
             if isinstance(whole, Report) and whole.rollouts:
@@ -146,7 +146,7 @@ class KnownEvents:
         return member in self._reports and not self._reports[member].has_handler
 
     def _retained(self) -> Iterator[Deployment]:
-        for event in self._cluster.keeper.table.events(self._name):
+        for event in self._cluster.internals.keeper.table.events(self._name):
             version = Version(*event.rank, _comparable(event.payload))
             yield Deployment(version, event.selector, is_retained=True)
 
@@ -165,7 +165,7 @@ class KnownEvents:
             if count % EVENTS_PER_TURN == 0:
                 await asyncio.sleep(0)
         kept = sorted(newest.values(), key=lambda pair: pair[0].ltime)[-MAX_LOGGED:]
-        age_of = self._cluster.age_of
+        age_of = self._cluster.internals.age_of
         deployments = [
             Deployment(
                 Version(event.ltime, event.id, _comparable(event.payload)),
@@ -222,7 +222,7 @@ class KnownEvents:
             service, tag = key = deployment.selector.service, deployment.selector.tag
             if service and key not in excluded and len(excluded) < MAX_SERVICES:
                 question = Question(self._name, deployment.version.id, service, tag)
-                answers = await self._cluster.reports.ask_all(self._reports, question)
+                answers = await self._cluster.internals.reports.ask_all(self._reports, question)
                 excluded[key] = frozenset(
                     member
                     for member, answer in answers.items()

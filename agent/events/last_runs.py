@@ -166,7 +166,9 @@ class Survey:
                     asked.append(member.name)
             elif gives_report and member.status is MemberStatus.ALIVE:
                 others.append(member.name)
-        self._answers = await cluster.reports.ask_all(asked + others[:MAX_ASKED], self._question)
+        self._answers = await cluster.internals.reports.ask_all(
+            asked + others[:MAX_ASKED], self._question
+        )
         reports = {name: one for name, one in self._answers.items() if isinstance(one, Report)}
         if self._question.service:
             lacking = {
@@ -196,7 +198,7 @@ class Survey:
         name = standing.member.name
         while missed := standing.missed():
             question = Question(self._question.name, missed.event_id(name))
-            report = await self._cluster.reports.ask(name, question)
+            report = await self._cluster.internals.reports.ask(name, question)
             run = report.asked if isinstance(report, Report) else None
             if run is None or run.state is not ReceiptState.HANDLED:
                 return
@@ -244,7 +246,7 @@ class Survey:
             event.id == wanted.version.id
             and event.rank > run.rank
             and event.fired_at < run.fired_at
-            for event in self._cluster.keeper.table.events(run.name)
+            for event in self._cluster.internals.keeper.table.events(run.name)
         )
 
     def _alive_for(self, name: str) -> float:
@@ -287,7 +289,7 @@ class Survey:
         clock = asyncio.get_running_loop().time
         deadline = clock() + CHECK_WAIT
         while True:
-            report = await self._cluster.reports.ask(name, question)
+            report = await self._cluster.internals.reports.ask(name, question)
             sighting = self._observer.sighting(name, MemberStatus.ALIVE, receipt, report, question)
             awaits_check = sighting.unchecked and sighting.healthy_for >= question.healthy
             if not awaits_check or clock() >= deadline:

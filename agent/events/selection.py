@@ -184,7 +184,7 @@ def _obstacles(cluster: Cluster, members: Iterable[Member], room: int) -> dict[s
     """Return for each member why no filter can reach it, or an empty string."""
     reasons = {}
     for member in members:
-        is_ours = cluster.is_our_kind(member.name) or cluster.departure(member.name)
+        is_ours = cluster.is_our_kind(member.name) or cluster.internals.departure(member.name)
         is_serf = "vsn" not in member.tags and not is_ours
         reasons[member.name] = IS_SERF if is_serf else why_unnameable(member.name, room)
     return reasons

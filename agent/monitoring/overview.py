@@ -111,7 +111,9 @@ class Overview:
             self._with_cause(cut) if cut and is_isolated else cut,
             *self._reach.credible(self._outages.severe()),
             None if cut else self._failed(),
-            None if is_isolated and not self._cluster.has_joined else self._absentees.missing(),
+            None
+            if is_isolated and not self._cluster.internals.has_joined
+            else self._absentees.missing(),
             *self._outages.lesser(),
             self._flapping(),
             self._flapping_abroad(),

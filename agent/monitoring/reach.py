@@ -52,7 +52,7 @@ def with_cause(finding: Finding, pool: Pool, *, may_name: bool) -> Finding:
             steps.insert(0, f"{step[0].upper()}{step[1:]}.")
         elif may_name:
             reasons.insert(0, f"{pool.cluster.config.name} has refused a member. {text}.")
-    if pool.cluster.ignores_configured_key and finding.state != "differ":
+    if pool.cluster.internals.ignores_configured_key and finding.state != "differ":
         step = "If the pool has that key, stop this agent, delete serf/*.keyring, and start it."
         reasons.insert(0, "It uses its stored keyring, which lacks the configured key.")
         steps.insert(0, step)
@@ -173,7 +173,7 @@ class Reach:
             return False
         refusal = cluster.last_refusal()
         is_refused = refusal is not None and refusal.dialed is not None
-        return cluster.has_joined or (min(due) > time.monotonic() and not is_refused)
+        return cluster.internals.has_joined or (min(due) > time.monotonic() and not is_refused)
 
     @property
     def _is_on_smaller_side(self) -> bool:

@@ -73,7 +73,7 @@ class Absences:
 
     def _scan(self) -> dict[str, Expected]:
         found = {}
-        for name, (left_at, meta) in self._cluster.last_seen_with(BACK_TAG.encode()):
+        for name, (left_at, meta) in self._cluster.internals.last_seen_with(BACK_TAG.encode()):
             known = self._expected.get(name)
             if known and known.left_at == left_at:  # decoding the tags is the expensive part
                 found[name] = known
@@ -87,7 +87,7 @@ class Absences:
         member = self._cluster.member(name)
         if member and member.status in {MemberStatus.ALIVE, MemberStatus.LEAVING}:
             return _end_of_hold(member.tags, now, now)
-        if seen := self._cluster.last_seen(name):
+        if seen := self._cluster.internals.last_seen(name):
             return _end_of_hold(tags_of(seen.meta), seen.at, now)
         if member:  # forced to leave, or this agent after its own leave
             return _end_of_hold(member.tags, now - self._cluster.gone_for(name), now)
@@ -105,13 +105,13 @@ class Absences:
 
         The latter shows only with `expect_back`, where a signal would have changed the tag.
         """
-        seen = self._cluster.last_seen(name)
+        seen = self._cluster.internals.last_seen(name)
         tag = tags_of(seen.meta).get(BACK_TAG, "") if seen else ""
         return tag.isdigit() or self.is_removed(name)
 
     def is_removed(self, name: str) -> bool:
         """Whether a member that is neither expected nor back was forced to leave, or just aged out."""
-        return self._cluster.was_removed(name)
+        return self._cluster.internals.was_removed(name)
 
 
 def promises_return(tags: Mapping[str, str]) -> bool:

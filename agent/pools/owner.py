@@ -36,7 +36,7 @@ def describe_files(pools: Iterable[Pool], config: AgentConfig, node_id: str) -> 
     if folder is None or events is None:
         return
     for pool in pools:
-        directory = pool.cluster.directory
+        directory = pool.cluster.internals.directory
         directory.node_id = node_id
         if pool.name == "wan":
             directory.files = directory.files._replace(record=folder / "owner-wan")
@@ -54,22 +54,26 @@ def remember_servers(cluster: Cluster) -> None:
     """Before a leave, note the servers. If they stop last, no member will list them as down."""
     others = (one for one in cluster.members() if one.name != cluster.config.name)
     alive = [one.name for one in others if one.status is MemberStatus.ALIVE and server_of(one)]
-    cluster.directory.note_servers(alive or unseen_servers(cluster))
+    cluster.internals.directory.note_servers(alive or unseen_servers(cluster))
 
 
 def unseen_servers(cluster: Cluster) -> list[str]:
     """Return the servers from before the last leave of which this agent has no news."""
     return [
         name
-        for name in cluster.directory.servers
-        if not (cluster.member(name) or cluster.departure(name) or cluster.was_removed(name))
+        for name in cluster.internals.directory.servers
+        if not (
+            cluster.member(name)
+            or cluster.internals.departure(name)
+            or cluster.internals.was_removed(name)
+        )
     ]
 
 
 def forget_server(cluster: Cluster, name: str) -> bool:
     """Undo `remember_servers` for one name. Return whether it was remembered."""
-    servers = cluster.directory.servers
-    cluster.directory.note_servers(one for one in servers if one != name)
+    servers = cluster.internals.directory.servers
+    cluster.internals.directory.note_servers(one for one in servers if one != name)
     return name in servers
 
 
@@ -78,7 +82,7 @@ async def retire_former_names(cluster: Cluster, node_id: str) -> None:
 
     Otherwise they would stay failed or expected back, and fail every deployment.
     """
-    names = list(cluster.directory.former_names)
+    names = list(cluster.internals.directory.former_names)
     while names:
         seen = cluster.members_version
         for name in [name for name in names if _is_former_self(cluster, name, node_id)]:
@@ -90,8 +94,8 @@ async def retire_former_names(cluster: Cluster, node_id: str) -> None:
 
 
 def _is_former_self(cluster: Cluster, name: str, node_id: str) -> bool:
-    departure = cluster.departure(name)
+    departure = cluster.internals.departure(name)
     member = departure.member if departure else cluster.member(name)
-    if member is None or member.tags.get(ID_TAG) != node_id or not cluster.has_joined:
+    if member is None or member.tags.get(ID_TAG) != node_id or not cluster.internals.has_joined:
         return False
     return member.status in {MemberStatus.FAILED, MemberStatus.LEFT}

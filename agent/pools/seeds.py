@@ -102,10 +102,10 @@ class Seeds:
         Its Lamport clock may then be behind, so that its events count as older than earlier ones.
         """
         cluster = self._cluster
-        if cluster.has_joined:
+        if cluster.internals.has_joined:
             return False
         if (
-            cluster.has_former_pool
+            cluster.internals.has_former_pool
             and asyncio.get_running_loop().time() < self.created_at + FOUND_WITHIN
         ):
             return True

@@ -106,8 +106,10 @@ class Watches:
         self._pool = PoolEvents(cluster) if cluster else None
         self._journal: RunJournal | None = None
         if cluster is not None:
-            self._journal = RunJournal(cluster, folder, cluster.keeper.aside)
-            cluster.reports.sources.insert(0, self._report)  # the agent's source edits the runs
+            self._journal = RunJournal(cluster, folder, cluster.internals.keeper.aside)
+            cluster.internals.reports.sources.insert(
+                0, self._report
+            )  # the agent's source edits the runs
         self._starting = True
         self._names = Names()
         self._dialer = Dialer(self._names)
@@ -123,7 +125,7 @@ class Watches:
         await self._files.open()
         if self._journal is not None and self._cluster is not None:
             await self._journal.open()
-            has_retained = bool(self._cluster.keeper.table.digest)
+            has_retained = bool(self._cluster.internals.keeper.table.digest)
             self._journal.reconcile(self._files.others(()), has_retained=has_retained)
 
     def follow(self, plans: Iterable[Plan]) -> None:
@@ -217,7 +219,7 @@ class Watches:
         """
         if self._cluster is None or self._journal is None:
             return []
-        keeper = self._cluster.keeper
+        keeper = self._cluster.internals.keeper
         failed = filter(self._journal.has_failed, {event.name for event in keeper.table.events()})
         return sorted(name for name in failed if keeper.newest(name, keeper.services()))
 
@@ -287,7 +289,7 @@ class Watches:
             assert self._cluster and self._journal  # noqa: S101, PT018 - such plans require the pool
             feed = self._cluster.feed
             first = feed.position(feed.start if self._starting else feed.end) or 0
-            keeper = self._cluster.keeper
+            keeper = self._cluster.internals.keeper
             reader = EventReader(
                 self._cluster,
                 file,

@@ -2,19 +2,17 @@
 
 from __future__ import annotations
 
-from math import inf
 from types import MappingProxyType
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 from gossip.api.view import PoolView
-from gossip.events import Member, MemberStatus, UserEvent
-from gossip.serf.members import describe_member
+from gossip.events import MemberStatus
 from gossip.serf.tags import is_capable, is_our_kind
 from gossip.serf.views import Views
 from gossip.swim.suspicion import suspicion_bounds
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Mapping
 
     from gossip.swim.claims import Claim
     from gossip.swim.evidence import Change, Path, State
@@ -22,20 +20,6 @@ if TYPE_CHECKING:
     from gossip.swim.outbox import Refusal
 
 __all__ = ["PoolInsight"]
-
-
-class Departure(NamedTuple):
-    """One of our members that left this many `seconds` ago. Only its name and tags are known."""
-
-    member: Member
-    seconds: float
-
-
-class LastSeen(NamedTuple):
-    """The monotonic time at which a member failed or left, and its encoded tags then."""
-
-    at: float
-    meta: bytes
 
 
 class PoolInsight(PoolView):
@@ -52,81 +36,6 @@ class PoolInsight(PoolView):
         """Whether a member can say what became of an event."""
         member = self.node.members.get(name)
         return member is not None and is_capable(member.info.meta)
-
-    @property
-    def has_joined(self) -> bool:
-        """Whether it has exchanged its state with another member since its start."""
-        return bool(self.node.stats["states_merged"])
-
-    @property
-    def has_former_pool(self) -> bool:
-        """Whether it left a pool before this start, and has met none since."""
-        return bool(self.node.failures and self.node.failures.has_former_pool)
-
-    def awaited(self) -> list[str]:
-        """Return the peers of the previous start that are neither back nor presumed failed yet."""
-        return self.node.failures.awaited if self.node.failures else []
-
-    def departure(self, name: str) -> Departure | None:
-        """Return a member that is not listed, if it left before this one started or joined."""
-        entry = self.node.failures.table.get(name) if self.node.failures else None
-        if entry is None or entry.departed is None or self.member(name):
-            return None
-        seconds = self.left_for(name)
-        if seconds is None:
-            return None
-        return Departure(describe_member(entry.departed, MemberStatus.LEFT), seconds)
-
-    def left_for(self, name: str) -> float | None:
-        """Return the seconds since one of our members left by itself, whether it is listed or not.
-
-        None if it did not, has been back, or was forced to leave or reaped since.
-        """
-        entry = self.node.failures.table.get(name) if self.node.failures else None
-        if entry is None or entry.departed is None:
-            return None
-        seconds = self._clock() - entry.at
-        return seconds if seconds <= self.config.tombstone_timeout else None
-
-    def departures(self) -> list[Departure]:
-        """Return each `departure`."""
-        table = self.node.failures.table if self.node.failures else ()
-        return [found for name, _ in table if (found := self.departure(name))]
-
-    def last_seen(self, name: str) -> LastSeen | None:
-        """Return the last state of a member that is listed as failed, or that `left_for` knows."""
-        entry = self.node.failures.table.get(name) if self.node.failures else None
-        if entry and entry.info and self.node.members.get(name):
-            return LastSeen(entry.at, entry.info.meta)
-        if entry and entry.departed and self.left_for(name) is not None:
-            return LastSeen(entry.at, entry.departed.meta)
-        return None
-
-    def last_seen_with(self, text: bytes) -> Iterator[tuple[str, LastSeen]]:
-        """Yield each `last_seen` whose encoded tags contain `text`. Live members cost nothing."""
-        for name, entry in self.node.failures.table if self.node.failures else ():
-            info = entry.info or entry.departed
-            if info and text in info.meta and (seen := self.last_seen(name)):
-                yield name, seen
-
-    def was_removed(self, name: str) -> bool:
-        """Whether the failure or departure of an absent member was recently ended by a force-leave."""
-        entry = self.node.failures.table.get(name) if self.node.failures else None
-        if entry is None or entry.info or entry.departed:
-            return False
-        # A reaped departure leaves the same entry, but that one is about a tombstone timeout old.
-        return self._clock() - entry.at < 0.9 * self.config.tombstone_timeout
-
-    def age_of(self, series: bytes, seq: int) -> float:
-        """Return the seconds since an event was fired or arrived, whichever seems longer ago.
-
-        The sender's clock may be wrong, and the event may have come late. An expired one gives infinity.
-        """
-        for at, entry in reversed(self.node.event_log.entries.retained):
-            if isinstance(entry, UserEvent) and (entry.run, entry.seq) == (series, seq):
-                since_arrival = self._clock() - self.node.driver_time(at)
-                return max(since_arrival, self._machine.wall() - (entry.fired_at or 0.0))
-        return inf
 
     def count(self, status: MemberStatus) -> int:
         """Return how many members have this status."""
@@ -188,11 +97,6 @@ class PoolInsight(PoolView):
         """Return the incarnation at which a member failed, even unwitnessed; 0 if it is unknown."""
         entry = self.node.failures.table.get(name) if self.node.failures else None
         return entry.version.incarnation if entry else 0
-
-    def incarnation_of(self, name: str) -> int:
-        """Return the incarnation of a live member; 0 if it is unknown."""
-        record = self.node.membership.table.get(name)
-        return record.incarnation if record else 0
 
     def case_of(self, name: str) -> Case | None:
         """Return the evidence collected against a member since it was last well, if any."""

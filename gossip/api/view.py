@@ -230,16 +230,6 @@ class PoolView:
         suspects = len(self.suspects())
         return collect(self.node, self._meter, self._stats, suspects=suspects, score_lasted=lasted)
 
-    @property
-    def event_time(self) -> int:
-        """The time of the Lamport clock for user events."""
-        return self.node.event_clock.time
-
-    @property
-    def event_log_errors(self) -> int:
-        """The number of failed attempts to open or write the event log since the start."""
-        return self._stats["event_log_errors"]
-
     def stats(self) -> dict[str, str]:
         """Serf's statistics, what is degraded, and every counter that is not zero.
 

@@ -459,6 +459,11 @@ class Node:
         self.membership.update_address(addr, now)
 
     @property
+    def has_joined(self) -> bool:
+        """Whether it has exchanged its state with another member since its start."""
+        return bool(self.stats["states_merged"])
+
+    @property
     def rejoining(self) -> bool:
         """Whether this node is alone and its snapshot lists peers to rejoin."""
         return self._rejoin is not None and self._rejoin.seeking

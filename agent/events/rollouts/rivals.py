@@ -66,7 +66,9 @@ async def find_winner(
         selected = await _selected(rival, members)
         question = Question(rival.name, rival.id, rival.service_filter, rival.tag_filter)
         for first in range(0, len(selected), MAX_ASKED):
-            reports = await cluster.reports.ask_all(selected[first : first + MAX_ASKED], question)
+            reports = await cluster.internals.reports.ask_all(
+                selected[first : first + MAX_ASKED], question
+            )
             for name, report in reports.items():
                 if isinstance(report, NoReport):
                     # An earlier release cannot tell, and would take our next event for the latest.

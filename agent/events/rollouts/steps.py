@@ -65,7 +65,7 @@ async def recall(cluster: Cluster, records: RolloutRecords, name: str, ident: st
 
     async def ask(member: str) -> bool:
         question = Question(name, part_id(ident, member), rollout=ident)
-        report = await cluster.reports.ask(member, question)
+        report = await cluster.internals.reports.ask(member, question)
         if isinstance(report, NoReport):
             return False
         if report.asked:  # a library member keeps no records, but its run has the age
@@ -212,7 +212,7 @@ class Steps:
         is_busy = receipt is not None and receipt.state is ReceiptState.RUNNING
         if is_busy or self._status(name) is not MemberStatus.ALIVE:
             return Look(self._status(name), receipt, None)
-        report = await self._cluster.reports.ask(
+        report = await self._cluster.internals.reports.ask(
             name, self.question_for(name, question)._replace(event=ident)
         )
         if isinstance(report, NoReport):

@@ -210,11 +210,11 @@ def _require_pool_without_servers(agent: Agent) -> None:
             f"{NEEDS_SERVER}, and {down[0]} is down. "
             "If it is gone for good, remove it with gossip force-leave -prune"
         )
-    if awaited := agent.cluster.awaited():  # it may be a server
+    if awaited := agent.cluster.internals.awaited():  # it may be a server
         raise GossipError(
             f"this agent has just restarted, and has no news of {awaited[0]}; try again in a minute"
         )
-    if agent.seeds.is_joining or agent.cluster.has_former_pool:
+    if agent.seeds.is_joining or agent.cluster.internals.has_former_pool:
         raise GossipError(f"{NOT_JOINED}, so it cannot tell who else has its keys")
 
 
@@ -242,7 +242,7 @@ async def _ask_pool(
 
 def _expected(pool: Pool) -> list[str]:
     absences = pool.absences
-    names = {*absences.expected(), *pool.cluster.awaited()}
+    names = {*absences.expected(), *pool.cluster.internals.awaited()}
     for member in known_members(pool.cluster):
         if member.status in AWAY and not absences.is_removed(member.name):
             is_held = absences.held_until(member.name) > time.monotonic()

@@ -66,7 +66,9 @@ async def last_runs(call: Call) -> Reply:
             "Members": {name: _render(found.members[name]) for name in names},
             "Unknown": unknown,
             "Unfinished": found.unfinished and _render_rollout(found.unfinished),
-            "Retained": list(map(render_retained, agent.cluster.keeper.table.events(call.rest))),
+            "Retained": list(
+                map(render_retained, agent.cluster.internals.keeper.table.events(call.rest))
+            ),
             "Behind": [name for name in names if found.members[name].is_behind],
             "Ahead": [name for name in names if found.members[name].is_ahead],
             **retained_warnings(call, call.rest, found.aside),

@@ -63,7 +63,7 @@ def routes() -> tuple[Route, ...]:
 
 async def retained(call: Call) -> Reply:
     """List the [retained events](retained-events.md), or with ``?name=`` those of one name."""
-    keeper = call.agent.cluster.keeper
+    keeper = call.agent.cluster.internals.keeper
     reason = await doubt_about_pool(call)
     if not reason and keeper.loss():
         reason = MAY_HAVE_LOST
@@ -87,13 +87,17 @@ async def adopt(call: Call) -> Reply:
     _refuse_parameters(call)
     if reason := await doubt_about_pool(call):
         raise HttpError(503, reason)
-    return await asyncio.shield(_resolve(call, call.agent.cluster.keeper.adopt(), "adopted"))
+    return await asyncio.shield(
+        _resolve(call, call.agent.cluster.internals.keeper.adopt(), "adopted")
+    )
 
 
 async def discard(call: Call) -> Reply:
     """Delete the retained events that this agent has set aside, and list them."""
     _refuse_parameters(call)
-    return await asyncio.shield(_resolve(call, call.agent.cluster.keeper.discard(), "discarded"))
+    return await asyncio.shield(
+        _resolve(call, call.agent.cluster.internals.keeper.discard(), "discarded")
+    )
 
 
 def _refuse_parameters(call: Call) -> None:
@@ -130,7 +134,7 @@ async def forget(call: Call) -> Reply:
 
 
 async def _forget(call: Call) -> Reply:
-    keeper = call.agent.cluster.keeper
+    keeper = call.agent.cluster.internals.keeper
     event = await keeper.forget(call.rest, event_selector(call))
     if event is None:
         text = "No retained event has this name and selector"
@@ -146,12 +150,12 @@ async def doubt_about_pool(call: Call) -> str:
     """Wait a while until the agent knows its pool and what that retains. Say why it does not."""
     if not await call.agent.seeds.joined(JOIN_WAIT):
         return NOT_JOINED
-    return "" if await call.agent.cluster.keeper.up_to_date() else NOT_FETCHED
+    return "" if await call.agent.cluster.internals.keeper.up_to_date() else NOT_FETCHED
 
 
 def retained_warnings(call: Call, only: str, aside: Mapping[str, str]) -> dict[str, list[str]]:
     """Return the field that names what this agent has dropped or lost, and what members have `aside`."""
-    keeper = call.agent.cluster.keeper
+    keeper = call.agent.cluster.internals.keeper
     warnings = [
         f'This agent has dropped the retained event "{name}": {reason}.'
         for name, reason in dict(keeper.dropped).items()

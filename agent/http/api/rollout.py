@@ -115,7 +115,7 @@ async def plan(call: Call) -> Reply:
         if known is not None:
             answer["Earlier"] = {"Finished": known.is_finished, "Options": to_data(known.options)}
         if not call.has("retain"):
-            answer |= unretained_warning(cluster.keeper.table.events(call.rest))
+            answer |= unretained_warning(cluster.internals.keeper.table.events(call.rest))
     return Reply(answer)
 
 
@@ -136,7 +136,9 @@ async def _planned(
     unconfirmed = {name for name in turns if records.is_unconfirmed(call.rest, ident, name)}
     require_node_read(call, unconfirmed)
     question = Question(call.rest, service=selector.service, tag=selector.tag)
-    reports = await cluster.reports.ask_all(selected if question.service else (), question)
+    reports = await cluster.internals.reports.ask_all(
+        selected if question.service else (), question
+    )
     members = {}
     for name in (*selected, *unconfirmed):
         report = None if name in unconfirmed else reports.get(name)
@@ -172,7 +174,7 @@ async def _in_maintenance(call: Call, members: list[Member]) -> list[str]:
 
     async def ask_next() -> None:
         for name in waiting:
-            report = await cluster.reports.ask(name, question)
+            report = await cluster.internals.reports.ask(name, question)
             if isinstance(report, Report) and is_in_maintenance(report):
                 found.add(name)
 
@@ -256,7 +258,7 @@ async def _start(
 
 
 async def _check_room(call: Call, payload: bytes, selector: EventSelector) -> None:
-    keeper = call.agent.cluster.keeper
+    keeper = call.agent.cluster.internals.keeper
     await keeper.up_to_date()
     try:
         keeper.check(call.rest, payload, selector)
@@ -277,7 +279,7 @@ async def _finish(call: Call, steps: Steps, event: FiredEvent) -> dict[str, Any]
         retained = RetainedEvent(
             event.name, event.payload, event.id, known.age, selector, is_rollout=True
         )
-        answer = await retain(cluster.keeper, retained)
+        answer = await retain(cluster.internals.keeper, retained)
     await steps.finish()
     return answer
 

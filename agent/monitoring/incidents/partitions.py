@@ -114,7 +114,7 @@ class Partitions:
         if self._minority and len(self._minority.side) <= len(side):  # the repair may have begun
             self._minority = self._minority._replace(at=roll.at)
         else:
-            incarnation = self._pool.cluster.incarnation_of(side[0])
+            incarnation = self._pool.cluster.internals.incarnation_of(side[0])
             self._minority = _Minority(side, far, incarnation, roll.at)
 
     def _note_repair(self, roll: Roll) -> None:

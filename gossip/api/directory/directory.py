@@ -231,7 +231,7 @@ class Directory:
         previous, self._previous = self._previous, None
         given = _fingerprints(seeds)
         known = self._owner.seeds
-        if previous is not None and not self._cluster.has_joined:
+        if previous is not None and not self._cluster.node.has_joined:
             host, port = self._cluster.local_address
             own = _fingerprints((host, join_host_port(host, port)))
             if is_redirected(previous, given, own):

@@ -51,7 +51,7 @@ async def dial_peers(cluster: PoolInsight, joiner: Joiner, peers: dict[str, Addr
                 await joiner.join(list(group.values()))  # a peer in quarantine answers no ping
             else:
                 await joiner.join_members(group)
-        if cluster.has_joined:
+        if cluster.node.has_joined:
             rounds -= 1
         await asyncio.sleep(pause)
         pause = min(2 * pause, MAX_PAUSE)

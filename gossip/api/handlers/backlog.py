@@ -85,7 +85,7 @@ class Backlog:
         self._ahead = Lookahead(cluster, runner, saved, first, catch_up)
         for name in runner.options.latest:  # the progress file may be behind the record
             rank = record.last_rank(name)
-            if 0 < rank[0] < cluster.event_time:
+            if 0 < rank[0] < cluster.node.event_clock.time:
                 self._ahead.latest.note_rank(name, rank)
         self._record = record
         self._harmless_gap: int | None = None  # its position; see `ReaderState.is_ahead`

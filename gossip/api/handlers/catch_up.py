@@ -61,7 +61,9 @@ class CatchUp:
         if event is None:
             return None
         first = self.keeper.unlifted(event)  # a lift must not undo what has followed the event
-        is_owed = self._record.owes(first, self._runner.options, self._cluster.event_time)
+        is_owed = self._record.owes(
+            first, self._runner.options, self._cluster.node.event_clock.time
+        )
         return event if is_owed else None
 
     def rival_of(self, event: FiredEvent) -> RetainedEvent | None:

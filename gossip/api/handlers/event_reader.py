@@ -152,7 +152,7 @@ class EventReader:
             running = 0 if self._runner.has_left_thread else saved.running
             lost = running + saved.delayed + len(self._backlog.unread())
             self._lose(lost, "stopped before the handler had dealt with them")
-        elif self._cluster.event_log_errors and not self._backlog.unread():
+        elif "event_log_errors" in self._cluster.stats() and not self._backlog.unread():
             self._file.save(saved._replace(is_ahead=True), 0.0)
 
     @property

@@ -130,7 +130,7 @@ class RunJournal:
         """
         times = [run.age for name in self._table.names() for run in self._table.last(name).values()]
         times += [age for state in states for _, age, _ in (*state.ran, *state.latest)]
-        if times and max(times) >= self._cluster.event_time:
+        if times and max(times) >= self._cluster.node.event_clock.time:
             self._cluster.node.witness_event_time(max(times), machine_of().clock())
 
     def record_for(self, file: ProgressFile) -> RunRecord:

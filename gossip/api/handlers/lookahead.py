@@ -115,7 +115,7 @@ class Lookahead:
 
         The clock has then started again, and they would supersede every new event.
         """
-        clock = max(self._cluster.event_time, self._highest + 1)
+        clock = max(self._cluster.node.event_clock.time, self._highest + 1)
         if not self.latest.forget_from(clock):
             return False
         self.rewind()

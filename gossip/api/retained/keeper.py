@@ -148,7 +148,7 @@ class Keeper:
         if self._restored:
             self._home = self._home._replace(pool=self._home.pool or self._new_pool_id())
             self._advertise()
-            self._stop = Stop(self._home.seen_at, self._cluster.event_time)
+            self._stop = Stop(self._home.seen_at, self._cluster.node.event_clock.time)
             self._run_once(self._offer_if_alone)
 
     async def close(self) -> None:
@@ -273,7 +273,9 @@ class Keeper:
         if event is not None:
             # Forgetting does not advance the clock, but the newest tombstone must be dropped last.
             previous = max(entry.forgotten for entry in self.table.entries())
-            await self._change(tombstone(event, max(self._cluster.event_time, previous + 1)))
+            await self._change(
+                tombstone(event, max(self._cluster.node.event_clock.time, previous + 1))
+            )
         return event
 
     async def confirm_stored(self, name: str, selector: EventSelector) -> str:
@@ -319,7 +321,7 @@ class Keeper:
 
     def _merge(self, pool: int, entries: Iterable[RetainedEvent]) -> None:
         before = self._home.pool, self.table.digest
-        latest = self._cluster.event_time + self._cluster.config.max_ltime_jump
+        latest = self._cluster.node.event_clock.time + self._cluster.config.max_ltime_jump
         new = [one for one in entries if max(one.ltime, one.forgotten) <= latest]
         held = self.table.entries()
         if held and pool != self._home.pool:

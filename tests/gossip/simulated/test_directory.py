@@ -87,11 +87,11 @@ async def test_the_record_follows_a_rotation_and_holds_no_secret(machines, tmp_p
     await a.keys.install(NEW)
     await a.keys.use(NEW)
     await a.keys.remove(OLD)
-    assert a.ignores_configured_key
+    assert a.internals.ignores_configured_key
     await a.close()
     (tmp_path / "a/keyring_file").unlink()
     a = await machines.start("a", keys=(NEW,))
-    assert not a.ignores_configured_key
+    assert not a.internals.ignores_configured_key
     assert not list(tmp_path.glob("a/*.aside-1"))
     record = (tmp_path / "a/event_log.owner").read_bytes()
     for secret in (NEW, b64encode(NEW), seed.local_member().addr.encode()):

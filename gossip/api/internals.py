@@ -1,0 +1,203 @@
+"""`Cluster.internals`: the parts of a member that the agent needs, and that are not stable."""
+
+from __future__ import annotations
+
+from math import inf
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
+
+from gossip.api.directory.directory import Directory
+from gossip.api.retained.keeper import Keeper
+from gossip.events import Member, MemberStatus, UserEvent
+from gossip.serf.members import describe_member
+
+if TYPE_CHECKING:
+    from collections import Counter
+    from collections.abc import Callable, Iterator
+
+    from gossip.api.directory.directory import Files
+    from gossip.api.insight import PoolInsight
+    from gossip.api.reports import Reports
+    from gossip.serf.failures import Failures
+    from gossip.system.machine import Machine
+
+__all__ = ["Internals", "with_released_names"]
+
+T = TypeVar("T")
+
+_RELEASED_NAMES = (
+    "age_of", "departure", "departures", "event_log_errors", "event_time", "has_former_pool",
+    "has_joined", "incarnation_of", "keeper", "last_seen", "last_seen_with", "left_for", "reports",
+    "was_removed",
+)  # fmt: skip
+"""The members of `Internals` that release 0.5.0 had on `Cluster` itself."""
+
+
+class Departure(NamedTuple):
+    """One of our members that left this many `seconds` ago. Only its name and tags are known."""
+
+    member: Member
+    seconds: float
+
+
+class LastSeen(NamedTuple):
+    """The monotonic time at which a member failed or left, and its encoded tags then."""
+
+    at: float
+    meta: bytes
+
+
+class Internals:
+    """The unstable parts of one `gossip.Cluster`.
+
+    Attributes:
+        reports: what members say about their runs, services and checks.
+        keeper: keeps the retained events.
+        directory: knows whose the files are. The agent adds its own before the start.
+    """
+
+    def __init__(
+        self,
+        pool: PoolInsight,
+        reports: Reports,
+        files: Files,
+        stats: Counter[str],
+        machine: Callable[[], Machine],
+    ) -> None:
+        self._pool = pool
+        self._stats = stats
+        self._machine = machine
+        self.reports = reports
+        retained = files.event_log and Path(f"{files.event_log}.retained")
+        self.keeper = Keeper(pool, reports, retained, stats)
+        self.directory = Directory(pool, self.keeper, files)
+
+    @property
+    def ignores_configured_key(self) -> bool:
+        """Whether the keyring in use lacks the configured key, as after a rotation."""
+        keys = self._pool.config.keys
+        return bool(keys) and keys[0] not in self._pool.gossip_keys()
+
+    @property
+    def has_joined(self) -> bool:
+        """Whether it has exchanged its state with another member since its start."""
+        return self._pool.node.has_joined
+
+    @property
+    def has_former_pool(self) -> bool:
+        """Whether it left a pool before this start, and has met none since."""
+        return bool(self._failures and self._failures.has_former_pool)
+
+    def awaited(self) -> list[str]:
+        """Return the peers of the previous start that are neither back nor presumed failed yet."""
+        return self._failures.awaited if self._failures else []
+
+    def departure(self, name: str) -> Departure | None:
+        """Return a member that is not listed, if it left before this one started or joined."""
+        entry = self._failures.table.get(name) if self._failures else None
+        if entry is None or entry.departed is None or self._pool.member(name):
+            return None
+        seconds = self.left_for(name)
+        if seconds is None:
+            return None
+        return Departure(describe_member(entry.departed, MemberStatus.LEFT), seconds)
+
+    def left_for(self, name: str) -> float | None:
+        """Return the seconds since one of our members left by itself, whether it is listed or not.
+
+        None if it did not, has been back, or was forced to leave or reaped since.
+        """
+        entry = self._failures.table.get(name) if self._failures else None
+        if entry is None or entry.departed is None:
+            return None
+        seconds = self._machine().clock() - entry.at
+        return seconds if seconds <= self._pool.config.tombstone_timeout else None
+
+    def departures(self) -> list[Departure]:
+        """Return each `departure`."""
+        table = self._failures.table if self._failures else ()
+        return [found for name, _ in table if (found := self.departure(name))]
+
+    def last_seen(self, name: str) -> LastSeen | None:
+        """Return the last state of a member that is listed as failed, or that `left_for` knows."""
+        entry = self._failures.table.get(name) if self._failures else None
+        if entry and entry.info and self._pool.node.members.get(name):
+            return LastSeen(entry.at, entry.info.meta)
+        if entry and entry.departed and self.left_for(name) is not None:
+            return LastSeen(entry.at, entry.departed.meta)
+        return None
+
+    def last_seen_with(self, text: bytes) -> Iterator[tuple[str, LastSeen]]:
+        """Yield each `last_seen` whose encoded tags contain `text`. Live members cost nothing."""
+        for name, entry in self._failures.table if self._failures else ():
+            info = entry.info or entry.departed
+            if info and text in info.meta and (seen := self.last_seen(name)):
+                yield name, seen
+
+    def was_removed(self, name: str) -> bool:
+        """Whether the failure or departure of an absent member was recently ended by a force-leave."""
+        entry = self._failures.table.get(name) if self._failures else None
+        if entry is None or entry.info or entry.departed:
+            return False
+        # A reaped departure leaves the same entry, but that one is about a tombstone timeout old.
+        return self._machine().clock() - entry.at < 0.9 * self._pool.config.tombstone_timeout
+
+    def age_of(self, series: bytes, seq: int) -> float:
+        """Return the seconds since an event was fired or arrived, whichever seems longer ago.
+
+        The sender's clock may be wrong, and the event may have come late. An expired one gives infinity.
+        """
+        for at, entry in reversed(self._pool.node.event_log.entries.retained):
+            if isinstance(entry, UserEvent) and (entry.run, entry.seq) == (series, seq):
+                since_arrival = self._machine().clock() - self._pool.node.driver_time(at)
+                return max(since_arrival, self._machine().wall() - (entry.fired_at or 0.0))
+        return inf
+
+    def incarnation_of(self, name: str) -> int:
+        """Return the incarnation of a live member; 0 if it is unknown."""
+        record = self._pool.node.membership.table.get(name)
+        return record.incarnation if record else 0
+
+    @property
+    def event_time(self) -> int:
+        """The time of the Lamport clock for user events."""
+        return self._pool.node.event_clock.time
+
+    @property
+    def event_log_errors(self) -> int:
+        """The number of failed attempts to open or write the event log since the start."""
+        return self._stats["event_log_errors"]
+
+    @property
+    def _failures(self) -> Failures | None:
+        return self._pool.node.failures
+
+
+class _Alias:
+    """Forwards every use of one attribute of a cluster to its `internals`."""
+
+    def __init__(self, name: str) -> None:
+        self._name = name
+
+    def __get__(self, cluster: Any, _owner: type | None = None) -> Any:
+        return self if cluster is None else getattr(cluster.internals, self._name)
+
+    def __set__(self, cluster: Any, value: object) -> None:
+        setattr(cluster.internals, self._name, value)
+
+    def __delete__(self, cluster: Any) -> None:
+        delattr(cluster.internals, self._name)
+
+    def __call__(self, cluster: Any, *args: object, **kwargs: object) -> Any:
+        """Serve a call through the class, such as ``Cluster.left_for(cluster, name)``."""
+        return self.__get__(cluster)(*args, **kwargs)
+
+
+def with_released_names(cluster_class: type[T]) -> type[T]:
+    """Add the released names at run time, so that they work and editors do not offer them.
+
+    ``__getattr__`` and ``__setattr__`` would slow down every other attribute.
+    """
+    for name in _RELEASED_NAMES:
+        setattr(cluster_class, name, _Alias(name))
+    return cluster_class

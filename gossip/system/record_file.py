@@ -14,14 +14,13 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from gossip.system.files import make_private_folder, remove_unfinished, write_private
 from gossip.system.log_values import Value
-from gossip.system.machine import machine_of
 from gossip.system.records import checked_line, from_data, read_line, to_data
+from gossip.system.writer import Job, Writer
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
     from pathlib import Path
 
-    from gossip.system.worker import Worker
 
 __all__ = ["RecordFile", "WholeFile"]
 
@@ -32,8 +31,6 @@ T = TypeVar("T")
 VERSION = 1
 SLACK = 1024
 """The file is rewritten when it has doubled since the last rewrite, and grown by this many lines."""
-RETRY_INTERVAL = 5.0
-"""Seconds from a failed write to the next attempt."""
 CLOSE_TIMEOUT = 3.0
 """Seconds that closing waits for the disk."""
 _HEADER = checked_line({"version": VERSION})
@@ -52,12 +49,9 @@ class RecordFile(Generic[T]):
         self._path = path
         self._kind = kind
         self._current = current
-        self._worker: Worker | None = None
+        self._writer = Writer(path.name if path else "", self._next_job, self._written)
         self._pending: list[T] = []
         self._room = SLACK  # the lines that may still be appended; below 0, a rewrite is due
-        self._idle = asyncio.Event()
-        self._idle.set()
-        self._retry: asyncio.TimerHandle | None = None
         self.error: OSError | None = None
 
     async def load(self, take: Callable[[T], object]) -> None:
@@ -94,49 +88,34 @@ class RecordFile(Generic[T]):
 
     def try_again(self) -> None:
         """Repeat a failed write now."""
-        if self._retry is not None:
-            self._retry.cancel()
-            self._retry = None
-        self._write()
+        self._writer.write()
 
     async def written(self) -> None:
         """Wait until the writes that have begun have succeeded or failed."""
-        await self._idle.wait()
+        await self._writer.written()
 
     async def close(self) -> None:
         """Write what is left, and then no more. Idempotent."""
-        if self._retry is not None:
-            self.try_again()
-        try:
-            async with asyncio.timeout(CLOSE_TIMEOUT):
-                await self._idle.wait()
-        except TimeoutError:
+        if not await self._writer.close(CLOSE_TIMEOUT):
             log.warning("timed out writing the last records file=%s", Value(self._path))
-        finally:
-            self._path = None
-            self._idle.set()
-            if self._worker is not None:
-                self._worker.end(lambda: None)
-                self._worker = None
+        self._path = None
 
     def _read(self, path: Path) -> tuple[list[T], int]:
         """Return the intact records and the number of damaged lines. Blocks."""
         _, records, damaged = _parse(_content(path), self._kind)
         return records, damaged
 
-    def _replacement(self, path: Path, records: list[T]) -> Callable[[], None]:
+    def _replacement(self, path: Path, records: list[T]) -> Job:
         """Return the blocking work of a rewrite."""
         return partial(_replace, path, records)
 
     def _write(self) -> None:
-        """Start a write. If one is in flight, its end starts the next."""
-        if self._idle.is_set() and self._retry is None:
-            self._submit()
+        if self.error is None:  # otherwise each record would cause a rewrite; the retry has it
+            self._writer.write()
 
-    def _submit(self) -> None:
+    def _next_job(self) -> Job | None:
         if self._path is None or (self._room >= 0 and not self._pending):
-            self._idle.set()
-            return
+            return None
         if self._room < 0:
             records = self._current()
             self._room = SLACK + len(records)
@@ -144,23 +123,17 @@ class RecordFile(Generic[T]):
         else:
             work = partial(_append, self._path, self._pending)
         self._pending = []
-        self._idle.clear()
-        if self._worker is None:
-            self._worker = machine_of().worker(self._path.name)
-        self._worker.submit(work, self._written)
+        return work
 
     def _written(self, error: OSError | None) -> None:
         if error is None:
             self.error = None
-            self._submit()
             return
         if self.error is None:
             file = Value(self._path)
             log.warning("cannot store records, trying again file=%s error=%s", file, Value(error))
         self.error = error
         self._room = -1  # the file may end in a partial line
-        self._idle.set()
-        self._retry = asyncio.get_running_loop().call_later(RETRY_INTERVAL, self.try_again)
 
 
 class WholeFile(RecordFile[T]):
@@ -212,7 +185,7 @@ class WholeFile(RecordFile[T]):
         self.stored = records
         return records, damaged
 
-    def _replacement(self, path: Path, records: list[T]) -> Callable[[], None]:
+    def _replacement(self, path: Path, records: list[T]) -> Job:
         self._writing = records
         header = {"version": VERSION, "records": len(records), "incomplete": self._is_incomplete}
         damaged = self._to_set_aside

@@ -7,7 +7,7 @@ import json
 import logging
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from agent.logs.lines import Value
 from agent.monitoring.incidents.entry import Entry, Gap, Horizon, Mark, identify
@@ -22,6 +22,7 @@ from agent.monitoring.incidents.stored import (
     mark_line,
 )
 from gossip.system.files import write_private
+from gossip.system.writer import Job, Writer
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -46,6 +47,14 @@ CLOSE_TIMEOUT = 2.0
 """Seconds that a stopping agent waits for the last write."""
 
 
+class _Save(NamedTuple):
+    """The lines of a `Ledger.save` whose write has not begun."""
+
+    changes: bytes
+    last_line: bytes
+    has_entries: bool
+
+
 class Ledger:
     """The history in memory. With a `path`, `save` also writes it, on a thread.
 
@@ -67,7 +76,8 @@ class Ledger:
         self._unsaved_marks: dict[tuple[str, float], Mark] = {}
         self._number = self._entry_bytes = self._mark_bytes = 0
         self._file_bytes = 0  # 0 if the file must be rewritten
-        self._writing: asyncio.Future[OSError | None] | None = None
+        self._writer: Writer | None = None
+        self._save: _Save | None = None
         self._unwritten: Entry | None = None
 
     # Recording
@@ -151,11 +161,19 @@ class Ledger:
 
     # The file
 
+    def worker(self) -> Worker | None:
+        """Return the thread for the file, if there is one. It may be shared until `close`."""
+        if self._worker is None and self._path is not None:
+            self._worker = self._machine.worker("history")
+        return self._worker
+
     async def load(self) -> None:
         """Read the file, and add the time since its last record as a gap."""
-        if (path := self._path) is None:
+        path, worker = self._path, self.worker()
+        if path is None or worker is None:
             return
-        self._worker, stored = self._machine.worker("history"), Stored()
+        self._writer = Writer(worker, self._next_job, self._written)
+        stored = Stored()
         error = await self._submit(partial(stored.read, path))
         if isinstance(error, FileNotFoundError):
             return
@@ -203,38 +221,44 @@ class Ledger:
     def save(self, seen: float, ending: str = "seen") -> None:
         """Write the changes, and that they are complete up to `seen`. It never waits.
 
-        Nothing queues up behind a slow disk: the next call writes what this one could not.
+        The regular calls also repeat a failed write, so that it has a current `seen`.
         """
-        if self._writing and not self._writing.done() and ending == "seen":
+        if self._save is not None:  # the disk is slow; one rewrite replaces both
             self._file_bytes = 0
-            self._encode()
-            return
-        has_entries, data = bool(self._unsaved), self._encode() + line(ending, seen)
-        if self._path is None or self._worker is None:
-            return
-        limit = min(2 * (self._entry_bytes + self._mark_bytes) + MIN_REWRITE_BYTES, MAX_FILE_BYTES)
-        if self._file_bytes and self._file_bytes + len(data) <= limit:
-            work = partial(append, self._path, data, self._file_bytes, sync=has_entries)
-            self._file_bytes += len(data)
-        else:
-            marks = (mark_line(mark) for mark in self.marks.values())
-            head = HEADER, line("horizon", self.horizon)
-            data = b"".join((*head, *self._lines.values(), *marks, line(ending, seen)))
-            work, self._file_bytes = partial(write_private, self._path, data), len(data)
-        self._writing = self._submit(work)
-        self._writing.add_done_callback(lambda done: self._written(done.result()))
+        has_entries = bool(self._unsaved)
+        changes = self._encode()
+        if self._writer is not None:  # a file that was not loaded must not be replaced
+            self._save = _Save(changes, line(ending, seen), has_entries)
+            self._writer.write()
 
     async def close(self, seen: float) -> None:
         """Write the last changes, and end the thread. Idempotent."""
-        if (worker := self._worker) is None:
+        worker, self._worker = self._worker, None
+        if worker is None:
             return
-        if self._writing:
-            await asyncio.wait([self._writing], timeout=CLOSE_TIMEOUT / 2)
         self.save(seen, "stopped")
-        self._worker = None
-        worker.end(lambda: None)
-        if self._writing and (await asyncio.wait([self._writing], timeout=CLOSE_TIMEOUT / 2))[1]:
-            log.warning("not waiting for the last write of the history path=%s", Value(self._path))
+        try:
+            if self._writer and not await self._writer.close(CLOSE_TIMEOUT):
+                path = Value(self._path)
+                log.warning("not waiting for the last write of the history path=%s", path)
+        finally:
+            worker.end(self._next_job() or (lambda: None))  # a slow disk has until the exit
+
+    def _next_job(self) -> Job | None:
+        save, self._save = self._save, None
+        if save is None or self._path is None:
+            return None
+        data = save.changes + save.last_line
+        size = self._file_bytes
+        limit = min(2 * (self._entry_bytes + self._mark_bytes) + MIN_REWRITE_BYTES, MAX_FILE_BYTES)
+        if size and size + len(data) <= limit:
+            self._file_bytes += len(data)
+            return partial(append, self._path, data, size, sync=save.has_entries)
+        marks = (mark_line(mark) for mark in self.marks.values())
+        head = HEADER, line("horizon", self.horizon)
+        data = b"".join((*head, *self._lines.values(), *marks, save.last_line))
+        self._file_bytes = len(data)
+        return partial(write_private, self._path, data)
 
     def _encode(self) -> bytes:
         """Return the lines of what has changed, and enforce the size."""

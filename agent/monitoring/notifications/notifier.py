@@ -5,9 +5,10 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
+from agent.logs.lines import Value
 from agent.model.receivers import Format
 from agent.monitoring.notifications.alert_outbox import AlertOutbox
 from agent.monitoring.notifications.election import SenderElection, tag_of
@@ -16,6 +17,7 @@ from agent.monitoring.notifications.stored import Stored, load, save
 from agent.monitoring.notifications.webhook_outbox import WebhookOutbox
 from gossip.serf.incoming_queries import NOTIFY_QUERY
 from gossip.system.tasks import Tasks
+from gossip.system.writer import Job, Writer
 
 if TYPE_CHECKING:
     from agent.agent import Agent
@@ -53,8 +55,9 @@ class Notifier:
         self._joined_at = time.monotonic() + JOIN_TIME
         self._following = asyncio.Lock()
         self._tasks = Tasks(log)
-        self._saving: asyncio.Task[None] | None = None
+        self._writer = Writer(tracker.ledger.worker() or FILE, self._next_job, self._written)
         self._is_saved = True
+        self._is_failing = False
         tracker.listeners.append(self._add)
         agent.cluster.query_handlers.internal[NOTIFY_QUERY] = self._hear
 
@@ -95,12 +98,10 @@ class Notifier:
         return {one.receiver.host: one.problem for one, _ in self._running.values() if one.problem}
 
     async def close(self) -> None:
-        """Stop. The next start sends the messages that still wait."""
+        """Stop, before the tracker ends its thread. The next start sends the messages that still wait."""
         await self._tasks.cancel()
-        if self._saving:
-            with suppress(TimeoutError):
-                await asyncio.wait_for(self._saving, SAVE_TIMEOUT)
-        self._saving = self._path = None
+        if not await self._writer.close(SAVE_TIMEOUT):
+            log.warning("timed out storing the notifications, so some may be lost or repeated")
 
     def _start(self, receiver: Receiver, tag: bytes, stored: Stored) -> _Running:
         outbox: Outbox
@@ -130,17 +131,24 @@ class Notifier:
 
     def _save_soon(self) -> None:
         self._is_saved = False
-        if self._path and (self._saving is None or self._saving.done()):
-            self._saving = asyncio.create_task(self._save())
+        self._writer.write_within(0.0)  # the caller may be in the middle of its change
 
-    async def _save(self) -> None:
-        while self._path and not self._is_saved:
-            self._is_saved = True
-            state = {
-                name: Stored(
-                    list(one.queue),
-                    dict(one.election.delivered) if isinstance(one, WebhookOutbox) else {},
-                )
-                for name, (one, _) in self._running.items()
-            }
-            await asyncio.to_thread(save, self._path, state)
+    def _next_job(self) -> Job | None:
+        if self._path is None or self._is_saved:
+            return None
+        self._is_saved = True
+        state = {
+            name: Stored(
+                list(one.queue),
+                dict(one.election.delivered) if isinstance(one, WebhookOutbox) else {},
+            )
+            for name, (one, _) in self._running.items()
+        }
+        return partial(save, self._path, state)
+
+    def _written(self, error: OSError | None) -> None:
+        if error is not None:
+            self._is_saved = False
+            if not self._is_failing:
+                log.warning("cannot store the state of notifications error=%s", Value(error))
+        self._is_failing = error is not None

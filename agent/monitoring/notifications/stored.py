@@ -58,7 +58,7 @@ def load(path: Path) -> dict[str, Stored]:
 
 
 def save(path: Path, outboxes: Mapping[str, Stored]) -> None:
-    """Replace the file, or log why that failed. Blocks."""
+    """Replace the file, or raise `OSError`. Blocks."""
     shift = time.time() - time.monotonic()
     content = {
         name: {
@@ -67,10 +67,7 @@ def save(path: Path, outboxes: Mapping[str, Stored]) -> None:
         }
         for name, (waiting, delivered) in outboxes.items()
     }
-    try:
-        write_private(path, json.dumps({"Version": VERSION, "Outboxes": content}).encode())
-    except OSError as error:
-        log.warning("cannot store the state of notifications error=%s", Value(error))
+    write_private(path, json.dumps({"Version": VERSION, "Outboxes": content}).encode())
 
 
 def _stored(values: Any) -> Stored:

@@ -27,6 +27,7 @@ from gossip.system.files import make_private_folder
 from gossip.system.log_values import Value
 from gossip.system.machine import machine_of
 from gossip.system.records import checked_line, read_line
+from gossip.system.writer import Job, Writer
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -50,7 +51,7 @@ MAX_NAMES = 640
 MAX_WAIT = 0.25
 """Seconds that a handler waits for the disk at most."""
 RETRY_INTERVAL = 1.0
-"""Seconds from a failed write to the next attempt."""
+"""Seconds from a failed write to the next attempt. A kill meanwhile loses the reader's place."""
 CLOSE_TIMEOUT = 3.0
 """Seconds that closing waits for the disk."""
 _NAME = re.compile("[0-9a-f]+-[0-9]+")
@@ -122,11 +123,7 @@ class ProgressFile:
         self.is_deleted = False
         self._path = path
         self._worker = worker
-        self._loop = asyncio.get_running_loop()
-        self._timer: asyncio.TimerHandle | None = None
-        self._due = 0.0
-        self._idle = asyncio.Event()
-        self._idle.set()
+        self._writer = Writer(worker or name, self._next_job, self._written, RETRY_INTERVAL)
         self._is_failing = self._is_slow = False
 
     @property
@@ -137,29 +134,23 @@ class ProgressFile:
     def save(self, state: ReaderState, within: float) -> None:
         """Set the state, and write it after at most `within` seconds."""
         self.state = state
-        due = self._loop.time() + within
-        if self._path and state != self._submitted and (not self._timer or due < self._due):
-            self._cancel_timer()
-            self._timer, self._due = self._loop.call_later(within, self._write), due
+        if self._path and state != self._submitted:
+            self._writer.write_within(within)
 
     async def save_now(self, state: ReaderState) -> None:
         """Set the state and wait until it is written, unless the disk is slow."""
         self.state = state
-        if not self._is_slow and not await self.flush(MAX_WAIT):
+        if not self._is_slow and not await self._writer.flush(MAX_WAIT):
             self._is_slow = True
             log.warning(
                 "a write is late because this process lacks CPU or the disk is slow;"
                 " handlers do not wait for their cursors"
             )
-        self._write()
+        self._writer.write()
 
-    async def flush(self, seconds: float) -> bool:
-        """Write the state now. Return False if that takes longer than `seconds`."""
-        self._write()
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(seconds):
-                await self._idle.wait()
-        return self._idle.is_set()
+    async def close(self) -> None:
+        """Write the state, and then no more."""
+        await self._writer.close(CLOSE_TIMEOUT)
 
     def delete(self) -> None:
         """Remove the file, and write no more."""
@@ -174,36 +165,20 @@ class ProgressFile:
             self._worker.submit(partial(_move, self._path, path), _report_not_removed)
             self._path, self._submitted = path, None
 
-    def _cancel_timer(self) -> None:
-        if self._timer is not None:
-            self._timer.cancel()
-            self._timer = None
-
-    def _write(self) -> None:
-        """Start a write. If one is in flight, its end starts the next."""
-        self._cancel_timer()
-        if self._idle.is_set():
-            self._submit()
-
-    def _submit(self) -> None:
-        if self._path and self._worker and self.state and self.state != self._submitted:
-            self._idle.clear()
+    def _next_job(self) -> Job | None:
+        if self._path and self.state and self.state != self._submitted:
             self._submitted = self.state
-            self._worker.submit(partial(_write, self._path, _encode(self.state)), self._written)
-        else:
-            self._idle.set()
-            self._is_slow = False
+            return partial(_write, self._path, _encode(self.state))
+        self._is_slow = False  # the disk has caught up
+        return None
 
     def _written(self, error: OSError | None) -> None:
         if error is None:
             self._is_failing = False
-            self._submit()
             return
         if not self._is_failing:
             log.warning("cannot write a handler's cursor, trying again error=%s", Value(error))
         self._is_failing, self._submitted = True, None
-        self._idle.set()
-        self.save(self.state or UNKNOWN, RETRY_INTERVAL)
 
 
 class ProgressFiles:
@@ -259,7 +234,7 @@ class ProgressFiles:
         worker.submit(lambda: None, lambda _: removed.set())
         try:
             async with asyncio.timeout(CLOSE_TIMEOUT):
-                await asyncio.gather(*(file.flush(CLOSE_TIMEOUT) for file in self._files.values()))
+                await asyncio.gather(*(file.close() for file in self._files.values()))
                 await removed.wait()
         except TimeoutError:
             log.warning("timed out writing the handlers' cursors; recent events may repeat")

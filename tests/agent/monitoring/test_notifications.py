@@ -8,6 +8,7 @@ from contextlib import AsyncExitStack
 from dataclasses import replace
 from datetime import datetime
 from email.utils import formatdate
+from unittest.mock import patch
 
 import pytest
 
@@ -205,6 +206,23 @@ async def test_a_receiver_that_is_down_is_named_and_tried_again_also_after_a_res
     assert OPEN not in chat.told
     assert (await scene.overview("a"))["Problems"] == []
     assert SECRET not in f"{seen} {caplog.text} {(tmp_path / 'notifications.json').read_text()}"
+
+
+@virtual_time
+@pytest.mark.parametrize("stops", [False, True])
+async def test_messages_are_stored_once_the_disk_has_room(scene, tmp_path, caplog, stops):
+    chat = await scene.hook()
+    chat.status = lambda _: 503
+    await scene.start("a", chat, data_dir=str(tmp_path))
+    with patch.object(stored, "write_private", side_effect=OSError("the disk is full")):
+        scene.open()
+        await asyncio.sleep(QUIET)
+
+    await (scene.stop("a") if stops else asyncio.sleep(6))
+
+    (saved,) = stored.load(tmp_path / "notifications.json").values()
+    assert [one.incident.id for one in saved.waiting] == ["db"]
+    assert caplog.text.count("the disk is full") == 1
 
 
 @virtual_time

@@ -137,3 +137,14 @@ def test_an_impaired_entry_is_stored_in_a_form_that_release_0_5_0_skips():
 
     assert data["kind"] == "left"
     assert "members" not in data
+
+
+async def test_saves_and_a_stop_during_a_write_lose_nothing(path):
+    ledger = await opened(path)
+    for name in "abc":
+        ledger.put(Entry(name, Kind.FAILED, "lan", now(), now(), {name: now()}))
+        ledger.save(now())
+    await ledger.close(now())
+    again = await opened(path)
+    assert {one.id for one in again.entries.values()} > set("abc")
+    assert [why for why, _, _ in gaps(again)] == [Gap.STOPPED]

@@ -7,7 +7,7 @@ import json
 import logging
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 from agent.logs.lines import Value
 from agent.monitoring.incidents.entry import Entry, Gap, Horizon, Mark, identify
@@ -47,14 +47,6 @@ CLOSE_TIMEOUT = 2.0
 """Seconds that a stopping agent waits for the last write."""
 
 
-class _Save(NamedTuple):
-    """The lines of a `Ledger.save` whose write has not begun."""
-
-    changes: bytes
-    last_line: bytes
-    has_entries: bool
-
-
 class Ledger:
     """The history in memory. With a `path`, `save` also writes it, on a thread.
 
@@ -77,7 +69,7 @@ class Ledger:
         self._number = self._entry_bytes = self._mark_bytes = 0
         self._file_bytes = 0  # 0 if the file must be rewritten
         self._writer: Writer | None = None
-        self._save: _Save | None = None
+        self._save: tuple[bytes, bytes, bool] | None = None  # from `save`, for `_next_job`
         self._unwritten: Entry | None = None
 
     # Recording
@@ -228,7 +220,7 @@ class Ledger:
         has_entries = bool(self._unsaved)
         changes = self._encode()
         if self._writer is not None:  # a file that was not loaded must not be replaced
-            self._save = _Save(changes, line(ending, seen), has_entries)
+            self._save = changes, line(ending, seen), has_entries
             self._writer.write()
 
     async def close(self, seen: float) -> None:
@@ -248,15 +240,16 @@ class Ledger:
         save, self._save = self._save, None
         if save is None or self._path is None:
             return None
-        data = save.changes + save.last_line
+        changes, last_line, has_entries = save
+        data = changes + last_line
         size = self._file_bytes
         limit = min(2 * (self._entry_bytes + self._mark_bytes) + MIN_REWRITE_BYTES, MAX_FILE_BYTES)
         if size and size + len(data) <= limit:
             self._file_bytes += len(data)
-            return partial(append, self._path, data, size, sync=save.has_entries)
+            return partial(append, self._path, data, size, sync=has_entries)
         marks = (mark_line(mark) for mark in self.marks.values())
         head = HEADER, line("horizon", self.horizon)
-        data = b"".join((*head, *self._lines.values(), *marks, save.last_line))
+        data = b"".join((*head, *self._lines.values(), *marks, last_line))
         self._file_bytes = len(data)
         return partial(write_private, self._path, data)
 

@@ -70,7 +70,7 @@ spec:
             - -encrypt-file=/etc/gossip/key
             # A folder inside the volume, because some volumes are writable by everybody.
             - -data-dir=/var/lib/gossip/data
-            # Other pods may read. To let them write, add -allow-write-http-from with the pod network.
+            # Other pods may read. For writes, see "HTTP from other machines" in docs/deployment.md.
             - -client=127.0.0.1 $(POD_IP)
             - -allow-host=gossip-http
             - -allow-host=gossip-http.$(POD_NAMESPACE)

@@ -179,6 +179,25 @@ HOW_TOS = [
         "Set it up",
         shows={"gossip event": "1 handled", "cat installed-version": "v2"},
     ),
+    HowTo(
+        "receipts",
+        "Roll back",
+        before=blocks("sh", section("receipts", "Set it up"))[0]
+        + "gossip event -member=one -handled deploy v3\n"
+        "gossip event -where=app=web -retain -batch=2 deploy v3\n",
+        shows={
+            "gossip receipts": "(?s)v1 +handled.*Retained for -where=app=web: v1",
+            "gossip history": "deploy v3: finished",
+        },
+        after="grep -x v1 installed-version\ngossip history\n",
+    ),
+    HowTo(
+        "events",
+        "Fire from another machine",
+        before="ln -s web-1/ci/ca.pem web-1/ci/ci.token .\nexport no_proxy='*'\n",
+        shows={"gossip events": "(?s)deploy +v2.*deploy +v3", "! gossip": "Permission denied"},
+        after="unset CONSUL_HTTP_TOKEN_FILE\n! gossip event deploy v4\ntest -S web-1/data/http.sock\n",
+    ),
     HowTo("https", "Turn it on", shows={"gossip members": "web-1"}),
     HowTo(
         "retained-events",

@@ -51,7 +51,7 @@ async def test_a_rollout_covers_a_library_member(tmp_path, ports):
 
 
 async def test_a_rollout_stops_at_a_failure_and_goes_on_at_any_agent(pool):
-    shown, _ = blocks("text", section("receipts", "Roll out in batches"))
+    (shown,) = blocks("text", section("receipts", "Roll out in batches"))
     command, expected = shown.removeprefix("$ ").split("\n", 1)
     (pool.folder / "web-4.broken").touch()
 

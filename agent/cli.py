@@ -12,7 +12,7 @@ from __future__ import annotations
 import os
 import sys
 
-from agent.commands import COMMANDS
+from agent.commands import COMMANDS, JOBS
 from agent.commands.support.base import (
     FORMAT,
     CommandError,
@@ -132,10 +132,13 @@ def _run_command(name: str, argv: list[str]) -> int:
 
 def _usage() -> str:
     width = max(map(len, COMMANDS))
-    lines = "\n".join(f"  {name.ljust(width)}  {text}" for name, text in COMMANDS.items())
+    groups = ""
+    for job, commands in JOBS.items():
+        lines = "".join(f"  {name.ljust(width)}  {text}\n" for name, text in commands.items())
+        groups += f"{job}\n{lines}\n"
     return (
         "Usage: gossip <command> [options]\n\n"
-        f"{lines}\n\n"
+        f"{groups}"
         "`gossip <command> -help` shows the options of a command, with examples.\n"
         "Options without a command are those of `gossip agent`: `gossip -dev` starts an agent.\n"
     )

@@ -15,6 +15,8 @@ __all__ = ["Generated", "escaped", "table"]
 
 _END = "\n<!-- End of the generated tables -->"
 _CODE_OR_MARKUP = re.compile(r"(`[^`]*`)|([<*$])")
+_ESCAPES = {"<": "&lt;", "*": r"\*", "$": r"\$"}
+"""Not every dialect of Markdown lets a backslash escape a tag."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +46,7 @@ class Generated:
 
 def escaped(text: str) -> str:
     """Escape what Markdown would read as a tag, emphasis or formula, except in code spans."""
-    return _CODE_OR_MARKUP.sub(lambda found: found[1] or f"\\{found[2]}", text)
+    return _CODE_OR_MARKUP.sub(lambda found: found[1] or _ESCAPES[found[2]], text)
 
 
 def table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:

@@ -14,28 +14,33 @@ if TYPE_CHECKING:
 PROGRAM = "python -m simulations"
 """The name in the source of help texts. `command_line` replaces it by the one that was typed."""
 COMMANDS = (
-    "agents", "simulate", "campaign", "run", "planted", "fuzz", "scale", "scenario", "model", "cluster",
-    "consistency", "replay", "examples",
+    "agents", "cluster", "run", "examples", "replay",
+    "simulate", "scenario", "scale", "model",
+    "campaign", "planted", "fuzz", "consistency",
 )  # fmt: skip
 """Modules that add their subcommands, in the order of the help."""
 EXAMPLES = """examples:
   python -m simulations agents -n 3                          a demo cluster, until Ctrl-C
+  python -m simulations cluster partition-and-heal           a plan on real agents, as processes
+  python -m simulations run faults.toml --seed 3             faults of your own
+  python -m simulations compare                              one plan on real agents and in virtual time
+  python -m simulations examples                             copy the manual's plans and programs
+  python -m simulations replay incident.rec                  run a file of 'gossip record save' again
+
+experiments on the protocol:
   python -m simulations simulate                             a large pool, slow members, real processes: one report
+  python -m simulations scenario all --quick                 experiments beside theory, with a report
+  python -m simulations scenario lifeguard --seed 7 --out reports/lifeguard
+  python -m simulations scale --nodes 1000                   speed and memory of a large pool
+  python -m simulations model --members 1000000              what to expect of a million members
+
+checks of gossip-agent itself:
   python -m simulations campaign --seeds 60 --minutes 5      many pools under faults, on all cores
   python -m simulations campaign --replay 17 --minutes 5     replay a seed and trace its failure
   python -m simulations plan 17 --minutes 5                  the faults of that seed, as a file
-  python -m simulations run faults.toml --seed 3             faults of your own
   python -m simulations planted                              test the checkers with planted bugs
   python -m simulations fuzz --inputs 2000000                fuzz the network and disk decoders
-  python -m simulations scale --nodes 1000                   speed and memory of a large pool
-  python -m simulations scenario all --quick                 experiments beside theory, with a report
-  python -m simulations scenario lifeguard --seed 7 --out reports/lifeguard
-  python -m simulations model --members 1000000              what to expect of a million members
-  python -m simulations cluster partition-and-heal           a plan on real agents, as processes
-  python -m simulations compare                              one plan on real agents and in virtual time
   python -m simulations consistency --duration 5m            three servers on etcd under faults
-  python -m simulations replay incident.rec                  run a file of 'gossip record save' again
-  python -m simulations examples                             copy the manual's plans and programs
 
 exit status: 0 when all went well, 1 when an invariant broke or a goal was missed,
 2 for bad usage, 130 when interrupted. COMMAND --help shows more of each.

@@ -11,24 +11,29 @@ if TYPE_CHECKING:
 
 __all__ = ["COMMAND", "run_simulation"]
 
-_EXAMPLES = {
+_FOR_USERS = {
     "agents": ("-n 3", "Run a demo cluster on this machine until Ctrl-C."),
-    "cluster": ("--plan kill-and-pause", "Run a plan of faults on real processes."),
+    "cluster": ("--plan kill-and-pause", "Run a plan of faults on real agents, or your program."),
     "run": ("partition-and-heal --seed 3", "Run a plan in virtual time."),
     "compare": ("kill-and-pause", "Run a plan in both ways, and compare the results."),
+    "examples": ("", "Copy the manual's example plans and programs into a new directory."),
+    "replay": ("incident.rec", "Run a flight record again, like gossip record replay."),
+}
+_EXPERIMENTS = {
     "simulate": ("--tiny", "Write one report on a large pool, slow members and real processes."),
     "scenarios": ("", "List the experiments."),
     "scenario": ("spread --tiny", "Run an experiment, and compare it with theory."),
     "scale": ("--nodes 1000", "Measure the speed and memory of a large simulated pool."),
     "model": ("--members 100000", "Estimate the behaviour of a pool too large to simulate."),
+}
+_OWN_CHECKS = {
     "campaign": ("--seeds 4", "Check the invariants of many pools under random faults."),
     "plan": ("17", "Print the faults of a campaign's seed as a plan."),
     "planted": ("", "Test the checkers with planted bugs."),
     "fuzz": ("--inputs 10000", "Fuzz the decoders of packets, streams and files."),
     "consistency": ("--duration 5m", "Check three servers on etcd under faults."),
-    "replay": ("incident.rec", "Run a flight record again, like gossip record replay."),
-    "examples": ("", "Copy the manual's example plans and programs into a new directory."),
 }
+_EXAMPLES = _FOR_USERS | _EXPERIMENTS | _OWN_CHECKS
 """Arguments and a summary of each subcommand, so that help and completion load no simulator."""
 
 
@@ -46,6 +51,12 @@ def run_simulation(context: Context, name: str, args: list[str]) -> int:
     return run_program([name, *(["--json"] if as_json else []), *args], "gossip simulate")
 
 
+def _examples(group: dict[str, tuple[str, str]]) -> list[tuple[str, str]]:
+    return [
+        (f"gossip simulate {name} {args}".rstrip(), text) for name, (args, text) in group.items()
+    ]
+
+
 COMMAND = Command(
     "simulate",
     "subcommand [its options]",
@@ -55,10 +66,11 @@ COMMAND = Command(
     "Exits with 1 when an invariant broke or a goal was missed, and with 2 when the subcommand "
     "rejects its options. Plots and the subcommand model need the extra gossip-agent[sim].",
     flags=(FORMAT,),
-    examples=tuple(
-        (f"gossip simulate {name} {args}".rstrip(), text)
-        for name, (args, text) in _EXAMPLES.items()
-    ),
+    examples=_examples(_FOR_USERS),
+    more_examples={
+        "Experiments on the protocol": _examples(_EXPERIMENTS),
+        "Checks of gossip-agent itself": _examples(_OWN_CHECKS),
+    },
     run=run,
     flags_first=True,
     words=tuple(_EXAMPLES),

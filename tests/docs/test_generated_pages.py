@@ -59,6 +59,6 @@ def test_every_subcommand_and_flag_is_listed(name: str) -> None:
 
 
 def test_text_in_a_table_does_not_become_markup() -> None:
-    row = table(["head"], [["a|b <name> *.hcl `<c|d>`"]]).splitlines()[-1]
+    row = table(["head"], [["a|b <name> *.hcl $X `<c|d>`"]]).splitlines()[-1]
 
-    assert row == r"| a\|b \<name> \*.hcl `<c\|d>` |"
+    assert row == r"| a\|b &lt;name> \*.hcl \$X `<c\|d>` |"

@@ -5,6 +5,7 @@ import json
 import shutil
 import signal
 from base64 import b64encode
+from itertools import chain
 from urllib.parse import urlsplit
 
 import pytest
@@ -139,7 +140,7 @@ def test_gossip_simulate_has_every_subcommand_of_the_simulator():
     command = command_of("simulate")
 
     assert set(command.words) == set(internals.subcommands(command_line()))
-    for line, _ in command.examples:
+    for line, _ in chain(command.examples, *command.more_examples.values()):
         command_line().parse_args(line.split()[2:])
 
 

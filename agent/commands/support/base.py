@@ -134,6 +134,7 @@ class Command:
         text: description for the help.
         flags: accepted flags, besides ``-help``.
         examples: (command line, explanation) pairs for the help.
+        more_examples: examples that few users need, by their heading.
         run: runs the command and returns the exit code.
         parses: `run` parses the flags and reports their errors itself.
         flags_first: flag parsing stops at the first positional argument.
@@ -149,6 +150,7 @@ class Command:
         *,
         flags: Sequence[Flag],
         examples: Sequence[tuple[str, str]],
+        more_examples: Mapping[str, Sequence[tuple[str, str]]] | None = None,
         run: Callable[[Context], int],
         parses: bool = False,
         flags_first: bool = False,
@@ -160,6 +162,7 @@ class Command:
         self.text = text
         self.flags = (*flags, HELP)
         self.examples = examples
+        self.more_examples = more_examples or {}
         self.run = run
         self.parses = parses
         self.flags_first = flags_first
@@ -169,12 +172,13 @@ class Command:
     def help(self) -> str:
         """The whole help text."""
         paragraphs = "\n\n".join(wrap(part, "  ") for part in self.text.split("\n\n"))
-        examples = "\n\n".join(
-            f"{wrap(what, '  ')}\n\n    $ {line}" for line, what in self.examples
-        )
+        examples = ""
+        for heading, group in {"Examples": self.examples, **self.more_examples}.items():
+            examples += f"{heading}\n\n"
+            examples += "".join(f"{wrap(what, '  ')}\n\n    $ {line}\n\n" for line, what in group)
         return (
             f"Usage: gossip {self.name} {self.usage}".rstrip()
-            + f"\n\n{paragraphs}\n\nExamples\n\n{examples}\n\n"
+            + f"\n\n{paragraphs}\n\n{examples}"
             + f"Options\n\n{describe_flags(self.flags)}"
         )
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from agent.commands import COMMANDS
+from agent.commands import COMMANDS, JOBS
 from agent.commands.support.base import FORMAT, HTTP_FLAGS, command_of
 from agent.manual import Generated, escaped, table
 
@@ -18,11 +18,12 @@ __all__ = ["REFERENCE"]
 
 
 def _sections() -> Iterator[str]:
-    yield "\n"
-    yield table(
-        ("command", "what it does"),
-        ((f"[`{name}`](#gossip-{name})", summary) for name, summary in COMMANDS.items()),
-    )
+    for job, commands in JOBS.items():
+        yield f"\n**{job}**\n\n"
+        yield table(
+            ("command", "what it does"),
+            ((f"[`{name}`](#gossip-{name})", summary) for name, summary in commands.items()),
+        )
     yield "\n## Common flags\n\n"
     yield _flags(HTTP_FLAGS)
     for name in COMMANDS:
@@ -38,7 +39,13 @@ def _section(command: Command) -> Iterator[str]:
         yield f"{_flags(own)}\n"
     if has_common:
         yield "It takes the [common flags](#common-flags).\n\n"
-    yield table(("example", "effect"), ((f"`{line}`", what) for line, what in command.examples))
+    yield _examples(command.examples)
+    for heading, examples in command.more_examples.items():
+        yield f"\n### {heading}\n\n{_examples(examples)}"
+
+
+def _examples(examples: Iterable[tuple[str, str]]) -> str:
+    return table(("example", "effect"), ((f"`{line}`", what) for line, what in examples))
 
 
 def _flags(flags: Iterable[Flag]) -> str:

@@ -2,6 +2,7 @@
 # constraints.txt. It is updated when that file or pyproject.toml changes. `make run` installs only
 # the agent's dependencies, about 40 MB; other targets add the tools for tests, plots and types.
 # Only `make test-system` adds the browser's driver, the OpenAPI tools, Celery and Django.
+# Only `make docs` adds the site's tools.
 
 VENV   ?= .venv
 # The first of these that can create the environment is used. A distribution's Python is built with
@@ -15,6 +16,7 @@ NEW_PIP = $(PIP) --quiet pip || true
 RUNS    = $(VENV)/.runs
 READY   = $(VENV)/.ready
 BROWSER = $(VENV)/.browser
+SITE    = $(VENV)/.site
 CACHED  = $(VENV)/.cached
 TESTS   = $(VENV)/bin/pytest --dist worksteal
 DATACENTERS ?= 1
@@ -24,7 +26,7 @@ HTTP_PORT ?= 8500
 BENCH  ?= -n 10
 
 .DEFAULT_GOAL = help
-.PHONY: help run lint check test test-system test-systemd lowest newest bench performance simulate pictures clean
+.PHONY: help run lint check test test-system test-systemd lowest newest bench performance simulate docs pictures clean
 
 help:  ## This list
 	@echo "usage: make TARGET"
@@ -84,11 +86,14 @@ performance: $(READY)  ## Measure the manual's figures again, in about 18 minute
 simulate: $(READY)  ## A large pool, slow members and real processes under faults: reports/simulate/report.md
 	@$(PY) -m simulations simulate $(SIMULATE)
 
+docs: $(SITE)  ## Build the manual as a site with search, site/index.html; fails on a broken link
+	@$(PY) .ci/docs.py
+
 pictures: $(BROWSER)  ## Take the manual's pictures again; needs Chromium and Redis
 	@$(PY) -m tests.docs.pictures
 
 clean:  ## Remove the environment, caches and reports
-	rm -rf $(VENV) .venv-lowest .venv-newest .run .systemd reports tests/clients/node_modules .mypy_cache .pytest_cache .ruff_cache .hypothesis *.egg-info
+	rm -rf $(VENV) .venv-lowest .venv-newest .run .systemd site reports tests/clients/node_modules .mypy_cache .pytest_cache .ruff_cache .hypothesis *.egg-info
 
 # Debian ships ensurepip separately, in python3-venv.
 $(VENV)/bin/pip:
@@ -115,6 +120,12 @@ $(BROWSER): pyproject.toml constraints.txt | $(VENV)/bin/pip
 	@$(NEW_PIP)
 	@$(PIP) -e '.[dev]'
 	@touch $(RUNS) $(READY) $(BROWSER)
+
+$(SITE): pyproject.toml constraints.txt | $(VENV)/bin/pip
+	@echo "installing tools for the site, once" >&2
+	@$(NEW_PIP)
+	@$(PIP) -e '.[docs]'
+	@touch $(RUNS) $(SITE)
 
 # Compile once what each worker of pytest would compile at the same time. The real run reports errors.
 $(CACHED): | $(READY)

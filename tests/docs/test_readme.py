@@ -60,7 +60,7 @@ def output_of(program: str) -> list[str]:
 
 
 def test_the_library_example_runs_and_prints_what_it_says() -> None:
-    (first,) = blocks("python", section("README", "The library"))
+    (first,) = blocks("python", section("samples", "The library"))
 
     joined, fired, members = output_of(first)
 
@@ -152,7 +152,7 @@ def test_programs_without_asyncio_work_as_the_documentation_says() -> None:
 @pytest.mark.parametrize(
     ("name", "title"),
     [
-        ("README", "Test your own service"),
+        ("samples", "Test your own service"),
         ("fixture", "Test your own service"),
         ("fixture", "Test a program in any language"),
     ],
@@ -235,8 +235,8 @@ def test_the_packet_of_the_documentation_decodes() -> None:
 
 
 @pytest.mark.slow
-async def test_the_agents_of_the_readme_find_each_other(tmp_path: Path) -> None:
-    one, two = commands("gossip agent", page("README"))
+async def test_the_agents_of_the_short_example_find_each_other(tmp_path: Path) -> None:
+    one, two = commands("gossip agent", page("samples"))
     assert "-join=127.0.0.1:8301" in two, "the agents use different ports"
     with Ports() as leased:
         ports = [leased.take() for _ in range(4)]

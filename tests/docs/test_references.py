@@ -29,7 +29,7 @@ def test_source_paths_exist(path):
     assert [name for name in named if not (ROOT / name).exists()] == []
 
 
-def test_the_readme_links_every_page():
-    pages = [f"(docs/{path.name})" for path in (ROOT / "docs").glob("*.md")]
+def test_the_index_lists_every_page():
+    pages = [f"]({path.name}): " for path in (ROOT / "docs").glob("*.md") if path.stem != "index"]
 
-    assert [link for link in pages if link not in page("README")] == []
+    assert [link for link in pages if link not in page("index")] == []

@@ -1,0 +1,119 @@
+"""Build the manual as a site in ``site/``, which needs neither a web server nor a network.
+
+The pages are written for the repository. They are copied in its layout, with the files that they
+link to, so the same links work in both places and the README is the home page. The build fails
+if the finished HTML has a broken link or anchor, or loads a file from another host.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+from html.parser import HTMLParser
+from pathlib import Path
+from urllib.parse import unquote, urlsplit
+
+ROOT = Path(__file__).resolve().parents[1]
+SITE = ROOT / "site"
+LINK = re.compile(r"\]\(([\w./-]+)[)#]")
+LOCAL_WORKER = """if (location.protocol === "file:") Worker = class extends Worker {
+  constructor() { super(URL.createObjectURL(new Blob([%s]))) }
+}
+"""
+"""Browsers start no worker from a local file, so the search starts from a copy of its source."""
+
+
+def copy_linked(source: Path, pages: Path) -> None:
+    """Copy a file and all that it links to. Never all of docs/, whose examples can hold keys."""
+    copy = pages / source.relative_to(ROOT)
+    if copy.exists() or not source.is_file():
+        return
+    copy.parent.mkdir(parents=True, exist_ok=True)
+    shutil.copy(source, copy)
+    if source.suffix == ".md":
+        text = source.read_text("utf-8")
+        copy.write_text(unescape_pipes(text), "utf-8")
+        for link in LINK.findall(text):
+            copy_linked((source.parent / link).resolve(), pages)
+
+
+def unescape_pipes(text: str) -> str:
+    """In a table's code, GitHub needs a backslash before a pipe. The site would show it."""
+
+    def row(line: re.Match[str]) -> str:
+        return re.sub(r"`[^`]*`", lambda code: code[0].replace(r"\|", "|"), line[0])
+
+    return re.sub(r"(?m)^\|.*", row, text)
+
+
+def menu() -> list[object]:
+    """Return the groups and pages of docs/index.md."""
+    entries: list[object] = [{"Overview": "README.md"}, "docs/index.md"]
+    for group in (ROOT / "docs/index.md").read_text("utf-8").split("\n## ")[1:]:
+        links = re.findall(r"(?m)^\* \[(.+?)\]\((.+?)\)", group)
+        pages = [{title: os.path.normpath(f"docs/{link}")} for title, link in links]
+        entries.append({group.splitlines()[0]: pages})
+    return entries
+
+
+class Page(HTMLParser):
+    """The anchors of an HTML file, and its links with their tags."""
+
+    def __init__(self, path: Path) -> None:
+        super().__init__()
+        self.anchors: set[str | None] = {""}
+        self.links: set[tuple[str, str]] = set()
+        self.feed(path.read_text("utf-8"))
+
+    def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
+        """Record the tag's anchor and link."""
+        values = dict(attrs)
+        self.anchors.add(values.get("id"))
+        if link := values.get("href") or values.get("src"):
+            self.links.add((tag, link))
+
+
+def bad_links(site: Path) -> list[str]:
+    """Describe each bad link. Zensical checks only those between Markdown pages."""
+    pages = {path.resolve(): Page(path) for path in site.rglob("*.html")}
+    found = []
+    for path, page in pages.items():
+        for tag, link in page.links:
+            url = urlsplit(link)
+            target = (path.parent / unquote(url.path or path.name)).resolve()
+            if url.scheme or url.netloc:
+                if tag != "a":
+                    found.append(f"{path}: loads from another host: {link}")
+            elif not target.is_file():
+                found.append(f"{path}: no such file: {link}")
+            elif target in pages and unquote(url.fragment) not in pages[target].anchors:
+                found.append(f"{path}: no such anchor: {link}")
+    return sorted(found)
+
+
+def main() -> None:
+    """Build the site and check it."""
+    with tempfile.TemporaryDirectory() as name:
+        folder = Path(name)
+        copy_linked(ROOT / "README.md", folder / "pages")
+        settings = (ROOT / ".ci/docs.yml").read_text("utf-8")
+        (folder / "mkdocs.yml").write_text(f"{settings}nav: {json.dumps(menu())}\n", "utf-8")
+        build = [sys.executable, "-m", "zensical", "build"]
+        subprocess.run(build, cwd=folder, env=os.environ | {"SOURCE": str(ROOT)}, check=True)
+        shutil.rmtree(SITE, ignore_errors=True)
+        shutil.move(folder / "site", SITE)
+    (SITE / "404.html").unlink()  # its links are absolute, and the site has no fixed address
+    (worker,) = SITE.glob("assets/javascripts/workers/search.*.js")
+    (SITE / "iframe-worker.js").write_text(LOCAL_WORKER % json.dumps(worker.read_text("utf-8")))
+    if found := bad_links(SITE):
+        sys.exit("\n".join(found))
+    print(f"Open {(SITE / 'index.html').as_uri()}")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,36 @@
+# Zensical's settings. docs.py adds the menu, from docs/index.md.
+site_name: gossip-agent
+docs_dir: pages
+strict: true
+validation: false # docs.py checks the links
+theme:
+  font: false # it would come from Google
+  features: [navigation.sections, navigation.footer, content.code.copy]
+extra:
+  # Written by docs.py. Unless a polyfill has this name, the plugin `offline` loads one from a CDN.
+  polyfills: [iframe-worker.js]
+markdown_extensions:
+  - tables
+  - pymdownx.escapeall # as on GitHub, \$ is a dollar sign
+  - pymdownx.highlight
+  - pymdownx.superfences
+  - toc: {permalink: true}
+plugins:
+  - search
+  - offline
+  - mkdocstrings:
+      handlers:
+        python:
+          paths: [!ENV SOURCE]
+          options:
+            heading_level: 1
+            show_root_toc_entry: false
+            show_source: false
+            inherited_members: true
+            merge_init_into_class: true
+            separate_signature: true
+            show_signature_annotations: true
+            signature_crossrefs: true
+            docstring_section_style: list
+            members_order: source
+            filters: ["!^_"]

@@ -1,0 +1,34 @@
+"""The parts of `make docs` that need none of the site's tools. CI also runs the whole build."""
+
+import runpy
+
+import pytest
+
+from tests import ROOT
+
+BUILD = runpy.run_path(str(ROOT / ".ci/docs.py"))
+GOOD = '<a href="b.html#there"><a href="#"><a href="https://example.org/">'
+
+
+@pytest.mark.parametrize(
+    ("html", "problem"),
+    [
+        ('<a href="c.html">', "no such file: c.html"),
+        ('<img src="c.png">', "no such file: c.png"),
+        ('<a href="b.html#gone">', "no such anchor: b.html#gone"),
+        ('<a href="#there">', "no such anchor: #there"),
+        ('<script src="//example.org/a.js">', "loads from another host: //example.org/a.js"),
+        ('<link href="https://example.org/">', "loads from another host: https://example.org/"),
+    ],
+)
+def test_only_the_bad_link_is_reported(tmp_path, html, problem):
+    (tmp_path / "a.html").write_text(GOOD + html)
+    (tmp_path / "b.html").write_text('<h2 id="there">')
+
+    assert BUILD["bad_links"](tmp_path) == [f"{tmp_path}/a.html: {problem}"]
+
+
+def test_a_pipe_is_unescaped_only_in_the_code_of_a_table():
+    text = "`a\\|b`\n| `a\\|b` c\\|d `e` |"
+
+    assert BUILD["unescape_pipes"](text) == "`a\\|b`\n| `a|b` c\\|d `e` |"

@@ -4,21 +4,22 @@ from __future__ import annotations
 
 import re
 import shlex
-import shutil
 from copy import copy
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from agent.commands.setup import service
+from agent.commands.setup.checks import check_same_pool, check_start, handler_warnings
 from agent.commands.setup.ci import ci_files
 from agent.commands.setup.files import create, missing_files
 from agent.commands.setup.invitation import read_invitation
 from agent.commands.setup.running import await_agent, client_for, read_config
-from agent.commands.setup.settings import plan_settings
+from agent.commands.setup.settings import plan_settings, settings_without_ci
 from agent.commands.support.base import Command, CommandError
 from agent.config.consul_keys import CONSUL_FLAGS
 from agent.config.parse import AGENT_FLAGS
 from agent.config.schema import AgentConfigError
+from agent.daemon import handler_socket
 from agent.flags import Flag, UsageError
 
 if TYPE_CHECKING:
@@ -77,30 +78,62 @@ def _usage_errors(flags: ParsedFlags) -> Iterator[str]:
             yield f"flag -{name}: is a right of the service, and -dir installs none"
         elif name == "data-dir" and "dir" not in given and Path(value) != service.DATA_DIR:
             yield f"flag -data-dir: the service keeps its state in {service.DATA_DIR}"
-    if "datacenter" not in given and "invitation" not in given:
+    if "datacenter" not in given and "invitation" not in given and not _is_only_ci(flags):
         yield (
             "name a new pool, as with -datacenter=prod, which keeps it apart from other pools;"
             " or join one with -invitation"
         )
 
 
+def _is_only_ci(flags: ParsedFlags) -> bool:
+    """Whether to add or renew the files for CI, and take all other files as they are."""
+    return set(flags.values) - {"dir", "dry-run", "format"} == {"ci"}
+
+
+def _plan(flags: ParsedFlags, folder: Path) -> tuple[list[File], AgentConfig, str]:
+    """Return all files, the settings without those for CI, and what the CI job needs."""
+    if _is_only_ci(flags):
+        config = settings_without_ci(folder)
+        files, job = ci_files(flags.text("ci"), config, folder, keep_edits=True)
+        return files, config, job
+    is_service = "dir" not in flags.values
+    data_dir = service.DATA_DIR if is_service else folder / "data"
+    invitation = read_invitation(flags.text("invitation")) if flags.text("invitation") else None
+    files, config = plan_settings(flags, invitation, folder, data_dir)
+    check_same_pool(config)
+    ci, job = ci_files(flags.text("ci"), config, folder) if flags.text("ci") else ([], "")
+    files += ci
+    if is_service:
+        check_start(config, flags)
+        files += service.service_files(flags.list("may-write"), flags.list("may-restart"))
+    return files, config, job
+
+
+def _warnings(flags: ParsedFlags, config: AgentConfig, *, installs: bool) -> Iterator[str]:
+    yield from config.warnings()
+    yield from handler_warnings(config, as_service=installs)
+    if installs:
+        for unit in service.unknown_units(flags.list("may-restart")):
+            yield f"flag -may-restart: this machine has no {unit} yet"
+    event = flags.text("ci")
+    handled = [name for plan in config.all_watches for name in plan.latest]
+    if event and handled and not any(name.startswith(event) for name in handled):
+        yield f"CI may fire {event}, but this machine deploys on {', '.join(handled)}"
+
+
 def _set_up(context: Context) -> None:
     flags = context.flags
     is_service = "dir" not in flags.values
+    installs = is_service and not flags.on("dry-run")
     folder = service.CONFIG_DIR if is_service else Path(flags.text("dir")).expanduser().resolve()
-    data_dir = service.DATA_DIR if is_service else folder / "data"
-    may_write, may_restart = flags.list("may-write"), flags.list("may-restart")
-    units = service.service_files(may_write, may_restart) if is_service else []
-    if is_service and not flags.on("dry-run"):
-        service.check_machine(may_write, may_restart)
-    invitation = read_invitation(flags.text("invitation")) if flags.text("invitation") else None
-    settings, config = plan_settings(flags, invitation, folder, data_dir)
-    ci, job = ci_files(flags.text("ci"), config, folder) if flags.text("ci") else ([], "")
-    files = [*settings, *ci, *units]
+    may_write = flags.list("may-write")
+    if installs:
+        service.check_machine(may_write, flags.list("may-restart"))
+    files, config, job = _plan(flags, folder)
     missing = missing_files(files)
     has_seeds = bool(config.retry_join or config.start_join or config.discover)
-    has_pools_key = bool(invitation) or "encrypt" in flags.values
-    for warning in (*config.warnings(), *_handler_warnings(config)):
+    has_pools_key = "invitation" in flags.values or "encrypt" in flags.values
+    for warning in _warnings(flags, config, installs=installs):
         context.note(warning)
     if has_seeds and not has_pools_key and folder / "encrypt.hcl" in {f.path for f in missing}:
         context.note("this founds a pool with a new key; to join an existing one, use -invitation")
@@ -115,9 +148,9 @@ def _set_up(context: Context) -> None:
     config = read_config(folder)
     lines = [] if missing else ["All files are in place, and none was changed."]
     if is_service:
-        service.start(files)
-        alive = await_agent(config, must_join=has_seeds and has_pools_key)
-        lines.append(f'{config.node_name} runs in "{config.datacenter}". Live members: {alive}.')
+        lines.append(_start(context, files, config, must_join=has_seeds and has_pools_key))
+    elif missing and Path(config.data_dir, "node-id").exists():
+        context.note("if the agent runs, restart it to apply the new files")
     steps = _next_steps(config, None if is_service else folder, flags)
     if context.json:
         written = [str(file.path) for file in missing]
@@ -136,16 +169,20 @@ def _write(context: Context, files: Sequence[File], group: str | None) -> None:
             context.print(f"Wrote {file.path}{' (secret)' if file.is_secret else ''}")
 
 
-def _handler_warnings(config: AgentConfig) -> Iterator[str]:
-    """Warn now of a wrong path, which would otherwise fail the first deployment."""
-    for entry in config.event_handlers:
-        program = entry.split("=", 1)[-1].split()[0]
-        if not re.fullmatch(r"[\w.-]*/[\w./-]+", program):
-            continue  # only the shell knows what this runs
-        if not program.startswith("/"):
-            yield f"handler {program} depends on where the agent starts; give its full path"
-        elif not shutil.which(program):
-            yield f"handler {program} is missing or not executable; install it before you deploy"
+def _start(context: Context, files: Sequence[File], config: AgentConfig, *, must_join: bool) -> str:
+    """Start the service, and describe the agent once it answers."""
+    if service.start(files):
+        context.note(
+            "the running agent is older than some of its files, so these may not apply yet."
+            " When no deployment runs: sudo systemctl restart gossip-agent"
+        )
+        if (
+            not config.http_config.trusts_local_tcp
+            and not Path(config.data_dir, handler_socket.NAME).exists()
+        ):
+            return "Until that restart, the agent does not serve CI, and it trusts local users."
+    alive = await_agent(config, must_join=must_join)
+    return f'{config.node_name} runs in "{config.datacenter}". Live members: {alive}.'
 
 
 def _show(context: Context, files: Sequence[File], missing: Sequence[File]) -> None:
@@ -175,7 +212,7 @@ def _next_steps(config: AgentConfig, folder: Path | None, flags: ParsedFlags) ->
     remote = shlex.join([*gossip, "init", "-invitation=-", *place, *same])
     if "'" in remote:  # ssh passes the words through a second shell
         remote = shlex.quote(remote)
-    steps["Invite a machine"] = f"{invite} | ssh HOST {remote}"
+    steps["Invite a machine with the same tags and handlers"] = f"{invite} | ssh HOST {remote}"
 
     address = client_for(config).address
     event = [*(gossip if address.startswith("unix:") else ["gossip"]), "event"]
@@ -206,9 +243,10 @@ COMMAND = Command(
     "the flags of `gossip agent`, checks them, and writes them to /etc/gossip-agent, with a gossip "
     "key, -expect-back=10m and -rejoin. It then creates the service's user, starts the systemd "
     "unit, and waits until the agent answers and has joined.\n\n"
-    "It is safe to repeat, because it replaces no file. If one differs, it writes nothing and exits "
-    "with 1. To change a setting later, edit its file. Your own files in the folder are checked "
-    "and kept.",
+    "It is safe to repeat, because it replaces or removes no file and restarts no agent. If a file "
+    "differs, it writes nothing and exits with 1. To change a setting later, edit its file. Your "
+    "own files in the folder are checked and kept. With -ci alone, it only adds the missing files "
+    "for CI.",
     flags=(
         Flag("invitation", "File with the line of `gossip invite`, or - for stdin.", value="path"),
         Flag("may-write", "Directory that handlers may write to.", value="dir", many=True),

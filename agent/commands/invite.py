@@ -35,7 +35,7 @@ def run(context: Context) -> int:
     try:
         client = client_for(config)
         own = describe_agent(client, config)
-        seeds = _seeds(client, own["NodeName"])
+        seeds = _seeds(client, own["NodeName"], folder)
         key, *other_keys = _stored_keys(config) or _listed_keys(client)
     except ApiError as error:
         raise CommandError(f"an invitation needs the running agent of {folder}: {error}") from None
@@ -69,9 +69,15 @@ def _folder(context: Context) -> Path:
     return Path(name).absolute()
 
 
-def _seeds(client: Client, own_name: str) -> list[tuple[str, int]]:
+def _seeds(client: Client, own_name: str, folder: Path) -> list[tuple[str, int]]:
     """Return the addresses of some live members. This agent is first, since it has just answered."""
-    live = [one for one in client.get("/v1/agent/members").objects() if one["Status"] == ALIVE]
+    members = client.get("/v1/agent/members").objects()
+    if len(members) == 1 and (folder / "join.hcl").exists():
+        raise CommandError(
+            "this machine was invited itself, but knows no other member, so its invitation could"
+            f" found a second pool. `gossip top` says why. If it is the last, remove {folder}/join.hcl"
+        )
+    live = [one for one in members if one["Status"] == ALIVE]
     if not live:
         raise ApiError("it lists no live member")
     live.sort(key=lambda one: (one["Name"] != own_name, one["Name"]))

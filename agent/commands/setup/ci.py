@@ -32,10 +32,13 @@ DAYS = 5 * 365
 """As long as a CA of ``gossip tls``, because a renewal replaces the job's CA too."""
 
 
-def ci_files(event: str, config: AgentConfig, folder: Path) -> tuple[list[File], str]:
+def ci_files(
+    event: str, config: AgentConfig, folder: Path, *, keep_edits: bool = False
+) -> tuple[list[File], str]:
     """Plan the files, in the order in which to write them, and say what the job needs.
 
     A token or a certificate that exists is kept. So are the HTTPS settings that `config` has.
+    With `keep_edits`, an edited ci.hcl that still names `event` is no difference.
 
     Raises:
         CommandError: the event's name, the settings or an existing file cannot be used.
@@ -66,11 +69,13 @@ def ci_files(event: str, config: AgentConfig, folder: Path) -> tuple[list[File],
     if config.https.cert_file in {"", str(key)}:
         files += _certificate_files(key, ca, host)
         copies["CONSUL_CACERT"] = ca
-        by_comment["For a new certificate and CA, delete ci/*.pem and repeat `gossip init`."] = {
+        by_comment[f"To renew it, delete ci/*.pem, run `gossip init -ci={event}`, and reload."] = {
             "tls": {"https": {"cert_file": str(key), "key_file": str(key)}}
         }
     parts = (f"# {comment}\n{to_hcl(values)}" for comment, values in by_comment.items())
-    files.append(File(folder / "ci.hcl", "\n".join(parts)))
+    names_event = re.search(rf'event \\?"{re.escape(event)}\\?"', _existing(folder / "ci.hcl"))
+    if not (keep_edits and names_event):
+        files.append(File(folder / "ci.hcl", "\n".join(parts)))
     url = shlex.quote(f"https://{join_host_port(host, port)}")
     variables = " ".join(f"{name}={file.name}" for name, file in copies.items())
     return files, (

@@ -47,7 +47,9 @@ def _differences(file: File) -> Iterator[str]:
     yield from (
         f"  line {n} is changed or added" for n, line in found.items() if line not in wanted
     )
-    if not file.is_secret:
+    if file.path.suffix == ".rules":  # a line of JavaScript must not be pasted by itself
+        yield "  it should have one rule for each unit of -may-restart"
+    elif not file.is_secret:
         yield from (f"  it lacks: {line}" for line in wanted if line not in found.values())
 
 

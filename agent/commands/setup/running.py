@@ -103,6 +103,10 @@ def await_agent(config: AgentConfig, *, must_join: bool) -> int:
             problem = f"The agent runs, but has not joined. {overview['Reason']} {overview['Next']}"
         if time.monotonic() >= deadline:
             if "could decrypt" in problem:
-                problem += " A key rotation ends all earlier invitations, so get a new one."
+                problem += (
+                    " A key rotation ends all earlier invitations. To use a new one, first stop the"
+                    f" agent, and remove {CONFIG_DIR}/encrypt.hcl, {CONFIG_DIR}/join.hcl"
+                    f" and {config.keyring_path('local') or 'any keyring file'}."
+                )
             raise CommandError(problem)
         time.sleep(POLL_INTERVAL)

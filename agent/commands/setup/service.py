@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING
 
 from agent.commands.setup.files import File
 from agent.commands.support.base import CommandError
+from agent.config.files import config_files
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -34,6 +35,8 @@ __all__ = [
     "create_user",
     "service_files",
     "start",
+    "unknown_units",
+    "user_may",
 ]
 
 USER = "gossip-agent"
@@ -85,7 +88,26 @@ def check_machine(may_write: Sequence[str], may_restart: Sequence[str]) -> None:
         nearest = next(path for path in (folder, *folder.parents) if os.path.lexists(path))
         if not nearest.is_dir():
             raise CommandError(f"flag -may-write: {nearest} is not a directory")
+    for path in config_files(CONFIG_DIR)[0] if CONFIG_DIR.exists() else []:
+        if not user_may("-r", path):
+            raise CommandError(
+                f"the service's user cannot read {path}, so the agent would not start;"
+                f" give it the mode 644, or for a secret the group {USER} and the mode 640"
+            )
     _check_program()
+
+
+def user_may(test: str, path: Path) -> bool:
+    """Apply an option of test(1) as the service's user. Until that exists, nobody stands in."""
+    if any(path.is_relative_to(private) for private in _PRIVATE_TMP):
+        return False
+    user = USER if _has_user() else "nobody"
+    return not _run("runuser", f"--user={user}", "--", "test", test, str(path)).returncode
+
+
+def unknown_units(names: Sequence[str]) -> list[str]:
+    """Return the units that are misspelt, or not installed yet."""
+    return [name for name in map(_unit_name, names) if _run("systemctl", "cat", name).returncode]
 
 
 def create_user(may_write: Sequence[str]) -> list[str]:
@@ -101,7 +123,7 @@ def create_user(may_write: Sequence[str]) -> list[str]:
     for folder in sorted({str(_folder(text)) for text in may_write}):
         if not Path(folder).exists():
             _require("install", "--directory", f"--owner={USER}", f"--group={USER}", folder)
-        if _run("runuser", f"--user={USER}", "--", "test", "-w", folder).returncode:
+        if not user_may("-w", Path(folder)):
             warnings.append(
                 f"Handlers cannot write to {folder} yet: its permissions, or those of a parent, "
                 f"exclude their user. One way to allow it: sudo chown {USER} {shlex.quote(folder)}"
@@ -109,21 +131,24 @@ def create_user(may_write: Sequence[str]) -> list[str]:
     return warnings
 
 
-def start(files: Sequence[File]) -> None:
-    """Enable and start the service. Restart it only if it is older than one of `files`."""
+def start(files: Sequence[File]) -> bool:
+    """Enable and start the service. Return whether it has run since before one of `files`.
+
+    It is never restarted, because that would interrupt a deployment.
+    """
     _require("systemctl", "daemon-reload")
     _require("systemctl", "enable", _UNIT)
-    started_us = _require(
-        "systemctl", "show", "--value", "--property=ExecMainStartTimestampMonotonic", _UNIT
-    )
     now = time.time()
-    started_at = now - time.monotonic() + int(started_us) / 1e6
-    is_outdated = any(file.path.stat().st_mtime > started_at for file in files)
-    if (job := _run("systemctl", "restart" if is_outdated else "start", _UNIT)).returncode:
+    if (job := _run("systemctl", "start", _UNIT)).returncode:
         raise CommandError(
             f"the agent did not start:\n{_log(_UNIT, now) or job.stdout}"
             f"systemd keeps trying. The settings are in {CONFIG_DIR}."
         )
+    started_us = _require(
+        "systemctl", "show", "--value", "--property=ExecMainStartTimestampMonotonic", _UNIT
+    )
+    started_at = time.time() - time.monotonic() + int(started_us) / 1e6
+    return any(file.path.stat().st_mtime > started_at for file in files)
 
 
 def _example(name: str) -> str:

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from agent.config.schema import AgentConfig
     from agent.flags import ParsedFlags
 
-__all__ = ["plan_settings"]
+__all__ = ["plan_settings", "settings_without_ci"]
 
 _BY_FLAG = {setting.flag: setting for setting in DECLARED if setting.flag}
 _DEFAULTS = {"expect-back": "10m", "rejoin": True}
@@ -74,7 +74,10 @@ def plan_settings(
     if invitation and invitation.receivers:
         urls = values.get("notify", [])
         invited = [one for one in invitation.receivers if one["url"] not in urls]
-        written["notify"] = [*({"url": url} for url in urls), *invited]
+        entries = [*({"url": url} for url in urls), *invited]
+        # Plain URLs are written as -notify writes them, so that the founder's file does not differ.
+        are_plain = all(len(entry) == 1 for entry in entries)
+        written["notify"] = [entry["url"] for entry in entries] if are_plain else entries
     files = [*_files(written, folder), *added]
     if invitation and folder / "join.hcl" not in others:  # a newer invitation has other seeds
         seeds = to_hcl({"retry_join": invitation.seeds})
@@ -83,6 +86,13 @@ def plan_settings(
     config = parse(_sources(others, files))
     _check_effect(values, wanted, config, folder)
     return files, config
+
+
+def settings_without_ci(folder: Path) -> AgentConfig:
+    """Read a folder without ci.hcl, which may name a certificate that was deleted to renew it."""
+    if not (folder / "agent.hcl").exists():
+        raise CommandError(f"{folder} has no agent.hcl yet, so add -datacenter or -invitation")
+    return parse([f"-config-file={path}" for path in _existing(folder) if path.name != "ci.hcl"])
 
 
 def _given(flags: ParsedFlags) -> dict[str, Any]:

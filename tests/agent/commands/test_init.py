@@ -15,6 +15,7 @@ from agent.commands.setup.hcl_text import to_hcl
 from agent.commands.setup.invitation import Invitation
 from agent.config.files import read_document
 from agent.config.parse import parse
+from gossip.system.records import checked_line
 
 KEY = new_key()
 URL = "http://127.0.0.1:9/hush"
@@ -182,6 +183,40 @@ def test_a_newer_invitation_of_the_pool_changes_nothing(init, folder, invited):
     assert "agent.hcl differs" in init(invited(datacenter="test")).err
     assert 'is for "prod"' in init(invited(), "-datacenter=test").err
     assert contents(folder) == before
+
+
+def test_a_certificate_is_renewed_beside_edited_files(init, folder):
+    assert "add -datacenter" in init("-ci=deploy").err
+    init(PROD, "-bind=127.0.0.1", "-ci=deploy")
+    for name in ("agent.hcl", "ci.hcl"):
+        with (folder / name).open("a") as file:
+            file.write('log_level = "debug"\n')
+    before = contents(folder)
+    certificates = set(folder.glob("ci/*.pem"))
+    for path in certificates:
+        path.unlink()
+
+    assert "ci.hcl differs" in init("-ci=other").err
+    assert init("-ci=deploy").code == 0
+    assert {path for path, _ in contents(folder).items() - before.items()} == certificates
+
+
+@pytest.mark.parametrize(
+    ("owner", "reason"),
+    [({"datacenter": "dc1", "keys": ["a"]}, '"dc1"'), ({"datacenter": "prod"}, "without a gossip")],
+)
+def test_an_agent_that_has_run_is_not_moved_to_another_pool(init, folder, owner, reason):
+    create(File(folder / "data/owner", checked_line({"name": "a"} | owner).decode()), None)
+
+    assert reason in init(PROD).err
+    assert not list(folder.glob("*.hcl"))
+
+
+def test_the_founder_accepts_its_own_invitation(init, stdin):
+    init(PROD, f"-encrypt={KEY}", f"-notify={URL}")
+    stdin(Invitation("prod", KEY, ("127.0.0.1:1",), ({"url": URL},)).encode().encode())
+
+    assert init("-invitation=-").code == 0
 
 
 def test_the_next_commands_survive_both_shells(init):

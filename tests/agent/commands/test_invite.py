@@ -143,6 +143,17 @@ def test_invite_refuses_another_agent_at_the_port(folder, gossip):
     assert "is not the agent of" in err
 
 
+def test_a_machine_that_has_not_joined_invites_nobody(folder, fake, gossip):
+    fake.set_members(member("web-9", 1))
+    assert gossip("invite", f"-dir={folder}").code == 0
+    (folder / "join.hcl").write_text('retry_join = ["127.0.0.1:1"]')
+
+    code, out, err = gossip("invite", f"-dir={folder}")
+
+    assert (code, out) == (1, "")
+    assert "second pool" in err
+
+
 def overview(alive):
     return Answer.of(
         {"Counts": {"alive": alive}, "Reason": "No key could decrypt it.", "Next": "Change it."}

@@ -100,6 +100,7 @@ def test_the_first_machine_returns_from_a_reboot(machines):
 def test_the_same_commands_change_nothing(machines):
     *web, _ = machines
     state = f"{MAIN_PID}; find /etc -path '*gossip*' -type f -printf '%p %C@\\n'"
+    web[0].run("echo '# a comment' >>/etc/gossip-agent/agent.hcl")
     before = [machine.run(state) for machine in web]
 
     web[0].run(FOUND + ADD)
@@ -134,6 +135,15 @@ def test_a_refusal_leaves_nothing_behind(machines, program, error):
     assert ci.run(TRACES) == ""
 
 
+@pytest.mark.parametrize("flag", ["-bind=10.0.0.77", "-log-file=/var/log/agent.log"])
+def test_a_flag_that_would_fail_the_start_is_refused(machines, flag):
+    ci = machines[-1]
+
+    assert flag.split("=")[0] in ci.run(f"gossip init -datacenter=test {flag}", status=1)
+
+    assert ci.run(TRACES) == ""
+
+
 def test_a_failed_start_gives_the_agents_reason_and_can_be_repeated(machines):
     ci = machines[-1]
     ci.run("systemd-run --unit=other --socket-property=ListenStream=8301 true")
@@ -152,4 +162,25 @@ def test_later_rights_take_effect_whatever_their_names(machines):
     output = ci.run(f"gossip init -datacenter=test -may-write={folder} -may-write=/opt")
 
     assert "cannot write to /opt" in output
-    ci.run("gossip event -handled -wait=1m try")
+    assert "systemctl restart gossip-agent" in output
+    ci.run("systemctl restart gossip-agent; gossip event -handled -wait=1m try")
+
+
+def test_what_the_services_user_cannot_reach_is_named(machines):
+    ci = machines[-1]
+    own = "/etc/gossip-agent/own.hcl"
+    ci.run(f"""umask 077; echo 'event_handlers = ["user:x=/root/venv/bin/pip"]' >{own}""")
+
+    assert f"cannot read {own}" in ci.run("gossip init -datacenter=test", status=1)
+
+    output = ci.run(f"chmod 644 {own}; gossip init -datacenter=test -may-restart=wbe")
+    assert "cannot run /root/venv/bin/pip" in output
+    assert "no wbe.service" in output
+
+
+def test_ci_can_be_added_later(machines):
+    ci = machines[-1]
+
+    assert "systemctl restart gossip-agent" in ci.run("gossip init -ci=deploy")
+
+    assert "403" in ci.run("systemctl restart gossip-agent; gossip event deploy", status=1)

@@ -21,6 +21,10 @@ from urllib.parse import unquote, urlsplit
 ROOT = Path(__file__).resolve().parents[1]
 SITE = ROOT / "site"
 LINK = re.compile(r"\]\(([\w./-]+)[)#]")
+EXPORT = re.compile(r"(?m)^\* `(gossip\.\w+)`$")
+"""An item of docs/library-api.md. It becomes the directive that inserts the docstring."""
+STYLE = ".md-grid { max-width: 80rem }\n"
+"""The manual's commands and tables are wider than the theme expects."""
 LOCAL_WORKER = """if (location.protocol === "file:") Worker = class extends Worker {
   constructor() { super(URL.createObjectURL(new Blob([%s]))) }
 }
@@ -37,7 +41,7 @@ def copy_linked(source: Path, pages: Path) -> None:
     shutil.copy(source, copy)
     if source.suffix == ".md":
         text = source.read_text("utf-8")
-        copy.write_text(unescape_pipes(text), "utf-8")
+        copy.write_text(EXPORT.sub(r"::: \1\n", unescape_pipes(text)), "utf-8")
         for link in LINK.findall(text):
             copy_linked((source.parent / link).resolve(), pages)
 
@@ -96,24 +100,28 @@ def bad_links(site: Path) -> list[str]:
     return sorted(found)
 
 
-def main() -> None:
-    """Build the site and check it."""
+def build() -> None:
+    """Replace the site by a new one."""
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
         copy_linked(ROOT / "README.md", folder / "pages")
         settings = (ROOT / ".ci/docs.yml").read_text("utf-8")
         (folder / "mkdocs.yml").write_text(f"{settings}nav: {json.dumps(menu())}\n", "utf-8")
-        build = [sys.executable, "-m", "zensical", "build"]
-        subprocess.run(build, cwd=folder, env=os.environ | {"SOURCE": str(ROOT)}, check=True)
+        command = [sys.executable, "-m", "zensical", "build"]
+        subprocess.run(command, cwd=folder, env=os.environ | {"SOURCE": str(ROOT)}, check=True)
         shutil.rmtree(SITE, ignore_errors=True)
         shutil.move(folder / "site", SITE)
     (SITE / "404.html").unlink()  # its links are absolute, and the site has no fixed address
     (worker,) = SITE.glob("assets/javascripts/workers/search.*.js")
     (SITE / "iframe-worker.js").write_text(LOCAL_WORKER % json.dumps(worker.read_text("utf-8")))
-    if found := bad_links(SITE):
-        sys.exit("\n".join(found))
-    print(f"Open {(SITE / 'index.html').as_uri()}")
+    (SITE / "wide.css").write_text(STYLE)
+    # In a docstring, :: introduces an example.
+    reference = SITE / "docs/library-api.html"
+    reference.write_bytes(reference.read_bytes().replace(b"<p>::</p>", b""))
 
 
 if __name__ == "__main__":
-    main()
+    build()
+    if problems := bad_links(SITE):
+        sys.exit("\n".join(problems))
+    print(f"Open {(SITE / 'index.html').as_uri()}")

@@ -6,6 +6,7 @@ validation: false # docs.py checks the links
 theme:
   font: false # it would come from Google
   features: [navigation.sections, navigation.footer, content.code.copy]
+extra_css: [wide.css]
 extra:
   # Written by docs.py. Unless a polyfill has this name, the plugin `offline` loads one from a CDN.
   polyfills: [iframe-worker.js]
@@ -23,8 +24,10 @@ plugins:
         python:
           paths: [!ENV SOURCE]
           options:
-            heading_level: 1
-            show_root_toc_entry: false
+            heading_level: 3
+            show_root_heading: true
+            show_root_full_path: false
+            show_if_no_docstring: true # such as the values of an enum
             show_source: false
             inherited_members: true
             merge_init_into_class: true
@@ -32,5 +35,5 @@ plugins:
             show_signature_annotations: true
             signature_crossrefs: true
             docstring_section_style: list
-            members_order: source
-            filters: ["!^_"]
+            group_by_category: false # one alphabet for methods and attributes
+            filters: ["!^_", "!^internals$"]

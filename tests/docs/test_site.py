@@ -4,7 +4,8 @@ import runpy
 
 import pytest
 
-from tests import ROOT
+import gossip
+from tests.support.pages import ROOT, page
 
 BUILD = runpy.run_path(str(ROOT / ".ci/docs.py"))
 GOOD = '<a href="b.html#there"><a href="#"><a href="https://example.org/">'
@@ -26,6 +27,12 @@ def test_only_the_bad_link_is_reported(tmp_path, html, problem):
     (tmp_path / "b.html").write_text('<h2 id="there">')
 
     assert BUILD["bad_links"](tmp_path) == [f"{tmp_path}/a.html: {problem}"]
+
+
+def test_the_reference_has_every_exported_name():
+    exported = {f"gossip.{name}" for name in gossip.__all__ if name != "__version__"}
+
+    assert set(BUILD["EXPORT"].findall(page("library-api"))) == exported
 
 
 def test_a_pipe_is_unescaped_only_in_the_code_of_a_table():

@@ -21,6 +21,21 @@ def test_system(): ...
 
 @pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
 def test_loops(loop): ...
+
+@pytest.mark.sampled
+@pytest.mark.parametrize("size", [1, 2])
+@pytest.mark.parametrize("seed", [1, 2])
+def test_sampled(size, seed, pytestconfig):
+    assert (pytestconfig.option.tier == "quick") == (size == seed == 1)
+
+@pytest.mark.slow
+class TestSlow:
+    @pytest.mark.quick
+    def test_kept(self): ...
+
+    @pytest.mark.quick
+    @pytest.mark.system
+    def test_still_needs_a_peer(self): ...
 """
 UNMARKED = """
 import ctypes, subprocess
@@ -50,11 +65,12 @@ def lines_of(tests, folder, *options):
     return done.stdout.splitlines()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "passed", "last"),
     [
-        ("--tier=quick -p xdist.plugin -n 1", 2, "3 more tests are left to `make test-system`."),
-        ("--tier=system", 3, "2 more tests are left to `make test`."),
+        ("--tier=quick -p xdist.plugin -n 1", 4, "7 more tests are left to `make test-system`."),
+        ("--tier=system", 7, "4 more tests are left to `make test`."),
     ],
 )
 def test_a_tier_runs_its_tests_and_counts_the_others(options, passed, last, tmp_path):

@@ -1,7 +1,8 @@
 """Divides the tests between ``make test`` (``--tier=quick``) and ``make test-system``.
 
-A test is in the system tier if it is marked `system` or `slow`, or runs on uvloop. Without
-``--tier``, pytest runs both tiers.
+A test is in the system tier if it is marked `system` or `slow`, or runs on uvloop. So are all
+cases but the first of a test that is marked `sampled`. The marker `quick` overrides `slow` and
+`sampled`. Without ``--tier``, pytest runs both tiers.
 
 A test that uses a peer, a browser, root or a namespace fails unless it is marked `system`. It fails
 on every machine, so its author notices it, and not a user who lacks these.
@@ -61,8 +62,13 @@ def _is_marked(item, names):
 
 
 def _tier(item):
-    on_uvloop = hasattr(item, "callspec") and "uvloop" in item.callspec.id.split("-")
-    return "system" if on_uvloop or _is_marked(item, {*_SYSTEM, "slow"}) else "quick"
+    marks = {mark.name for mark in item.iter_markers()}
+    case = getattr(item, "callspec", None)
+    if marks & _SYSTEM or (case and "uvloop" in case.id.split("-")):
+        return "system"
+    is_later_case = case and any(case.indices.values())
+    is_costly = "slow" in marks or ("sampled" in marks and is_later_case)
+    return "system" if is_costly and "quick" not in marks else "quick"
 
 
 def pytest_addoption(parser):
@@ -71,7 +77,9 @@ def pytest_addoption(parser):
 
 def pytest_configure(config):
     config.addinivalue_line("markers", "system: needs a peer, a browser, root or a namespace")
-    config.addinivalue_line("markers", "slow: takes more than about a second")
+    config.addinivalue_line("markers", "slow: takes over 0.15 s of CPU, or waits for seconds")
+    config.addinivalue_line("markers", "sampled: only its first case is in the quick tier")
+    config.addinivalue_line("markers", "quick: stays in the quick tier, whatever it costs")
     sys.addaudithook(_audit)
 
 

@@ -103,6 +103,7 @@ async def test_an_idle_stream_does_not_look_at_every_member(monkeypatch):
         assert walks == []
 
 
+@pytest.mark.slow
 async def test_failures_that_arrive_together_share_commits(monkeypatch):
     async with reconciling(*map(member, NAMES)) as (pool, store, reconciler):
         running = asyncio.create_task(reconciler.run())
@@ -127,6 +128,7 @@ async def test_rpc_renders_a_long_list_in_slices(monkeypatch):
     assert 0 < max(steps) <= 256
 
 
+@pytest.mark.slow
 async def test_the_threads_of_long_lists_do_not_delay_the_exit():
     async with LocalCluster(1) as cluster:
         (agent,) = cluster.agents

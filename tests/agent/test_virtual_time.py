@@ -14,6 +14,7 @@ from tests.support.forwarding import join
 pytestmark = pytest.mark.virtual_time
 
 
+@pytest.mark.slow
 async def test_a_server_expires_a_session_and_copies_its_catalog(leader):
     started = time.monotonic()
     async with running("web") as web:

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("heading", ["With py-consul", "With plain HTTP"])
 async def test_one_worker_leads_and_the_other_takes_over(
     heading: str, pool: Pool, tmp_path: Path

@@ -41,6 +41,7 @@ async def meanwhile(query: Callable[[], Any], change: Callable[[], Any]) -> Any:
     return await waiting
 
 
+@pytest.mark.slow
 async def test_agent_self_and_members_have_the_fields_callers_read(
     client: consul.Consul, pool: Pool
 ) -> None:
@@ -56,6 +57,7 @@ async def test_agent_self_and_members_have_the_fields_callers_read(
     assert [member["Name"] for member in client.agent.members(wan=True)] == ["one.dc1"]
 
 
+@pytest.mark.slow
 async def test_join_and_force_leave_are_true_and_a_failed_join_raises(
     client: consul.Consul, pool: Pool
 ) -> None:
@@ -71,6 +73,7 @@ async def test_join_and_force_leave_are_true_and_a_failed_join_raises(
     await pool.until("gone", None)
 
 
+@pytest.mark.slow
 async def test_leave_is_true_and_ends_the_agent(pool: Pool) -> None:
     leaver = await pool.join("leaver")
     assert consul.Consul(*leaver.http).agent.leave() is True

@@ -90,6 +90,7 @@ class BusyCache(Cache):
                     self.acknowledged[key] = value
 
 
+@pytest.mark.slow
 @pytest.mark.gossip_cluster(nodes=1)
 async def test_after_a_kill_every_key_has_a_live_owner_within_the_detection_time(gossip_cluster):
     cache = Cache(gossip_cluster)

@@ -4,6 +4,8 @@ import dataclasses
 import re
 import sys
 
+import pytest
+
 import gossip
 from simulations.fixture.base import Options
 from simulations.fixture.virtual import VirtualCluster
@@ -37,6 +39,7 @@ def test_the_fixture_page_has_every_action_and_option():
     ) == set()
 
 
+@pytest.mark.slow
 async def test_the_workers_of_the_example_join_each_other(tmp_path):
     (example,) = blocks("python", section("workers", "Several workers"))
     worker = """

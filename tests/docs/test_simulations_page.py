@@ -12,6 +12,7 @@ from tests.support.pages import blocks, page, section
 from tests.support.prerequisites import require_machines, require_program
 
 
+@pytest.mark.slow
 def test_the_example_plan_runs(tmp_path):
     (plan,) = blocks("toml", section("simulations", "Write a plan"))
     (tmp_path / "faults.toml").write_text(plan)

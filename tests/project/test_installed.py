@@ -20,6 +20,7 @@ def python(program):
     return subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
 
 
+@pytest.mark.slow
 def test_the_agents_of_a_simulation_are_ours(project):
     with Ports() as ports:
         port = ports.take()  # released again, because the command leases it itself
@@ -32,6 +33,7 @@ def test_the_workers_of_a_simulation_are_ours(project):
     gossip("simulate scenario load --tiny --jobs 2", project)
 
 
+@pytest.mark.slow
 def test_help_names_the_command_that_was_typed(project):
     shown = gossip("simulate campaign --help", project)
 
@@ -39,6 +41,7 @@ def test_help_names_the_command_that_was_typed(project):
     assert "python -m" not in shown
 
 
+@pytest.mark.slow
 def test_help_and_completion_do_not_load_the_simulator():
     done = python(
         "import sys, gossip_agent_main as m; sys.argv[1:] = ['completion', 'bash']; m.main()\n"

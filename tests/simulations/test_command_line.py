@@ -31,6 +31,7 @@ def shown(text: str) -> list[list[str]]:
     return [shlex.split(line) for line in lines]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("name", COMMANDS)
 def test_the_help_of_every_command_says_what_it_does_and_shows_examples_of_it(name: str) -> None:
     parser = COMMANDS[name]
@@ -50,6 +51,7 @@ def test_the_help_of_a_command_that_runs_for_a_while_says_how_long(name: str) ->
     assert re.search(r"(seconds|minutes?)\b", COMMANDS[name].epilog or "")
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("text", [command_line().format_help(), PAGE], ids=["help", "page"])
 def test_examples_in_help_and_docs_parse(text: str) -> None:
     examples = shown(text)
@@ -133,6 +135,7 @@ def test_broken_pipe_exits_quietly() -> None:
     assert (process.returncode, errors) == (0, b"")
 
 
+@pytest.mark.slow
 def test_report_write_failure_is_reported_without_a_traceback(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

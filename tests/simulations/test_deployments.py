@@ -16,6 +16,7 @@ from simulations.deployments.planted import BUGS
 from simulations.deployments.story import Story, play
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", [1, 12, 32])
 def test_no_rule_is_broken_in_a_random_story(seed):
     assert play(draw(seed)).violations == []
@@ -46,6 +47,7 @@ def test_every_rule_has_a_planted_bug():
     assert {bug.caught_by for bug in BUGS} == rules
 
 
+@pytest.mark.slow
 def test_a_logged_exception_is_a_violation(monkeypatch):
     async def broken(*_):
         raise KeyError("planted")

@@ -41,6 +41,7 @@ def query(data: bytes) -> bool:
 ENTRIES = [*targets(), Target("query", QUERIES, query)]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("inputs", "seed"), [(3_000, 1), *HALVES])
 @pytest.mark.parametrize(
     "target", ENTRIES, ids=[f"f{rule}_{target.name}" for rule, target in enumerate(ENTRIES, 1)]
@@ -88,6 +89,7 @@ def test_a_refusal_is_no_finding() -> None:
     assert (report.findings, report.refused) == ([], 5_000)
 
 
+@pytest.mark.slow
 def test_consistently_slow_input_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(fuzzing, "SLOWEST", 0.002)
 

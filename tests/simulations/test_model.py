@@ -140,6 +140,7 @@ def test_an_event_takes_one_copy_per_neighbor() -> None:
     assert result.copies == pytest.approx(2000 * 9, rel=0.01)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("eager", [True, False])
 def test_nothing_arrives_sooner_than_a_packet_takes(eager: bool) -> None:
     settled = pool(500, eager=eager)

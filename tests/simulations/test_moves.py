@@ -10,6 +10,7 @@ from simulations.deployments.moves.steps import Copy, Deploy, Fire, Isolate, Mov
 from simulations.deployments.moves.story import Story, play
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", ["clone", "leak"])
 def test_no_rule_is_broken_in_a_random_story(change):
     assert play(draw(1, [change])).violations == []

@@ -34,6 +34,7 @@ RECORDS = ROOT / "tests/data/records-0.2.0"
 ESCAPE = "\x1b]0;title\x07\x9b\u202e"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["server", "wan", "anonymous", "restarted", "rejoined"])
 def test_a_record_of_0_2_0_is_listed_in_a_fresh_process(name):
     command = [sys.executable, "-m", "simulations", "replay", RECORDS / f"{name}.rec"]
@@ -147,6 +148,7 @@ def replay(record, tmp_path, capsys):
     return run
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("edit", "reason"),
     [

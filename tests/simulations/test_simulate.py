@@ -115,6 +115,7 @@ def test_joined_documents_keep_their_order_and_their_plots() -> None:
     assert whole.data == {"one": {"a": 1}, "two": {"b": 2}}
 
 
+@pytest.mark.slow
 def test_saving_replaces_old_plots_and_keeps_unrelated_files(
     tmp_path: Path,
 ) -> None:
@@ -130,6 +131,7 @@ def test_saving_replaces_old_plots_and_keeps_unrelated_files(
     assert found == ["a.png", "mine.png", "report.html", "report.json", "report.md"]
 
 
+@pytest.mark.slow
 def test_html_report_is_self_contained(tmp_path: Path) -> None:
     plot = Lines("a", "A", "x", "y", [Curve("c", [(0, 1.0)])])
     lines = [
@@ -156,6 +158,7 @@ def test_html_report_is_self_contained(tmp_path: Path) -> None:
         assert part in page
 
 
+@pytest.mark.slow
 def test_interrupted_run_reports_the_finished_parts(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -133,6 +133,7 @@ async def trust(one, value):
     return await take_over(one.agent, config.replace(http_config=rules))
 
 
+@pytest.mark.slow
 @pytest.mark.promise("With `trust_local: false`, every TCP client needs a token.")
 async def test_without_local_trust_loopback_is_like_another_machine():
     settings = {"http_config": {"trust_local": False}, "enable_script_checks": True}
@@ -197,6 +198,7 @@ async def test_no_header_makes_plain_http_count_as_https():
         assert (await one.get("/v1/agent/members", **headers)).text == NEEDS_HTTPS
 
 
+@pytest.mark.slow
 @pytest.mark.promise("These tokens are never forwarded, and open nothing that needs a server.")
 async def test_a_server_gets_no_token_and_gives_it_nothing(monkeypatch):
     narrow = replace(WEAK, rules='agent "" { policy = "read" }')

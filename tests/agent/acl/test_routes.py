@@ -203,6 +203,7 @@ def expectations(case):
     yield "master", None, case.needs != "closed"
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("case", CASES, ids=lambda case: f"{case.request} {case.needs}")
 async def test_a_route_admits_exactly_the_tokens_with_its_permission(case):
     acls = {

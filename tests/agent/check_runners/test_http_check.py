@@ -164,6 +164,7 @@ async def test_an_unreachable_server_is_critical() -> None:
     )
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     "data",
     [

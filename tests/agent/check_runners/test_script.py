@@ -67,6 +67,7 @@ async def test_stdin_is_empty() -> None:
     assert await shell("cat") == (Status.PASSING, "")
 
 
+@pytest.mark.slow
 async def test_a_timeout_kills_the_group_and_keeps_the_output(tmp_path: Path) -> None:
     stats: Counter[str] = Counter()
     file = tmp_path / "pid"
@@ -90,6 +91,7 @@ async def test_cancelling_a_check_kills_its_program(tmp_path: Path) -> None:
     await eventually(lambda: not is_alive(child))
 
 
+@pytest.mark.slow
 async def test_a_process_outside_the_group_does_not_block_the_check(tmp_path: Path) -> None:
     file = tmp_path / "pid"
     found = await shell(f"setsid sleep 1000 & echo $! >{file}; wait", within=2)

@@ -52,6 +52,7 @@ def contents(folder):
 PIECES = st.sampled_from(["${", "}", "$", "{", '"', "\\", "\n", "a", "true", "e", "\ue000", "#"])
 
 
+@pytest.mark.slow
 @given(st.text() | st.lists(PIECES).map("".join))
 def test_any_text_stays_text_in_hcl(text):
     values = {"tags": {text: text}, "list": [text, text]}

@@ -103,6 +103,7 @@ def state(member):
     )
 
 
+@pytest.mark.slow
 @virtual_time
 async def test_separate_pools_are_named_and_stay_as_they_were(pool, caplog):
     secure = {"keys": (KEY,), "label": "blue", "push_pull_interval": 0}
@@ -149,6 +150,7 @@ async def test_a_partition_is_two_pools(pool):
     assert "look for a partition" in problems[0].text
 
 
+@pytest.mark.sampled
 @virtual_time
 @pytest.mark.parametrize("seconds", [15, 300], ids=["recently", "after memberlist forgot them"])
 async def test_members_that_failed_or_left_are_listed_but_not_dialed(pool, seconds):

@@ -49,6 +49,7 @@ def sessions(gossip, prefix):
     return [session["ID"] for session in listed if prefix in session["Name"]]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("flag", "code"), [("-n=1", 0), ("-n=2", 0), ("-child-exit-code", 2), ("-shell=false", 1)]
 )
@@ -82,6 +83,7 @@ def test_another_limit_is_rejected(lock, gossip, prefix):
     assert "does not match lock use" in gossip("lock", prefix, "true").err
 
 
+@pytest.mark.slow
 def test_a_signal_ends_the_group_before_the_lock_is_released(lock, gossip, prefix):
     cleanup = f'"{sys.executable}" -m agent kv get -detailed {prefix}/.lock; exit'
     holder = lock(child=f"(trap '{cleanup}' TERM; sh -c 'echo; exec sleep 60' & wait) & wait")
@@ -119,6 +121,7 @@ async def test_the_group_ends_when_the_command_is_killed(lock):
     await eventually(lambda: not is_alive(worker))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("paused", ["agent", "command"])
 async def test_the_group_ends_during_a_pause_longer_than_the_ttl(lock, server, paused):
     holder = lock("-ttl=2s", child=STUBBORN)

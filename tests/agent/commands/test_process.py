@@ -89,6 +89,7 @@ def test_version_runs_as_a_module() -> None:
     assert result.stdout.startswith("gossip-agent v")
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("argv", "code"),
     [
@@ -115,6 +116,7 @@ def test_members_exits_with_2_when_nothing_matches(fake: FakeAgent) -> None:
     assert run("members", address=fake.address).returncode == 2
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("argv", [["members"], ["events"], ["info"], ["event", "x"], ["join", "x"]])
 def test_short_commands_import_nothing_heavy(fake: FakeAgent, argv: list[str]) -> None:
     fake.members = [member("a")]
@@ -160,6 +162,7 @@ def test_a_follower_shows_an_event_when_it_happens_and_ends_with_0(
     assert tail.interrupt() == (0, "")
 
 
+@pytest.mark.slow
 def test_a_closed_pipe_ends_the_command_cleanly(fake: FakeAgent) -> None:
     fake.members = [member(f"node{number}") for number in range(5000)]
     with subprocess.Popen(

@@ -86,6 +86,7 @@ def test_flags_choose_what_the_file_reveals(gossip, replay, tmp_path, flags, kep
     assert "Exact" in replay(tmp_path / "a")[1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("flags", [[], ["-wan", "-anonymous"]])
 @pytest.mark.usefixtures("incident")
 def test_the_record_replays_in_a_fresh_process(gossip, tmp_path, flags):

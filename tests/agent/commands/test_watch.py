@@ -109,6 +109,7 @@ def test_a_handler_gets_json_in_a_line_and_the_index(fake: FakeAgent, gossip_pro
     assert (code, err) == (1, "Error executing handler: exit status 3\n")
 
 
+@pytest.mark.slow
 def test_the_handler_runs_in_a_shell_unless_shell_is_false(
     fake: FakeAgent, gossip_process: Run
 ) -> None:
@@ -219,6 +220,7 @@ def test_the_end_of_the_watch_ends_its_handler(
         os.kill(handler, 0)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("handler", "number"),
     [("{} | cat", signal.SIGTERM), ("{}; true", signal.SIGINT), ("{} >/dev/null", signal.SIGHUP)],

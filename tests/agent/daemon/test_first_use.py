@@ -87,6 +87,7 @@ def test_the_first_handler_can_come_with_a_reload_and_go_with_a_restart(tmp_path
     assert not any(cursors.iterdir())
 
 
+@pytest.mark.slow
 def test_after_an_upgrade_new_code_is_refused_and_the_agent_can_leave(tmp_path: Path) -> None:
     copy = shutil.copytree(Path(agent.__file__).parent, tmp_path / "site" / "agent")
     before = f"import sys; sys.path.insert(0, {str(copy.parent)!r})\n"

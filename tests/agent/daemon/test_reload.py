@@ -351,6 +351,7 @@ def test_sighup_reloads_and_updates_the_signal_settings(tmp_path: Path) -> None:
     assert "t0psecret" not in "\n".join([*agent.lines, out])
 
 
+@pytest.mark.slow
 def test_other_signals_do_not_wait_for_a_reload(tmp_path: Path) -> None:
     settings = tmp_path / "settings.json"
     settings.write_text("{}")
@@ -380,6 +381,7 @@ def open_when_read(fifo: Path) -> int:
             time.sleep(0.01)
 
 
+@pytest.mark.slow
 def test_a_reload_logs_each_warning_once(tmp_path: Path) -> None:
     settings = tmp_path / "settings.json"
     settings.write_text('{"ui": false}')

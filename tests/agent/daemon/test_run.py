@@ -131,6 +131,7 @@ def client(tmp_path: Path, *argv: str) -> list[str]:
     return ["-bind=127.0.0.1", f"-data-dir={tmp_path / 'data'}", "-node=web-1", *argv]
 
 
+@pytest.mark.slow
 def test_the_banner_comes_first_and_names_everything(tmp_path: Path) -> None:
     with started(*client(tmp_path)) as agent:
         agent.until("==> Log data will now stream in as it occurs:")
@@ -148,6 +149,7 @@ def test_the_banner_comes_first_and_names_everything(tmp_path: Path) -> None:
         assert agent.get("/v1/status/leader") == (200, '""')
 
 
+@pytest.mark.slow
 def test_the_banner_of_a_server_shows_the_port_of_its_wan_pool() -> None:
     with started("-dev") as agent:
         agent.until("Log data")
@@ -166,6 +168,7 @@ def test_a_busy_wan_port_fails_startup_and_is_named() -> None:
     assert str(port) in err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("asked_for", ["a seed", "a check"])
 def test_stalled_name_servers_do_not_delay_exit(tmp_path: Path, asked_for: str) -> None:
     check = {"check": {"name": "x", "tcp": "slow.example:80", "interval": "1s"}}
@@ -194,6 +197,7 @@ def test_h12_a_client_leaves_on_either_signal_with_code_0_and_a_clean_stderr(
         assert out.rstrip().endswith("agent.daemon.run: stopped exit=0")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_a_server_stays_a_member_and_stops_with_code_0(number: signal.Signals) -> None:
     with started("-dev") as agent:
@@ -223,6 +227,7 @@ def test_h12_stopping_with_blocked_and_idle_connections_leaves_stderr_clean(
         assert time.monotonic() - began < 5
 
 
+@pytest.mark.slow
 def test_a_second_signal_stops_at_once_with_code_1(tmp_path: Path) -> None:
     with started(*client(tmp_path), before=ENDLESS_LEAVE) as agent:
         agent.until("Log data")
@@ -233,6 +238,7 @@ def test_a_second_signal_stops_at_once_with_code_1(tmp_path: Path) -> None:
         assert "second signal" in out
 
 
+@pytest.mark.slow
 def test_a_leave_over_http_ends_the_process_with_code_0(tmp_path: Path) -> None:
     with started(*client(tmp_path)) as agent:
         agent.until("Log data")
@@ -241,6 +247,7 @@ def test_a_leave_over_http_ends_the_process_with_code_0(tmp_path: Path) -> None:
         assert (code, err) == (0, "")
 
 
+@pytest.mark.slow
 def test_hup_reads_the_log_level_again_and_keeps_running(tmp_path: Path) -> None:
     settings = tmp_path / "settings.json"
     settings.write_text('{"log_level": "INFO"}')
@@ -257,6 +264,7 @@ def test_hup_reads_the_log_level_again_and_keeps_running(tmp_path: Path) -> None
         assert agent.get("/")[0] == 200
 
 
+@pytest.mark.slow
 def test_hup_during_the_start_is_a_reload_after_it(tmp_path: Path) -> None:
     code = (
         "import os, signal, sys\n"
@@ -276,6 +284,7 @@ def test_hup_during_the_start_is_a_reload_after_it(tmp_path: Path) -> None:
         assert agent.get("/v1/status/leader") == (200, '""')
 
 
+@pytest.mark.slow
 def test_reload_takes_over_tags_and_rules_and_names_what_needs_a_restart(tmp_path: Path) -> None:
     settings = tmp_path / "settings.json"
     settings.write_text('{"tags": {"zone": "eu"}}')
@@ -311,6 +320,7 @@ def test_reload_takes_over_tags_and_rules_and_names_what_needs_a_restart(tmp_pat
         )
 
 
+@pytest.mark.slow
 def test_a_start_join_that_reaches_nobody_ends_with_code_1(tmp_path: Path) -> None:
     with started(*client(tmp_path, "-join=127.0.0.1:1")) as agent:
         code, out, err = agent.end()
@@ -320,6 +330,7 @@ def test_a_start_join_that_reaches_nobody_ends_with_code_1(tmp_path: Path) -> No
         assert "agent running" not in out
 
 
+@pytest.mark.slow
 def test_a_retry_join_that_is_exhausted_ends_with_code_1(tmp_path: Path) -> None:
     argv = ("-retry-join=127.0.0.1:1", "-retry-max=2", "-retry-interval=50ms")
     with started(*client(tmp_path, *argv)) as agent:
@@ -369,6 +380,7 @@ def test_a_data_directory_that_cannot_be_made_is_named(tmp_path: Path) -> None:
         assert f"cannot use data_dir {tmp_path / 'file' / 'data'}" in err
 
 
+@pytest.mark.slow
 def test_the_pid_file_is_there_while_the_agent_runs(tmp_path: Path) -> None:
     path = tmp_path / "run" / "agent.pid"
     with started("-dev", f"-pid-file={path}") as agent:
@@ -383,6 +395,7 @@ def test_a_public_address_without_a_key_is_reported() -> None:
     run_in_own_network("empty", "tests/agent/daemon/public_address_cases.py", within=110)
 
 
+@pytest.mark.slow
 def test_nothing_is_loaded_before_it_is_needed() -> None:
     code = (
         "import sys, agent.daemon.run\n"
@@ -413,6 +426,7 @@ def test_a_client_process_forwards_to_a_server_process(tmp_path: Path) -> None:
         assert re.search(r'"served": *"[1-9]', server.get("/v1/agent/self")[1])
 
 
+@pytest.mark.slow
 def test_a_busy_server_port_is_named(tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
@@ -422,12 +436,14 @@ def test_a_busy_server_port_is_named(tmp_path: Path) -> None:
     assert "cannot bind the server address (ports.server): " in errors
 
 
+@pytest.mark.slow
 def test_a_server_without_a_port_accepts_no_forwarded_requests(tmp_path: Path) -> None:
     with started(*client(tmp_path, "-server", "-server-port=-1")) as agent:
         agent.until("data will now stream")
         assert '"port"' not in agent.get("/v1/agent/members")[1]
 
 
+@pytest.mark.slow
 def test_serfs_rpc_opens_with_the_agent_and_its_key_appears_nowhere(tmp_path: Path) -> None:
     flags = ("-rpc-addr=127.0.0.1:0", "-rpc-auth=s3cret-key", "-log-level=debug")
     with started(*client(tmp_path, *flags)) as agent:
@@ -452,6 +468,7 @@ async def _watch_and_leave(port: int) -> list[str]:
     return lines
 
 
+@pytest.mark.slow
 def test_a_busy_rpc_port_fails_startup_and_is_named(tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as other:
         address = f"127.0.0.1:{other.getsockname()[1]}"
@@ -499,6 +516,7 @@ def test_a_killed_leader_has_every_registration_that_it_acknowledged(tmp_path: P
         assert set(acknowledged) <= names
 
 
+@pytest.mark.slow
 def test_a_damaged_catalog_fails_startup_with_advice(tmp_path: Path) -> None:
     (tmp_path / "data").mkdir()
     (tmp_path / "data" / "catalog.db").write_bytes(b"no database " * 1000)

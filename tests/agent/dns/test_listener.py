@@ -34,6 +34,7 @@ async def next_answer(reader):
     return await reader.readexactly(int.from_bytes(await reader.readexactly(2), "big"))
 
 
+@pytest.mark.slow
 async def test_damaged_queries_get_a_valid_answer_or_none(caplog):
     rng = random.Random(1)
     async with running() as one, serving(one) as ask:

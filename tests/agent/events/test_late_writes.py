@@ -143,6 +143,7 @@ async def test_an_event_that_nobody_reads_is_neither_written_nor_published(membe
     assert (member.has_written("deploy"), member.written_clock()) == (False, clock)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("client", [blocking_list, http_stream, rpc_stream])
 @pytest.mark.parametrize("disk", ["full", "hung"])
 async def test_a_broken_disk_does_not_hold_up_a_client(member, monkeypatch, client, disk):

@@ -59,6 +59,7 @@ def test_a_full_event_keeps_consuls_order_of_keys_and_packs_the_payload_as_binar
     )
 
 
+@pytest.mark.slow
 @given(
     st.text(min_size=1, max_size=80),
     st.binary(max_size=70_000),

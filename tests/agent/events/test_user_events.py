@@ -19,6 +19,7 @@ def ltimes(agent):
     return [event.ltime for event in agent.agent.events.recent()]
 
 
+@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_restart_lists_only_the_newest_of_what_it_caught_up(tmp_path):
     async with running("one", pool=HASTY) as one:

@@ -79,12 +79,14 @@ requests = st.builds(
 )
 
 
+@pytest.mark.slow
 @given(requests)
 def test_requests_make_the_round_trip_sealed(request: Request) -> None:
     sealed = seal(encode_request(request), KEY, bytes(16))
     assert decode_request(open_sealed(sealed, [KEY])[0]) == request
 
 
+@pytest.mark.slow
 @given(st.integers(200, 599), st.binary(max_size=99), printable)
 def test_answers_make_the_round_trip(status: int, body: bytes, value: str) -> None:
     answer = Answer(status, body, {"X-Consul-Index": value})

@@ -63,6 +63,7 @@ async def test_a_cached_answer_follows_changes_and_outlives_the_server():
         assert (await client.get(f"{WEB}&index={hit.index + 99}")).status == 500
 
 
+@pytest.mark.slow
 async def test_entries_belong_to_one_token_and_end_with_its_rights(tmp_path):
     certificates, acls = Certificates(tmp_path), {"acl_datacenter": "dc1", "acl_ttl": 0.05}
     primary = {"bootstrap": True, "acl_master_token": "master", "acl_default_policy": "deny"}

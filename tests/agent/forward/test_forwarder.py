@@ -80,6 +80,7 @@ async def test_a_client_lists_the_datacenters_that_a_server_of_its_own_knows() -
         assert answer.status == 400  # rejected before forwarding
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("key", [None, KEY])
 async def test_unknown_datacenters_have_no_path(key: bytes | None) -> None:
     async with two_datacenters(key) as (web1, one, _, _):
@@ -149,6 +150,7 @@ async def test_the_port_that_the_system_chose_is_announced() -> None:
 # Servers that fail
 
 
+@pytest.mark.slow
 async def test_a_request_goes_to_another_server_when_one_is_not_reached() -> None:
     async with two_datacenters() as (_, one, two, _), server("three", "dc2") as three:
         await join(three, two)

@@ -45,6 +45,7 @@ async def assert_serves(agent: TestAgent, dc: str = "dc1") -> None:
     assert (await agent.get(f"/v1/kv/other?dc={dc}")).status == 200
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("forwarded", [False, True])
 async def test_a_server_without_files_for_watches_serves_other_requests(
     forwarded: bool, monkeypatch: pytest.MonkeyPatch

@@ -91,6 +91,7 @@ async def test_unknown_paths(one: TestAgent, target: str, text: str) -> None:
     assert (answer.status, answer.text, answer.headers["content-type"]) == (404, text, TEXT)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     "request_line",
     [
@@ -299,6 +300,7 @@ async def test_an_internal_error_is_logged_and_not_shown(
 # Methods
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("path", [route.path for route in ROUTES])
 async def test_methods_an_endpoint_does_not_take_are_405(one: TestAgent, path: str) -> None:
     kinds = [route.methods for route in ROUTES if route.path == path]
@@ -311,6 +313,7 @@ async def test_methods_an_endpoint_does_not_take_are_405(one: TestAgent, path: s
         assert answer.text == ("" if method == "HEAD" else f"method {method} not allowed")
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("path", [route.path for route in ROUTES])
 async def test_options_lists_the_methods_and_does_nothing(one: TestAgent, path: str) -> None:
     answer = await one.ask("OPTIONS", path)
@@ -319,6 +322,7 @@ async def test_options_lists_the_methods_and_does_nothing(one: TestAgent, path: 
     assert not one.agent.finished.done()
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     "path", [path for path in READS if not path.endswith(("/host", "/record"))]
 )
@@ -346,6 +350,7 @@ async def test_strict_mode_refuses_the_gets_that_change_state() -> None:
 # Access rules
 
 
+@pytest.mark.sampled
 @pytest.mark.promise("Only names and addresses of the agent are answered.")
 @pytest.mark.parametrize("path", [route.path for route in ROUTES])
 async def test_h10_no_endpoint_answers_for_a_foreign_host_name(one: TestAgent, path: str) -> None:
@@ -415,6 +420,7 @@ async def test_h10_no_endpoint_changes_state_for_another_site(one: TestAgent, pa
     assert one.agent.events.recent() == []
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("path", READS)
 async def test_cross_site_reads_are_served_without_cors_headers(
     leader: TestAgent, path: str

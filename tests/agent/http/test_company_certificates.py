@@ -90,6 +90,7 @@ def connects(caller, server):
     return all(end.version() for end in ends)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("ca", ["issuing.pem", "root.pem"])
 @pytest.mark.parametrize("user", ["command", "agent", "receiver", "check", "etcd"])
 async def test_each_client_trusts_exactly_what_its_ca_signed(user, ca, monkeypatch):

@@ -73,6 +73,7 @@ def small_turns(monkeypatch):
         monkeypatch.setattr(f"{module}.WAKES_PER_TURN", PER_TURN)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("how", ["wake", "fail", "close", "reset", "stop"])
 async def test_queries_end_a_few_at_a_time(how):
     async with crowd_of(COUNT) as crowd:

@@ -157,6 +157,7 @@ def test_any_text_compiles_or_raises_filter_error(words: list[str]) -> None:
             compile_filter(text, CHECK)({"Status": "x"})
 
 
+@pytest.mark.slow
 @given(st.text())
 def test_any_string_can_be_matched_as_a_literal(text: str) -> None:
     quoted = "".join(f"\\U{ord(char):08x}" for char in text if not "\ud800" <= char <= "\udfff")

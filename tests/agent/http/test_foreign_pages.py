@@ -70,6 +70,7 @@ def untouched(agent: TestAgent) -> bool:
     return clock == "1" and not agent.agent.finished.done() and not agent.agent.leaving
 
 
+@pytest.mark.sampled
 @pytest.mark.promise("The pages of other sites change nothing, on any port.")
 @pages
 async def test_nothing_changes_state_on_the_http_interface(page: str) -> None:
@@ -82,6 +83,7 @@ async def test_nothing_changes_state_on_the_http_interface(page: str) -> None:
         assert untouched(one)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("key", [None, KEY], ids=["no key", "key"])
 @pages
 async def test_nothing_is_served_on_the_server_port(page: str, key: bytes | None) -> None:

@@ -138,6 +138,7 @@ async def test_a_replayed_request_has_no_effect() -> None:
         assert one.agent.cluster.stats()["event_time"] == "1"
 
 
+@pytest.mark.slow
 async def test_r46_forwarding_follows_the_keys_while_they_are_rotated() -> None:
     async with two_datacenters(KEY) as (web1, one, two, _):
 
@@ -182,6 +183,7 @@ async def test_only_endpoints_that_declare_it_are_served() -> None:
         assert one.agent.cluster.stats()["event_time"] == "1"
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("key", [None, KEY])
 @pytest.mark.parametrize(
     "request_line",
@@ -198,6 +200,7 @@ async def test_the_server_port_does_not_serve_the_http_interface(
         assert not one.agent.finished.done()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("key", [None, KEY])
 async def test_s20_arbitrary_bytes_get_a_short_refusal(
     key: bytes | None, caplog: pytest.LogCaptureFixture

@@ -224,6 +224,7 @@ async def test_h10_slowloris_s4_a_client_that_does_not_read_is_cut_off(
         await eventually(lambda: len(big.http.gate) == 0)
 
 
+@pytest.mark.slow
 async def test_h10_slowloris_s4_the_kernel_does_not_hide_that_a_client_reads(
     big: TestAgent, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -262,6 +263,7 @@ class SlowReader(asyncio.BufferedProtocol):
             self.transport.pause_reading()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("rate", "is_enough"), [(1200, True), (900, False)])
 @pytest.mark.virtual_time
 async def test_h10_slowloris_s4_a_client_that_reads_at_the_minimum_rate_gets_everything(

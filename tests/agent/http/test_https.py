@@ -171,6 +171,7 @@ async def test_both_ports_share_the_limit_on_connections():
         assert await fire(one) == 200
 
 
+@pytest.mark.sampled
 @pytest.mark.promise("HTTPS stays off if its settings are unusable.")
 @pytest.mark.parametrize(
     ("keys", "reason"),
@@ -290,6 +291,7 @@ async def test_handshakes_rest_as_long_as_they_work(monkeypatch):
     assert ran == pytest.approx({"a": 0, "finishing": 0.01, "b": 0.02}, abs=0.001)
 
 
+@pytest.mark.slow
 async def test_all_clients_of_a_burst_are_served(monkeypatch):
     monkeypatch.setattr(handshakes, "SLICE", 1e-9)  # every step has to wait
     async with running(ports=PORTS, https=OPEN) as one:

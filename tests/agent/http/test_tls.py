@@ -68,6 +68,7 @@ def client_context(certificates: Certificates) -> ssl.SSLContext:
 # Accepted clients
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("key", [None, KEY])
 @pytest.mark.parametrize(
     ("servers", "clients", "certificate"),
@@ -116,6 +117,7 @@ async def test_a_server_of_another_datacenter_has_another_name(certificates: Cer
 # Refused clients
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("servers", "clients", "reason"),
     [
@@ -166,6 +168,7 @@ async def test_a_client_that_speaks_neither_tls_nor_http_is_disconnected(
 # The gate
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("sent", [b"", HELLO[:1], HELLO, None])
 async def test_silent_clients_are_cut_during_the_handshake_and_after(
     sent: bytes | None, certificates: Certificates
@@ -264,6 +267,7 @@ async def test_certificates_are_read_again_at_a_reload(certificates: Certificate
         assert (await web.get("/x")).status == 200
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("key", [None, KEY])
 async def test_no_request_is_lost_while_running_agents_switch_to_tls(
     key: bytes | None, certificates: Certificates
@@ -305,6 +309,7 @@ def leader_request() -> bytes:
     return f"{head}Content-Type: application/octet-stream\r\n\r\n".encode() + body
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("had_certificate", "with_tls", "status"),
     [(False, False, b" 403 "), (True, False, b" 403 "), (True, True, b" 200 ")],

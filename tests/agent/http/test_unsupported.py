@@ -5,6 +5,7 @@ import pytest
 from tests.support.agents import running
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("request_line", "status", "text"),
     [

@@ -84,6 +84,7 @@ async def test_a_blocking_query_waits_at_the_leader() -> None:
         assert [row["ServiceID"] for row in answer.json] == ["db"]
 
 
+@pytest.mark.slow
 async def test_a_client_reaches_the_leader_through_another_server() -> None:
     async with datacenter() as (lead, follow, web):
         (other,) = [one for one in web.agent.servers.of("dc1") if not one.bootstrap]
@@ -145,6 +146,7 @@ async def test_the_leader_is_preferred_even_after_a_recent_failure() -> None:
 # Other datacenters
 
 
+@pytest.mark.slow
 async def test_remote_catalog_requests_reach_that_datacenters_leader() -> None:
     async with (
         datacenter() as (lead1, _, web),
@@ -259,6 +261,7 @@ async def test_a_damaged_catalog_stops_the_start_and_says_what_to_do(tmp_path: A
             pass
 
 
+@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_failed_node_stays_listed_and_critical_after_the_leaders_restart(tmp_path) -> None:
     settings = {"data_dir": str(tmp_path), "pool": HASTY}
@@ -286,6 +289,7 @@ async def test_a_failed_node_stays_listed_and_critical_after_the_leaders_restart
         await eventually(lambda: lead.store.catalog.node("web") is None)
 
 
+@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_failed_server_stays_listed_in_the_wan_pool_after_a_restart(tmp_path) -> None:
     def is_failed(agent: TestAgent) -> bool:

@@ -99,6 +99,7 @@ async def noted(agent: TestAgent, leader: str) -> None:
     await eventually(is_noted, within=SOON)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("One server leads each datacenter.")
 @pytest.mark.parametrize("newer_joins", [True, False])
 async def test_the_longest_serving_leader_wins(
@@ -131,6 +132,7 @@ async def test_the_longest_serving_leader_wins(
         assert f"leader=zoe catalog={tmp_path}/abe/catalog.db" in line
 
 
+@pytest.mark.slow
 async def test_agents_register_their_services_with_the_winner(tmp_path: Path) -> None:
     async with (
         leading("old", tmp_path) as old,
@@ -193,6 +195,7 @@ async def test_clients_that_ask_during_the_change_get_an_answer_or_an_error(tmp_
         assert (answer.status, len(answer.json)) == (200, 1)
 
 
+@pytest.mark.slow
 async def test_leader_and_follower_keep_their_roles_after_a_restart(tmp_path: Path) -> None:
     async with leading("old", tmp_path) as old:
         claim = claim_of(old)
@@ -224,6 +227,7 @@ async def test_leader_and_follower_keep_their_roles_after_a_restart(tmp_path: Pa
                 assert await knows(new, "web")
 
 
+@pytest.mark.slow
 async def test_when_the_leader_leaves_the_other_one_leads_with_a_higher_term(
     tmp_path: Path,
 ) -> None:
@@ -259,6 +263,7 @@ async def test_a_failed_leader_is_replaced_after_force_leave(tmp_path: Path) -> 
         assert await register(new, "web") == (200, "true")
 
 
+@pytest.mark.slow
 async def test_force_leave_at_a_client_replaces_a_leader_not_seen_since_the_restart(
     tmp_path: Path,
 ) -> None:
@@ -315,6 +320,7 @@ async def test_a_clock_that_jumps_back_changes_nothing(
         assert claim_of(old) == claim
 
 
+@pytest.mark.slow
 async def test_a_server_in_development_mode_leads_no_datacenter_that_it_joins(
     tmp_path: Path,
 ) -> None:
@@ -334,6 +340,7 @@ async def test_a_server_in_development_mode_leads_no_datacenter_that_it_joins(
             await one_leads(new_again, dev)
 
 
+@pytest.mark.slow
 async def test_the_successor_wins_after_a_partition(tmp_path: Path) -> None:
     async with leading("old", tmp_path) as old, leading("new", tmp_path) as new:
         await join(new, old)

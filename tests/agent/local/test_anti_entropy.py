@@ -65,6 +65,7 @@ async def register(agent: TestAgent, name: str, **values: Any) -> None:
     assert (answer.status, answer.text) == (200, "")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("key", [None, KEY])
 async def test_a_registration_reaches_the_catalog_before_the_response(
     key: bytes | None,
@@ -159,6 +160,7 @@ async def test_a_node_that_is_removed_from_the_catalog_comes_back_whole() -> Non
         assert known.node.id == web.agent.node_id
 
 
+@pytest.mark.slow
 async def test_comparisons_without_a_difference_do_not_move_the_index() -> None:
     async with datacenter() as (lead, follow, web):
         for agent in (lead, follow, web):
@@ -225,6 +227,7 @@ async def test_tag_override_adopts_the_catalogs_tags() -> None:
         assert tags("db") == ("primary",)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("token", ["two\nlines", "x" * 8193, "\u2603" * 2731])
 async def test_an_invalid_token_does_not_block_other_writes(
     token: str, caplog: pytest.LogCaptureFixture
@@ -263,6 +266,7 @@ async def test_an_agent_that_leaves_does_not_come_back_into_the_catalog() -> Non
         assert lead.store.catalog.node("web") is None
 
 
+@pytest.mark.slow
 async def test_among_consuls_own_servers_an_agent_is_quiet(
     caplog: pytest.LogCaptureFixture,
 ) -> None:

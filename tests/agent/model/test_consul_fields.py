@@ -6,6 +6,8 @@ import json
 import re
 from typing import TYPE_CHECKING
 
+import pytest
+
 from agent.config.layers import Layers
 from agent.logs.lines import RepeatFilter
 from tests.support.agents import running
@@ -13,8 +15,6 @@ from tests.support.consul_bodies import CHECK, MISSPELT, SECRET, SERVICE, TAKEN
 
 if TYPE_CHECKING:
     from pathlib import Path
-
-    import pytest
 
     from tests.support.agents import Answer, TestAgent
     from tests.support.consul_bodies import Case
@@ -48,6 +48,7 @@ async def test_misspelt_fields_are_rejected(leader: TestAgent) -> None:
         assert answer.text.endswith(f'json: unknown field "{case.ignored}"')
 
 
+@pytest.mark.slow
 async def test_a_repeated_warning_is_limited_and_hides_no_other(
     leader: TestAgent, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -59,6 +60,7 @@ async def test_a_repeated_warning_is_limited_and_hides_no_other(
     assert named(written).count("Shell") == 1
 
 
+@pytest.mark.slow
 async def test_definitions_load_from_files_with_the_same_warnings(
     caplog: pytest.LogCaptureFixture,
 ) -> None:

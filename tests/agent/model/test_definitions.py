@@ -332,6 +332,7 @@ SERVICES = st.fixed_dictionaries(
 )
 
 
+@pytest.mark.slow
 @given(CHECKS)
 def test_a_check_round_trips(values: dict[str, Any]) -> None:
     found = check_definition(Body(values))
@@ -340,6 +341,7 @@ def test_a_check_round_trips(values: dict[str, Any]) -> None:
     assert again.headers == found.headers
 
 
+@pytest.mark.slow
 @given(SERVICES)
 def test_a_service_round_trips(values: dict[str, Any]) -> None:
     found = service_definition(Body(values))

@@ -91,6 +91,7 @@ async def test_an_open_incident_is_a_problem_for_those_who_may_see_it():
         assert (await overview(one))["State"] == "alone"
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("ours", "theirs", "advice"),
     [

@@ -126,6 +126,7 @@ async def test_an_agent_that_notices_late_learns_of_the_delivery(scene):
     assert chat.told == [OPEN]
 
 
+@pytest.mark.slow
 @virtual_time
 async def test_others_take_over_from_senders_that_die_during_and_after_the_opening(scene):
     chat = await scene.hook()
@@ -145,6 +146,7 @@ async def test_others_take_over_from_senders_that_die_during_and_after_the_openi
     assert chat.told == [OPEN, RESOLVED]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("failure", [503, None])
 @virtual_time
 async def test_the_only_agent_that_reaches_the_receiver_gets_its_turn(scene, failure):
@@ -244,6 +246,7 @@ async def test_a_rejected_message_is_tried_a_few_times(scene, rejections, told):
     assert (len(chat.attempts), chat.told) == (4, told)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seconds", [40, 400])
 @virtual_time
 async def test_the_whole_pool_waits_as_long_as_the_receiver_asks(scene, seconds):

@@ -59,7 +59,7 @@ async def revive(agent, seed):
     await agent.join([seed.gossip])
 
 
-@pytest.mark.slow
+@pytest.mark.quick
 async def test_a_kill_of_the_sender_and_a_restart_of_the_observer(start, tmp_path):
     async with hook() as chat:
         agents = {name: await start(name, f"-notify={chat.url}") for name in ("a", "b", "db")}

@@ -55,6 +55,7 @@ def as_earlier_release(agent):
     agent.listener.dispatcher.router = Router(routes)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_earlier", [False, True])
 @pytest.mark.virtual_time
 async def test_every_problem_is_named_at_server_and_client(is_earlier):

@@ -29,6 +29,7 @@ async def holds(observer, end):
     await eventually(lambda: held_until("web") == pytest.approx(end, abs=2), within=10)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("prune", [False, True])
 @pytest.mark.parametrize("leaves", [False, True])
 async def test_an_absence_outlasts_its_observer_until_force_leave(tmp_path, leaves, prune):
@@ -80,6 +81,7 @@ async def test_a_server_is_expected_in_the_wan_pool():
         await expected_at(one.agent.wan, "far.dc2")
 
 
+@pytest.mark.slow
 async def test_a_hold_survives_restarts_of_both_sides_until_it_is_disabled(tmp_path):
     async with member("one", tmp_path) as one:
         async with member("web", tmp_path) as web:

@@ -28,6 +28,7 @@ def read(tmp_path):
     return read
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("key", ["start_join", "retry_join", "start_join_wan", "retry_join_wan"])
 @pytest.mark.parametrize("by_reload", [False, True])
 async def test_every_list_of_seeds_takes_a_command(key, by_reload, monkeypatch):

@@ -74,6 +74,7 @@ def envelopes(monkeypatch: pytest.MonkeyPatch, no_sync: None) -> list[bytes]:
     return seen
 
 
+@pytest.mark.slow
 async def test_the_wan_comes_first_then_our_datacenter_then_the_others() -> None:
     async with two_datacenters(KEY) as (_, one, two, _):
         for asked, here, there in ((one, "dc1", "dc2"), (two, "dc2", "dc1")):
@@ -83,6 +84,7 @@ async def test_the_wan_comes_first_then_our_datacenter_then_the_others() -> None
             assert local == [element(here)]
 
 
+@pytest.mark.slow
 async def test_a_change_reaches_every_member_of_every_datacenter(envelopes: list[bytes]) -> None:
     async with two_datacenters(KEY) as (web1, one, two, web2):
         for method, key, rings in (
@@ -180,6 +182,7 @@ async def test_genuine_servers_are_not_asked_and_the_error_says_whom_to_ask() ->
         assert stats(two).get("served", 0) == 0
 
 
+@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_members_that_failed_in_another_datacenter_are_listed() -> None:
     async with two_datacenters(KEY) as (_, one, two, web2):
@@ -195,6 +198,7 @@ async def test_members_that_failed_in_another_datacenter_are_listed() -> None:
     assert other == element("dc2", 1) | {"FailedNodes": ["web-2"]}
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     "body",
     [b"", b"[", b"{}", b"[]", b"[1, 2]", b"[[]]", b"null", b'[{"NumNodes": 1}]', b"[" * 100_000],

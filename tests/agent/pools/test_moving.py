@@ -11,6 +11,7 @@ from tests.support.driver import address
 from tests.support.forwarding import server
 
 
+@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_copy_is_refused_and_explained_and_takes_over_when_the_holder_is_gone(
     tmp_path, capsys

@@ -65,6 +65,7 @@ def names(agent: TestAgent, *, wan: bool = False) -> set[str]:
     return {member.name for member in pool.cluster.members() if member.status is MemberStatus.ALIVE}
 
 
+@pytest.mark.sampled
 @pytest.mark.promise(
     "An agent whose name another member has, in whatever letter case, does not join."
 )
@@ -159,6 +160,7 @@ async def test_a_name_is_free_after_its_holder_left() -> None:
         await has_db(newcomer, lead)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("name", "is_reinstalled", "has_failed"),
     [

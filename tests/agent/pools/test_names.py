@@ -272,6 +272,7 @@ def alive(pool: Pool) -> set[str]:
     return {member.name for member in members if member.status is MemberStatus.ALIVE}
 
 
+@pytest.mark.slow
 def test_the_name_of_a_failed_member_is_free_after_the_reclaim_time(
     caplog: pytest.LogCaptureFixture,
 ) -> None:

@@ -54,6 +54,7 @@ async def test_the_pool_does_not_wait_for_a_former_name(tmp_path, is_expected):
                 assert {known.name for known in known_members(one.agent.cluster)} == {"new", "peer"}
 
 
+@pytest.mark.slow
 async def test_a_quick_move_to_another_datacenter_bridges_no_pools(tmp_path):
     async with running("stays") as stays, running("other", datacenter="dc2") as other:
         async with running(data_dir=str(tmp_path)) as one:

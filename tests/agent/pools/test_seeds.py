@@ -19,6 +19,7 @@ async def isolated(agent: TestAgent) -> str:
     return str((await agent.get("/v1/agent/self")).json["Stats"]["agent"]["isolated"])
 
 
+@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_r17_an_isolated_node_reports_it_and_rejoins_through_its_seeds(
     caplog: pytest.LogCaptureFixture,

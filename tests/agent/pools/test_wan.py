@@ -253,6 +253,7 @@ WRONG_JOINS = [
 ]
 
 
+@pytest.mark.slow
 async def test_r24_s12_a_join_of_the_wrong_pool_is_refused_on_both_sides_and_mixes_nothing(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
@@ -322,6 +323,7 @@ async def test_a_plain_serf_node_never_enters_the_wan_pool(plain: Cluster) -> No
 # LAN servers are joined to the WAN pool
 
 
+@pytest.mark.slow
 async def test_servers_that_join_the_lan_pool_are_brought_into_the_wan_pool() -> None:
     async with two_datacenters() as (a, b), server("a2") as a2, running("client") as client:
         for agent in (client, a2):
@@ -362,6 +364,7 @@ async def test_a_server_that_does_not_answer_is_tried_again(
         await seen(a, {"a.dc1": 1, "b.dc1": 1})
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("tags", "status"),
     [
@@ -418,6 +421,7 @@ async def test_force_leave_acts_on_the_lan_pool_and_then_on_the_wan_pool(
         assert "force-leave of an unknown node name=b.dc2" in caplog.text
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("query", ["?wan", "?wan=", "?wan=1"])
 @pytest.mark.virtual_time
 async def test_force_leave_with_wan_acts_on_that_pool_alone_and_takes_the_full_name(

@@ -146,6 +146,7 @@ def test_a_stalled_pipe_stops_nothing_and_its_dropped_lines_are_counted(
     assert len(numbers) + dropped >= requests
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("stalled", ["pipe", "pipe and resolver", "terminal"])
 def test_sigterm_ends_an_agent_whose_output_is_stalled(
     tmp_path: Path, full_pipe: tuple[int, int], stalled: str
@@ -165,6 +166,7 @@ def test_sigterm_ends_an_agent_whose_output_is_stalled(
             assert agent.process.wait(20) == 0
 
 
+@pytest.mark.slow
 def test_a_hung_log_file_stops_neither_stdout_nor_a_leave(tmp_path: Path) -> None:
     pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
     with running(tmp_path, f"-log-file={tmp_path}/a.log", before=HUNG_DISK, **pipes) as agent:
@@ -174,6 +176,7 @@ def test_a_hung_log_file_stops_neither_stdout_nor_a_leave(tmp_path: Path) -> Non
     assert f"destination=file lines_dropped={out.count(b'Z [')}\n" in err.decode()
 
 
+@pytest.mark.slow
 def test_a_failed_start_exits_although_the_pipe_is_full(
     tmp_path: Path, full_pipe: tuple[int, int]
 ) -> None:
@@ -194,6 +197,7 @@ def test_a_burst_before_a_crash_reaches_a_healthy_reader_in_order(tmp_path: Path
     assert out.endswith("ZeroDivisionError: division by zero\n")
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 def test_an_agent_with_closed_streams_runs_and_keeps_their_numbers_unused(tmp_path: Path) -> None:
     with running(tmp_path, redirect="<&- >&- 2>&-") as agent:
@@ -204,6 +208,7 @@ def test_an_agent_with_closed_streams_runs_and_keeps_their_numbers_unused(tmp_pa
         assert agent.process.wait(20) == 0
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("command", "redirect", "code", "error"),
     [

@@ -38,6 +38,7 @@ async def test_members_are_serfs_records(one: RpcAgent) -> None:
     assert member["Tags"] == one.agent.cluster.local_member().tags
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("body", "found"),
     [

@@ -71,6 +71,7 @@ async def test_acks_and_answers_of_the_members_end_with_done(
     assert response == {"From": "two", "Payload": b"ok!", "Type": "response"}
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("filters", "asked"),
     [

@@ -144,6 +144,7 @@ async def test_the_key_appears_nowhere(
 # Malformed requests
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     "data",
     [
@@ -167,6 +168,7 @@ async def test_a_malformed_request_closes_the_connection(one: RpcAgent, data: by
         assert len(await client.members()) == 1
 
 
+@pytest.mark.sampled
 @pytest.mark.promise("The pages of other sites change nothing, on any port.")
 @pytest.mark.parametrize("head", ["with its body", "alone"])
 @pytest.mark.parametrize("method", ["POST", "PUT", "GET", "OPTIONS"])
@@ -190,6 +192,7 @@ async def test_a_browser_cannot_command_the_agent_by_the_body_of_a_request(
     assert one.agent.cluster.stats()["event_time"] == "2"
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("command", "body"),
     [
@@ -292,6 +295,7 @@ async def test_streams_of_one_client_have_a_bound(one: RpcAgent) -> None:
     assert one.streams == 0
 
 
+@pytest.mark.slow
 async def test_unread_responses_apply_backpressure(one: RpcAgent) -> None:
     raw = await one.raw()
     raw.send(HANDSHAKE)

@@ -224,6 +224,7 @@ asyncio.run(main())
 """
 
 
+@pytest.mark.slow
 async def test_a_kill_during_a_copy_leaves_the_old_copy_and_no_temporary_files(
     tmp_path: Path,
 ) -> None:

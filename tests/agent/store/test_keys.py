@@ -37,6 +37,7 @@ async def lock(store, session, **fields):
     await store.write(KeyOperation("lock", "lock", session=session))
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(3))
 async def test_an_index_never_falls_and_rises_with_every_change(tmp_path, monkeypatch, seed):
     monkeypatch.setattr("agent.store.keys.MAX_TOMBSTONES", 4)
@@ -83,6 +84,7 @@ async def test_a_lock_delay_survives_a_restart(tmp_path):
             await lock(store, "t")
 
 
+@pytest.mark.slow
 async def test_a_ttl_runs_out_after_a_restart(tmp_path):
     async with opened(tmp_path) as store:
         await lock(store, "s", ttl="1s", behavior="delete")

@@ -98,6 +98,7 @@ async def takeover(server: LocalAgent, failed: LocalAgent, successor: Process, o
     return new
 
 
+@pytest.mark.slow
 async def test_a_killed_holder_is_replaced_and_its_late_write_is_refused(
     agents: list[LocalAgent],
 ) -> None:

@@ -141,6 +141,7 @@ async def test_a_refused_catalog_and_its_write_ahead_log_stay_unchanged(path: An
     assert (path.read_bytes(), wal.read_bytes()) == (before, log)
 
 
+@pytest.mark.slow
 def test_flipped_bytes_are_refused_or_lose_no_entry(path: Path) -> None:
     whole, dice = path.read_bytes(), random.Random(11)
     refused = 0

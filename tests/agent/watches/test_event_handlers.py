@@ -210,6 +210,7 @@ def test_a_query_watch_that_cannot_answer_is_refused(keys: dict[str, Any], text:
     assert str(caught.value).startswith(text)
 
 
+@pytest.mark.slow
 def test_handlers_of_a_process_come_from_files_and_flags_and_change_with_a_reload(
     tmp_path: Path,
 ) -> None:
@@ -235,6 +236,7 @@ def test_handlers_of_a_process_come_from_files_and_flags_and_change_with_a_reloa
         assert [asked(agent, name) for name in ("file", "entry", "flag")] == ["new", "new", "web-1"]
 
 
+@pytest.mark.slow
 def test_an_invalid_event_handler_is_reported(tmp_path: Path) -> None:
     with started(*client(tmp_path, "-event-handler=deploy=./x")) as agent:
         code, _, err = agent.end()

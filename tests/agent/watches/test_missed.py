@@ -89,6 +89,7 @@ async def test_a_run_is_limited_in_bytes(
     assert ["".join(event["Name"] for event in run) for run in told(file)] == ["ab", "cd", "e"]
 
 
+@pytest.mark.slow
 async def test_a_steady_stream_is_gathered_into_fewer_runs(
     one: TestAgent, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -102,6 +103,7 @@ async def test_a_steady_stream_is_gathered_into_fewer_runs(
     assert clock() - began >= 4 * event_watch.RUN_INTERVAL
 
 
+@pytest.mark.slow
 async def test_an_idle_watch_gets_its_event_from_a_burst_that_overflows_the_list(
     one: TestAgent, tmp_path: Path
 ) -> None:
@@ -175,6 +177,7 @@ async def test_a_watch_gets_only_what_its_token_may_read(tmp_path: Path) -> None
     assert names == [[["a", "b"]], [["a"]], [[]], []]
 
 
+@pytest.mark.slow
 async def test_the_list_ends_with_an_event_that_overtook_the_missed_ones(
     one: TestAgent, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -196,6 +199,7 @@ async def test_the_list_ends_with_an_event_that_overtook_the_missed_ones(
     assert [event.ltime for event in one.agent.events.recent()] == list(range(146, 402))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("queue", "expected"), [(8, [0, 4, 2, 3, 6]), (1, [0, 4, 3, 6])])
 async def test_a_busy_event_handler_gets_the_last_event_of_each_burst(
     one: TestAgent, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, queue: int, expected: list[int]
@@ -281,6 +285,7 @@ async def command(one: TestAgent, handler: str) -> AsyncIterator[asyncio.subproc
         await process.wait()
 
 
+@pytest.mark.slow
 async def test_the_watch_command_loses_nothing_while_busy_and_is_told_of_notices(
     one: TestAgent, tmp_path: Path
 ) -> None:

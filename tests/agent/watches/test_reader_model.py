@@ -20,6 +20,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from unittest.mock import patch
 
+import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
@@ -355,7 +356,7 @@ class ReaderMachine(RuleBasedStateMachine):
                     self.stop()
 
 
-TestReader = ReaderMachine.TestCase
+TestReader = pytest.mark.slow(ReaderMachine.TestCase)
 # Short histories: a step costs more than in the core's machines, and few losses keep the bounds tight.
 TestReader.settings = settings(
     MACHINES,

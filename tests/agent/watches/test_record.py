@@ -147,6 +147,7 @@ def is_unknown(run):
     return (run.is_unknown, run.state, run.stderr) == (True, "failed", "the outcome is unknown")
 
 
+@pytest.mark.sampled
 @HANDLERS
 @pytest.mark.parametrize("lost", [("outcomes",), FULL_DISK], ids=["outcomes", "full disk"])
 @pytest.mark.parametrize("is_removed", [False, True])

@@ -111,6 +111,7 @@ async def test_an_idempotent_watch_gets_an_interrupted_run_three_more_times(
     assert (names(file), losses(file)) == ([*"aaaa", "bcde"], [0, 0, 0, 0, 1])
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("fault", "runs", "missed"),
     [

@@ -51,6 +51,7 @@ async def test_a_member_is_behind_until_its_handler_can_start(one, tmp_path, mon
         assert watches.runs()["handled"] == 1
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("idempotent", "runs"), [(False, 1), (True, 1 + MAX_REPEATS)])
 async def test_an_interrupted_run_is_repeated_only_for_an_idempotent_watch(
     tmp_path, idempotent, runs

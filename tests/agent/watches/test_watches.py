@@ -351,6 +351,7 @@ async def test_a_reload_starts_and_stops_watches_and_leaves_the_others_alone(
         await eventually(lambda: watches.stats()["handling"] == 3)
 
 
+@pytest.mark.slow
 def test_configured_watches_start_reload_and_stop_with_the_process(
     tmp_path: Path,
 ) -> None:
@@ -378,6 +379,7 @@ def test_configured_watches_start_reload_and_stop_with_the_process(
     assert (code, err) == (0, "")
 
 
+@pytest.mark.slow
 def test_an_invalid_watch_is_reported_without_its_token(tmp_path: Path) -> None:
     settings = tmp_path / "settings.json"
     watches = [{"type": "event", "args": ["x"]}, {"type": "nodes", "token": "s3cret"}]

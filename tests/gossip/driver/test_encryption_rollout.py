@@ -197,6 +197,7 @@ async def roll_out() -> None:
     await pool.close()
 
 
+@pytest.mark.slow
 @pytest.mark.promise(
     "Keys travel and are changed only encrypted, also while encryption is rolled out."
 )

@@ -75,6 +75,7 @@ def finish(text, kind="event"):
     return output.splitlines()
 
 
+@pytest.mark.slow
 def test_an_open_cluster_serves_its_handler_before_the_atexit_functions():
     text = """
         def job(_):
@@ -89,6 +90,7 @@ def test_an_open_cluster_serves_its_handler_before_the_atexit_functions():
     assert finish(text) == ["finished", "True", "cleanup"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "send"),
     [
@@ -117,6 +119,7 @@ def test_the_exit_waits_for_the_handlers_of_a_closed_cluster(kind, send):
     assert finish(text, kind) == ["finished"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_stored", [False, True])
 def test_a_handler_that_outlasts_close_is_not_logged_as_interrupted(tmp_path, is_stored):
     text = f"""
@@ -138,6 +141,7 @@ def test_a_handler_that_outlasts_close_is_not_logged_as_interrupted(tmp_path, is
     assert ("missed events" in errors) == ("may have finished" in errors) == is_stored
 
 
+@pytest.mark.slow
 def test_the_exit_waits_for_the_thread_of_a_coroutine():
     text = """
         async def job(_):
@@ -149,6 +153,7 @@ def test_the_exit_waits_for_the_thread_of_a_coroutine():
     assert finish(text) == ["finished", "resumed"]
 
 
+@pytest.mark.slow
 def test_the_exit_waits_for_a_handler_that_began_after_the_main_thread():
     text = """
         cluster = SyncCluster(CONFIG)
@@ -165,6 +170,7 @@ def test_the_exit_waits_for_a_handler_that_began_after_the_main_thread():
     assert finish(text, "query") == ["finished"]
 
 
+@pytest.mark.slow
 def test_a_worker_leaves_before_it_waits_and_closes_only_then(ports):
     port = ports.take_range(1)[0]
     text = f"""
@@ -180,6 +186,7 @@ def test_a_worker_leaves_before_it_waits_and_closes_only_then(ports):
     assert finish(text) == ["finished", "False LEFT"]
 
 
+@pytest.mark.slow
 def test_a_child_of_multiprocessing_waits_for_its_handler():
     text = """
         child = multiprocessing.get_context("fork").Process(target=busy)
@@ -190,6 +197,7 @@ def test_a_child_of_multiprocessing_waits_for_its_handler():
     assert finish(text) == ["finished", "0"]
 
 
+@pytest.mark.slow
 def test_a_forked_child_does_not_wait_for_its_parents_handler():
     text = """
         busy()
@@ -199,6 +207,7 @@ def test_a_forked_child_does_not_wait_for_its_parents_handler():
     assert finish(text) == ["child 0", "finished"]
 
 
+@pytest.mark.slow
 def test_the_limit_logs_an_error_and_keeps_the_status():
     text = """
         from gossip.api.handlers import runner
@@ -212,6 +221,7 @@ def test_the_limit_logs_an_error_and_keeps_the_status():
     assert errors.endswith(KILLS.format("exit_timeout of 0.2 s has passed"))
 
 
+@pytest.mark.slow
 def test_one_ctrl_c_ends_the_wait():
     text = """
         from gossip.api.handlers import runner
@@ -225,6 +235,7 @@ def test_one_ctrl_c_ends_the_wait():
         assert process.wait() != -signal.SIGKILL
 
 
+@pytest.mark.slow
 def test_a_cluster_that_is_never_closed_begins_no_handler_in_the_last_wait():
     text = """
         from gossip.system.exits import is_last_wait
@@ -262,6 +273,7 @@ def test_a_wrong_limit_is_named(value, error):
         Cluster(Config.lan("a"), exit_timeout=value)
 
 
+@pytest.mark.slow
 def test_the_logged_remedy_for_sys_exit_ends_the_program():
     text = """
         async def restart(_):

@@ -55,6 +55,7 @@ async def fire(pool: Cluster, prefix: str, count: int) -> list[str]:
     return names
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("old", [0, 3])
 @pytest.mark.parametrize("way", ["joins", "is joined", "rejoins"])
 async def test_each_restart_delivers_exactly_the_events_fired_meanwhile(
@@ -152,6 +153,7 @@ async def test_a_snapshot_of_serf_or_an_earlier_release_repeats_no_event(
     assert got == expected
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("change", "damaged"),
     [

@@ -30,6 +30,7 @@ def pair():
         yield a, b
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     "error", [StopIteration, SystemExit, KeyboardInterrupt, GeneratorExit, asyncio.CancelledError]
 )
@@ -195,6 +196,7 @@ async def test_a_call_that_got_no_thread_before_the_close_did_not_run(pair, monk
     assert set(map(type, await errors)) == {gossip.AnswerLostError, gossip.MemberUnavailableError}
 
 
+@pytest.mark.slow
 def test_a_sync_cluster_responds_and_gives_outcomes(pair):
     a, b = pair
     b.on_query("load", lambda _: 1 / 0)
@@ -234,6 +236,7 @@ threading.Thread(target=serve).start()
 """
 
 
+@pytest.mark.slow
 def test_handlers_outlive_the_main_thread_and_hold_up_the_exit_only_to_its_limit():
     done = subprocess.run(
         [sys.executable, "-c", AFTER_MAIN], capture_output=True, text=True, timeout=100, check=True

@@ -194,6 +194,7 @@ cluster = SyncCluster(Config.local("one", bind="127.0.0.1", port=0))
 """
 
 
+@pytest.mark.slow
 def test_use_after_fork_raises_with_advice() -> None:
     program = (
         START
@@ -216,6 +217,7 @@ else:
     assert "make a cluster in each worker after the fork" in output_of(program)
 
 
+@pytest.mark.slow
 def test_a_cluster_made_before_a_fork_may_be_started_after_it() -> None:
     program = (
         START
@@ -231,6 +233,7 @@ else:
     assert output_of(program) == "1\n"
 
 
+@pytest.mark.slow
 def test_a_program_that_forgets_to_close_ends_quietly() -> None:
     program = (
         START

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
+import pytest
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
@@ -95,5 +96,5 @@ class ChangesMachine(RuleBasedStateMachine):
         self.loop.close()
 
 
-TestChanges = ChangesMachine.TestCase
+TestChanges = pytest.mark.slow(ChangesMachine.TestCase)
 TestChanges.settings = MACHINES

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import pytest
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, rule
 
@@ -105,5 +106,5 @@ class Balancer(RuleBasedStateMachine):
         self.flush()
 
 
-TestBalancer = Balancer.TestCase
+TestBalancer = pytest.mark.slow(Balancer.TestCase)
 TestBalancer.settings = MACHINES

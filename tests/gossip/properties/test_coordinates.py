@@ -6,6 +6,7 @@ import random
 from math import isfinite
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -44,6 +45,7 @@ def check(own: Coordinate) -> None:
     assert own.height >= 1e-5
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(coordinates, numbers), max_size=30), st.integers(0, 100))
 def test_r33_own_coordinate_stays_usable_for_any_sample(
     answers: list[tuple[Coordinate, float]], seed: int
@@ -67,6 +69,7 @@ def test_r33_a_distance_is_never_an_error_nor_a_nan(a: Coordinate, b: Coordinate
         assert seconds == seconds  # noqa: PLR0124 - what a NaN is not
 
 
+@pytest.mark.slow
 @settings(max_examples=60, deadline=None)
 @given(st.lists(payloads, min_size=1, max_size=12), st.floats(0, 0.3))
 def test_r33_any_ack_payload_is_applied_safely_or_counted(answers: list[bytes], rtt: float) -> None:

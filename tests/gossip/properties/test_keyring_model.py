@@ -82,5 +82,5 @@ class KeyringMachine(RuleBasedStateMachine):
                     self.ring.decrypt(data, label)
 
 
-TestKeyring = KeyringMachine.TestCase
+TestKeyring = pytest.mark.slow(KeyringMachine.TestCase)
 TestKeyring.settings = MACHINES

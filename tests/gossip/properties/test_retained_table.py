@@ -4,6 +4,7 @@ from itertools import permutations
 from unittest.mock import patch
 from uuid import UUID
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -35,6 +36,7 @@ def table_of(*batches):
     return table
 
 
+@pytest.mark.slow
 @given(wire.comparisons)
 def test_a_comparison_and_its_checksums_survive_the_wire(message):
     decoded = decode_comparison(message.encode())
@@ -54,6 +56,7 @@ def test_the_newest_event_wins_in_any_order_unless_it_is_forgotten(given_entries
     assert {(one.name, one.rank) for one in singly.events()} == newest.items() - forgotten
 
 
+@pytest.mark.slow
 @given(
     st.lists(st.lists(entries, min_size=3, max_size=8), min_size=3, max_size=3),
     st.permutations(list(permutations(range(3), 2))),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
@@ -75,5 +76,5 @@ class RingMachine(RuleBasedStateMachine):
         assert self.ring.first_hole(1, clock - 1, clock) == (holes[0] if holes else None)
 
 
-TestRing = RingMachine.TestCase
+TestRing = pytest.mark.slow(RingMachine.TestCase)
 TestRing.settings = MACHINES

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
@@ -128,7 +129,7 @@ class SnapshotMachine(RuleBasedStateMachine):
         assert seen.skipped == 0
 
 
-TestSnapshotMachine = SnapshotMachine.TestCase
+TestSnapshotMachine = pytest.mark.slow(SnapshotMachine.TestCase)
 TestSnapshotMachine.settings = MACHINES
 
 
@@ -159,6 +160,7 @@ def test_r38_lines_in_any_order_give_a_state(lines: list[bytes], rejoin: bool, t
     assert state(Snapshot.replay(snapshot.image())) == state(snapshot)
 
 
+@pytest.mark.slow
 @settings(max_examples=200)
 @given(st.data())
 def test_s19_a_broken_file_of_ours_names_no_address_that_was_not_in_it(data: st.DataObject) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -64,6 +65,7 @@ def do(rig: SwimRig, step: Any) -> None:
         rig.hear(step)
 
 
+@pytest.mark.slow
 @given(steps=steps)
 @settings(max_examples=120, deadline=None)
 def test_s1_s3_s4_views_only_move_forward(steps: list[Any]) -> None:
@@ -84,6 +86,7 @@ def test_s1_s3_s4_views_only_move_forward(steps: list[Any]) -> None:
         before = after
 
 
+@pytest.mark.slow
 @given(steps=steps)
 @settings(max_examples=120, deadline=None)
 def test_s2_nobody_else_raises_an_incarnation(steps: list[Any]) -> None:
@@ -102,6 +105,7 @@ def test_s2_nobody_else_raises_an_incarnation(steps: list[Any]) -> None:
                 assert incarnation <= heard[name]
 
 
+@pytest.mark.slow
 @given(steps=steps)
 @settings(max_examples=120, deadline=None)
 def test_s5_s6_we_are_alive_and_a_meta_belongs_to_its_incarnation(steps: list[Any]) -> None:
@@ -114,6 +118,7 @@ def test_s5_s6_we_are_alive_and_a_meta_belongs_to_its_incarnation(steps: list[An
                 assert record.info.meta == b"meta-%d" % record.incarnation
 
 
+@pytest.mark.slow
 @given(steps=steps)
 @settings(max_examples=120, deadline=None)
 def test_s17_emitted_events_match_the_table(steps: list[Any]) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+import pytest
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
@@ -93,5 +94,5 @@ class TimersMachine(RuleBasedStateMachine):
         assert len(internals.timer_heap(self.timers)) <= 2 * len(self.pending) + 66
 
 
-TestTimers = TimersMachine.TestCase
+TestTimers = pytest.mark.slow(TimersMachine.TestCase)
 TestTimers.settings = MACHINES

@@ -75,6 +75,7 @@ def test_r36_flipped_bit_behind_a_checksum_is_refused() -> None:
     assert wrongly_accepted(packet_codec(), 1000, crc=True) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("settings", [{}, {"label": "prod"}])
 def test_r36_flipped_bit_under_encryption_is_refused(settings: dict[str, Any]) -> None:
     assert wrongly_accepted(packet_codec(KEY, **settings), 100, crc=False) == []

@@ -191,6 +191,7 @@ def test_replay_reaches_the_same_changes_and_random_state(settings):
         assert replay.node.coordinates.all() == run.node.coordinates.all()
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("option", [{}, {"payloads": True}, {"anonymous": True}])
 def test_checkpoints_replay_exactly_and_have_no_secrets(option):
     run = story(compress=True)
@@ -235,6 +236,7 @@ def test_a_member_with_retained_events_replays_exactly_without_their_payloads():
     assert b"hidden" not in content(anonymous)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("option", [{}, {"anonymous": True}])
 def test_a_checkpoint_between_two_slices_replays_exactly(option, monkeypatch):
     for module in (merge, push_pull, intents):
@@ -324,6 +326,7 @@ def test_a_longer_suspicion_would_have_avoided_a_failure():
     assert (unchanged.difference, unchanged.node.stats["stalls"]) == (None, 1)
 
 
+@pytest.mark.slow
 def test_the_ring_drops_its_older_half():
     async def run():
         pool = await pool_of(2, record_size=64 << 10)
@@ -339,6 +342,7 @@ def test_the_ring_drops_its_older_half():
     assert 60 < replay.now - replay.start < 550
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("broken", ["step", "checkpoint"])
 def test_a_failure_pauses_the_recorder_and_not_the_node(broken, monkeypatch, caplog):
     async def run():
@@ -385,6 +389,7 @@ def test_every_method_that_takes_the_time_is_recorded():
     assert inputs(Exchange) == {*recorder.EXCHANGE_INPUTS}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("damage", "message"),
     [

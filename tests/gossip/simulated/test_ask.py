@@ -118,6 +118,7 @@ async def test_a_call_ends_with_its_member_and_is_not_repeated(gossip_cluster, f
     assert runs + later == [b"once", b"next"]
 
 
+@pytest.mark.slow
 async def test_no_handler_runs_twice_under_faults(gossip_cluster, monkeypatch):
     monkeypatch.setattr(answering, "MAX_CHANNELS", 1)  # the callers evict each other
     dice, results, runs = random.Random(1), {}, [serve(gossip_cluster["node3"], 0.02)]
@@ -169,6 +170,7 @@ async def test_a_request_that_crosses_the_end_of_its_channel_is_sent_again(
     assert runs == [b"first", b"evicts", b"crosses"]
 
 
+@pytest.mark.slow
 async def test_a_stranger_at_the_address_runs_no_handler(gossip_cluster):
     await gossip_cluster.kill("node2")
     with gossip_cluster.on("node2"):
@@ -229,6 +231,7 @@ async def test_a_flood_is_bounded_and_takes_no_slots(gossip_cluster, monkeypatch
     assert member.stats()["asks_refused_busy"] == "4"
 
 
+@pytest.mark.slow
 async def test_a_channel_is_kept_while_it_is_used(gossip_cluster):
     caller, member = gossip_cluster["node1"], gossip_cluster["node2"]
     member.on_query("number", lambda query: bytes([query.id]))
@@ -263,6 +266,7 @@ async def test_a_member_closes_the_channel_of_a_silent_caller(gossip_cluster):
     writer.close()
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("turns", [0, 1, 2, None])
 async def test_closing_ends_the_calls(gossip_cluster, turns):
     caller = gossip_cluster["node1"]

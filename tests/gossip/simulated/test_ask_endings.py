@@ -115,6 +115,7 @@ async def test_a_request_that_only_seems_old_is_sent_again(gossip_cluster, monke
     assert gossip_cluster["node2"].stats()["asks_expired"] == "1"
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("hops", [1, 2, 6])
 async def test_nested_calls_finish_or_are_refused_at_once(gossip_cluster, hops):
     one, two = gossip_cluster["node1"], gossip_cluster["node2"]

@@ -165,6 +165,7 @@ ANSWERED = [
 ]  # fmt: skip
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("name", ANSWERED)
 def test_s14_answers_to_a_stranger_are_not_much_larger_than_its_question(name: str) -> None:
     pool = Pool(seed=2)

@@ -52,6 +52,7 @@ def coordinates(host: Host) -> Any:
     return host.node.coordinates.all()
 
 
+@pytest.mark.slow
 def test_estimates_approach_the_round_trips_of_the_network() -> None:
     pool = WidePool(3, between_cities)
     hosts = pool.joined(12)
@@ -86,6 +87,7 @@ def test_estimates_follow_when_the_network_changes() -> None:
     assert median(errors(pool, hosts)) < 0.15
 
 
+@pytest.mark.slow
 def test_r33_one_member_that_lies_does_not_spoil_the_others() -> None:
     pool = WidePool(7, between_cities)
     hosts = pool.joined(12)

@@ -17,6 +17,7 @@ from tests.support.event_pools import EventPool, missed, numbers, payloads
 # Absences
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("how", "count"), [("leave", 10), ("kill", 2000)])
 def test_a_restarted_member_gets_the_events_of_its_downtime(how: str, count: int) -> None:
     pool = EventPool()
@@ -33,6 +34,7 @@ def test_a_restarted_member_gets_the_events_of_its_downtime(how: str, count: int
     assert numbers(back, sender) == list(range(5, 5 + count))
 
 
+@pytest.mark.slow
 def test_a_paused_member_catches_up() -> None:
     pool = EventPool()
     sender, _, paused = pool.members(3)
@@ -44,6 +46,7 @@ def test_a_paused_member_catches_up() -> None:
     assert numbers(paused, sender) == list(range(2000))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("counts", [(2000, 0), (2000, 10), (700, 700)])
 def test_both_sides_of_a_partition_get_the_events_of_the_other(counts: tuple[int, int]) -> None:
     pool = EventPool()
@@ -61,6 +64,7 @@ def test_both_sides_of_a_partition_get_the_events_of_the_other(counts: tuple[int
         assert [numbers(host, one), numbers(host, other)] == [list(range(n)) for n in counts]
 
 
+@pytest.mark.slow
 def test_under_loss_events_arrive_once_and_in_order() -> None:
     pool = EventPool()
     hosts = pool.members(6)
@@ -77,6 +81,7 @@ def test_under_loss_events_arrive_once_and_in_order() -> None:
 # Senders
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_joined", [False, True])
 def test_events_fired_around_the_first_join_reach_a_pool_that_is_ahead(has_joined: bool) -> None:
     pool = EventPool()
@@ -136,6 +141,7 @@ def test_equal_events_of_two_members_at_one_time_are_both_delivered() -> None:
     assert [len(payloads(host)) for host in hosts] == [2, 2, 2]
 
 
+@pytest.mark.slow
 def test_a_false_number_does_not_silence_the_sender() -> None:
     pool = EventPool()
     sender, *others = hosts = pool.members(4)
@@ -230,6 +236,7 @@ def test_an_answer_does_not_speak_for_events_fired_while_it_travelled() -> None:
     assert (missed(slow), numbers(slow, sender)) == ([], [0, 1, 2, 3])
 
 
+@pytest.mark.slow
 def test_members_that_are_answered_busy_get_their_events_later() -> None:
     pool = EventPool(event_buffer=32)
     sender, *others = pool.members(MAX_SENDING + 4)
@@ -246,6 +253,7 @@ def test_members_that_are_answered_busy_get_their_events_later() -> None:
     assert all(numbers(host, sender) == list(range(200)) and not missed(host) for host in others)
 
 
+@pytest.mark.slow
 def test_e6_an_idle_pool_has_no_pulls_and_as_many_packets_as_one_without_the_protocol() -> None:
     def idle_minute(plain: int) -> tuple[int, int]:
         pool = EventPool()

@@ -43,6 +43,7 @@ def all_alive(pool: Pool) -> bool:
 # Crashes
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("size", "within"), [(2, 7.0), (3, 8.0), (10, 15.0), (30, 20.0)])
 def test_g08_a_machine_that_is_gone_is_failed_everywhere(size: int, within: float) -> None:
     pool = Pool(seed=size)
@@ -68,6 +69,7 @@ def test_g08_refused_connection_speeds_up_failure_detection() -> None:
     assert {accused for _, accused in failures(others)} == {hosts[3].name}
 
 
+@pytest.mark.slow
 def test_without_faults_nobody_is_even_suspected() -> None:
     pool = Pool(seed=5)
     hosts = pool.joined(12)
@@ -81,6 +83,7 @@ def test_without_faults_nobody_is_even_suspected() -> None:
 # all ways to one node fail together
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", [1, 2, 3])
 def test_r03_a_blackout_shorter_than_the_suspicion_never_makes_a_failure(seed: int) -> None:
     pool = Pool(seed=seed)
@@ -112,6 +115,7 @@ def test_r03_blackout_longer_than_the_suspicion_causes_a_failure_and_heals() -> 
     assert statuses == {FAILED}
 
 
+@pytest.mark.slow
 def test_r03_the_suspicion_is_as_long_as_configured() -> None:
     pool = Pool(seed=6, suspicion_mult=12)
     hosts = pool.joined(8)
@@ -132,6 +136,7 @@ def tcp_only(host: Host) -> list[str]:
     return host.node.membership.prober.tcp_only.names()
 
 
+@pytest.mark.slow
 def test_r04_a_member_reachable_over_tcp_only_stays_alive_with_one_notice() -> None:
     pool = Pool(seed=7)
     hosts = pool.joined(4)
@@ -169,6 +174,7 @@ def test_r04_where_nobody_has_udp_everybody_stays_alive_and_says_so_once_a_minut
 # R-05, G-10: loss
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("loss", [0.05, 0.2, 0.3])
 def test_r05_g10_loss_in_all_directions_makes_no_failures(loss: float) -> None:
     pool = Pool(seed=8)
@@ -195,6 +201,7 @@ def test_r05_g10_refutations_reach_their_accusers_without_tcp_too(seed: int) -> 
     assert failures(hosts) == []
 
 
+@pytest.mark.slow
 def test_g10_a_pool_comes_together_again_after_half_of_everything_was_lost() -> None:
     pool = Pool(seed=9)
     pool.joined(8)
@@ -207,6 +214,7 @@ def test_g10_a_pool_comes_together_again_after_half_of_everything_was_lost() -> 
     assert took < 60
 
 
+@pytest.mark.slow
 def test_r02_a_node_that_hears_little_neither_kills_others_nor_floods_them() -> None:
     pool = Pool(seed=10)
     hosts = pool.joined(10)
@@ -231,6 +239,7 @@ def packets_of(pool: Pool, hosts: list[Host], apart: Host, seconds: float) -> in
 # H8, R-01, R-09: stalled nodes
 
 
+@pytest.mark.slow
 def test_h8_stalls_of_the_event_loop_accuse_nobody() -> None:
     pool = Pool(seed=11)
     hosts = pool.joined(8)
@@ -245,6 +254,7 @@ def test_h8_stalls_of_the_event_loop_accuse_nobody() -> None:
     assert all_alive(pool)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("pause", [1.0, 3.0, 10.0, 45.0, 600.0])
 def test_r09_after_a_pause_nobody_is_accused_and_the_pool_is_whole_again_soon(pause: float) -> None:
     pool = Pool(seed=12)
@@ -306,6 +316,7 @@ def test_r01_starved_observers_accuse_healthy_members_without_lifeguard_and_loca
 # a node returning from a partition does not declare healthy members dead
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("length", [2.0, 8.0, 18.0])
 @pytest.mark.parametrize("size", [8, 20])
 def test_r02_accusations_from_a_blackout_are_refuted_before_they_are_accepted(

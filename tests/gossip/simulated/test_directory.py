@@ -48,6 +48,7 @@ def machines(gossip_cluster, tmp_path):
     return Machines(gossip_cluster, tmp_path)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("settings", [{"label": "other"}, {"keys": (NEW,)}])
 async def test_a_moved_member_brings_nothing_until_it_is_adopted(machines, tmp_path, settings):
     await (await machines.deployed()).close()
@@ -81,6 +82,7 @@ async def test_a_member_that_brought_no_event_may_retain_one_before_it_joins(mac
     assert await a.retained()
 
 
+@pytest.mark.slow
 async def test_the_record_follows_a_rotation_and_holds_no_secret(machines, tmp_path):
     seed = await machines.start("b", keys=(OLD,))
     a = await machines.deployed(seed=seed, keys=(OLD,))

@@ -31,6 +31,7 @@ def test_a_killed_process_is_announced_early_and_everywhere_at_once(nodes, loss,
     assert loss or max(run["all"] - run["first"] for run in runs) < 0.1
 
 
+@pytest.mark.slow
 def test_a_dead_machine_takes_the_same_time_and_traffic_as_without_examinations():
     assert deaths(5, dies="machine") == deaths(5, dies="machine", detector="baseline")
 
@@ -42,6 +43,7 @@ def test_the_wan_profile_waits_for_its_longer_grace():
     assert pool.run_until(lambda: len(announcements(pool)) == 5, 30) > 15
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("loss", [0, 0.1])
 def test_a_restart_within_the_grace_is_not_announced_at_any_phase(loss):
     pool = Pool()
@@ -59,6 +61,7 @@ def test_a_restart_within_the_grace_is_not_announced_at_any_phase(loss):
     assert not announcements(pool)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("down", [2.2, 2.5, 2.8, 3.1, 4])
 def test_a_longer_restart_is_not_announced_once_it_is_over(down):
     pool = Pool()

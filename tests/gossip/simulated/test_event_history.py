@@ -17,6 +17,7 @@ HOURLY = {
 """Settings with which a quiet week takes few steps."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("how", ["leave", "kill"])
 def test_an_upgrade_within_the_retention_repeats_no_event_and_loses_none(how: str) -> None:
     pool = EventPool()

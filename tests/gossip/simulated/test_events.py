@@ -29,6 +29,7 @@ def everywhere(pool: Pool, payload: bytes) -> bool:
     return all(payload in payloads(host) for host in pool.running())
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("size", "within"), [(2, 0.01), (3, 0.01), (10, 0.05), (30, 0.1)])
 def test_g15_an_event_is_everywhere_at_once(size: int, within: float) -> None:
     pool, hosts = quiet_pool(size, 1)
@@ -58,6 +59,7 @@ def test_l4_g15_all_events_reach_all_of_thirty_nodes(loss: float) -> None:
         assert Counter(payloads(host)) == Counter(b"%d" % number for number in range(40))
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("size", [5, 10, 30])
 def test_an_event_costs_no_more_packets_than_memberlist_would_send(size: int) -> None:
     pool, hosts = quiet_pool(size, 3)
@@ -72,6 +74,7 @@ def test_an_event_costs_no_more_packets_than_memberlist_would_send(size: int) ->
         assert copies <= budget
 
 
+@pytest.mark.slow
 def test_s11_events_of_one_node_arrive_with_rising_times() -> None:
     pool, hosts = quiet_pool(8, 4)
 
@@ -83,6 +86,7 @@ def test_s11_events_of_one_node_arrive_with_rising_times() -> None:
         assert sorted(event.ltime for event in host.told(UserEvent)) == times
 
 
+@pytest.mark.slow
 def test_events_fired_at_the_same_moment_by_all_reach_all() -> None:
     pool, hosts = quiet_pool(20, 5)
 

@@ -61,6 +61,7 @@ async def report(fleet, name):
     return await fleet[name].reports.ask(name, Question("deploy"))
 
 
+@pytest.mark.slow
 async def test_moved_members_run_the_new_pools_event_and_leak_nothing(gossip_cluster, tmp_path):
     fleet = await old_pool(gossip_cluster, tmp_path)
     await fleet.start("prod")
@@ -81,6 +82,7 @@ async def test_moved_members_run_the_new_pools_event_and_leak_nothing(gossip_clu
     assert aside(fleet, "b") == ["v2", "p1"]
 
 
+@pytest.mark.slow
 async def test_one_adoption_heals_the_pool_and_repeats_no_run(gossip_cluster, tmp_path):
     fleet = await old_pool(gossip_cluster, tmp_path)
     await deploy(fleet, "a", "hotfix", retain=False)
@@ -128,6 +130,7 @@ async def test_a_failed_write_loses_nothing(gossip_cluster, tmp_path, monkeypatc
     assert b"djE=" in (tmp_path / "a.retained").read_bytes()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("outage", [0, 100], ids=["logged", "expired"])
 async def test_old_members_that_meet_first_undo_nothing(gossip_cluster, tmp_path, outage):
     fleet = await old_pool(gossip_cluster, tmp_path)
@@ -145,6 +148,7 @@ async def test_old_members_that_meet_first_undo_nothing(gossip_cluster, tmp_path
     assert fleet.ran["a"] == fleet.ran["b"] == ["v1", "hotfix", "v2"]
 
 
+@pytest.mark.slow
 async def test_a_lifted_event_takes_nobody_back(gossip_cluster, tmp_path):
     fleet = await old_pool(gossip_cluster, tmp_path)
     await fleet.start("new", latest=None)
@@ -162,6 +166,7 @@ async def test_a_lifted_event_takes_nobody_back(gossip_cluster, tmp_path):
     assert await fleet.retained("a") == ["v2"]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("order", ["".join(one) for one in permutations("xyz")])
 async def test_the_last_of_three_histories_wins_in_any_order(gossip_cluster, tmp_path, order):
     fleet = Fleet(gossip_cluster, tmp_path)

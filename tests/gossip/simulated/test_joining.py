@@ -91,6 +91,7 @@ def test_new_tags_are_seen_everywhere() -> None:
 # the same name again
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("wait", [0.0, 1.5, 3.0])
 def test_r25_a_process_restarted_with_new_tags_shows_them_everywhere_soon(wait: float) -> None:
     pool = Pool(seed=5)
@@ -150,6 +151,7 @@ def told_about(host: Host, name: str) -> list[type[Any]]:
     return [type(e) for e in host.events if hasattr(e, "member") and e.member.name == name]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("status", "moves", "reclaim", "back"),
     [
@@ -195,6 +197,7 @@ def seen_of(host: Host, name: str) -> tuple[tuple[str, int], MemberStatus] | Non
     return None if member is None else (member.info.address, member.status)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ip", [None, "moves"])
 def test_r13_stale_news_of_an_old_life_does_not_touch_the_new_one(ip: str | None) -> None:
     pool = Pool(seed=9)
@@ -251,6 +254,7 @@ def settings_of(kind: str, pool: str) -> dict[str, Any]:
             return {"tags": {"dc": pool}, "admit": only(pool)}
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("kind", ["label", "key", "application"])
 def test_r24_two_pools_never_mix_however_often_they_try(kind: str) -> None:
     pool = Pool(seed=10)

@@ -27,6 +27,7 @@ class Scene(Pool):
         return [journal.latest[name] for journal in journals]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("fault", "phrase"),
     [
@@ -67,6 +68,7 @@ def test_a_deaf_member_doubts_its_own_side():
     assert "on this side" in tell(failed[0]).text
 
 
+@pytest.mark.slow
 def test_an_overloaded_accuser_is_blamed():
     scene = Scene()
     scene.victim.delay = 0.6  # every packet waits in a queue

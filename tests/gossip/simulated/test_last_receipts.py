@@ -53,6 +53,7 @@ def web(gossip_cluster):
         gossip_cluster.run(cluster.close())
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("delay", [0, 1])
 @pytest.mark.parametrize(("runs", "after"), [(0.3, 0.31), (1, 1.01), (1.7, 1.71), (4, 0.5)])
 async def test_a_member_that_succeeds_and_leaves_is_handled(

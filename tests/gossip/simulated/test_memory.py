@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 from functools import partial
 
+import pytest
+
 from gossip import Cluster, Config
 from gossip.serf.node import Node
 from tests.support.memory import objects_of
@@ -14,6 +16,7 @@ ROUND = 30
 """Events between two kills."""
 
 
+@pytest.mark.slow
 def test_memory_levels_off_once_the_histories_are_full(monkeypatch) -> None:
     monkeypatch.setattr("gossip.aio.Node", partial(Node, journal_size=8))
     monkeypatch.setattr("gossip.swim.broadcast.MAX_TOLD", 8)

@@ -43,6 +43,7 @@ def until_failed(pool: Pool, observers: list[Host]) -> None:
     pool.run_until(lambda: any(host.told(MemberFailed) for host in observers), 300, every=0.05)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("size", [2, 3, 16])
 @pytest.mark.parametrize("way", ["snapshot", "join", "joined"])
 @pytest.mark.parametrize("early", [True, False])
@@ -107,6 +108,7 @@ def test_another_id_waits_for_the_reclaim_time():
     assert not claim(pool, others[0], new).same_id
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("trouble", ["none", "copy leaves", "false verdict"])
 def test_a_copy_never_replaces_a_live_holder(trouble):
     pool, hosts = joined(4)

@@ -52,6 +52,7 @@ def test_the_number_of_neighbors_follows_the_retransmit_limit(limit, members, co
     assert neighbor_count(limit, members) == count
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("size", [10, 11, 13])
 def test_neighbors_bring_each_members_event_to_all_at_once(size):
     pool, hosts = settled(size)
@@ -66,6 +67,7 @@ def test_neighbors_bring_each_members_event_to_all_at_once(size):
     assert pool.total("events_pulled") == 0
 
 
+@pytest.mark.slow
 def test_a_member_that_cannot_pull_brings_the_full_number_back_until_it_leaves():
     pool, hosts = settled()
     assert is_fewer(copies(pool, hosts[0], b"before"))
@@ -80,6 +82,7 @@ def test_a_member_that_cannot_pull_brings_the_full_number_back_until_it_leaves()
     assert is_fewer(copies(pool, hosts[0], b"after"))
 
 
+@pytest.mark.slow
 def test_a_failed_member_that_cannot_pull_counts_while_it_gets_gossip():
     pool, (*hosts, plain) = settled(13, plain=1)
     pool.kill(plain)
@@ -129,6 +132,7 @@ def test_an_event_without_a_stamp_gets_the_full_number(monkeypatch):
     assert is_full(copies(pool, hosts[0]))
 
 
+@pytest.mark.slow
 def test_an_event_that_leaves_no_room_for_its_recipients_name_gets_the_full_number():
     pool, hosts = settled(user_event_size_limit=2000)
     sizes = {copies(pool, hosts[0], bytes(size))[0] for size in range(1270, 1330, 10)}
@@ -144,6 +148,7 @@ def test_without_eager_copies_an_event_gets_the_full_number():
     assert is_full(copies(pool, hosts[0]))
 
 
+@pytest.mark.slow
 def test_a_stream_is_batched():
     pool, (sender, host, *_) = settled()
     counters = host.node.membership.meter.counters

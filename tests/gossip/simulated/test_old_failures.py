@@ -145,6 +145,7 @@ def test_a_newcomer_reconnects_to_an_old_failure_and_can_force_it_to_leave():
     assert (status(d), status(e)) == (MemberStatus.LEFT, MemberStatus.LEFT)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("size", [1, 2])
 def test_a_node_that_left_does_not_lead_its_new_pool_to_the_old_one(size):
     world = pool()
@@ -230,6 +231,7 @@ def crowded(world, count):
     return world.add("a", snapshot=Snapshot.replay(snapshot.image()))
 
 
+@pytest.mark.slow
 def test_more_failures_than_one_answer_holds_arrive_in_one_join():
     world = World()
     a = crowded(world, 2 * LIST_MAX + 1)
@@ -278,6 +280,7 @@ def test_the_time_of_a_leave_outlives_restarts_and_reaches_a_newcomer():
     assert left_at(joined(world, "d", a)) == expected
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("prune", [False, True])
 @pytest.mark.parametrize("forcer", ["b", "newcomer"])
 def test_a_force_leave_ends_a_departure_also_at_a_member_that_was_down(forcer, prune):
@@ -364,6 +367,7 @@ def test_the_last_member_to_stop_recognizes_its_pool():
     assert [status(host) for host in world.running()] == [FAILED] * 3
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("has_left_before", [False, True])
 def test_a_member_that_stays_off_after_a_power_cut_is_failed_alike_everywhere(has_left_before):
     world = healthy_pool(reconnect_timeout=150.0)

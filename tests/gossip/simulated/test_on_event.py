@@ -209,6 +209,7 @@ async def test_latest_skips_the_older_waiting_events(web):
     assert web.seen == [b"5", b"new"]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("is_logged", [False, True], ids=["fetched", "logged before the stop"])
 @pytest.mark.parametrize(("app", "state"), [("web", "handled"), ("db", "filtered")])
 async def test_an_event_for_a_tag_runs_after_a_return_only_if_the_tag_is_the_same(

@@ -39,6 +39,7 @@ def test_everybody_acks_and_answers_once(size: int) -> None:
     assert len(asked.closed_at) == 1
 
 
+@pytest.mark.slow
 def test_l4_a_query_is_answered_within_a_second_in_spite_of_loss() -> None:
     pool = Pool(seed=3)
     hosts = pool.joined(30)
@@ -110,6 +111,7 @@ def merged(pool: Pool, intruder: Host, friends: list[Host], hosts: list[Host]) -
     pool.join(friends[0], hosts[-1])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(5))
 def test_r14_majority_holder_of_a_duplicate_name_survives(seed: int) -> None:
     pool = Pool(seed=seed, dead_node_reclaim_time=30.0)
@@ -134,6 +136,7 @@ def test_r14_majority_holder_of_a_duplicate_name_survives(seed: int) -> None:
         )
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(5))
 def test_r14_in_a_tie_one_survives_and_no_third_party_is_harmed(seed: int) -> None:
     pool = Pool(seed=seed)

@@ -142,6 +142,7 @@ def test_all_tallies_share_one_pace_and_their_number_is_bounded() -> None:
     assert all(tally.receipts().complete for tally in tallies)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("loss", "seconds"), [(0.0, 1), (0.1, 2)])
 def test_receipts_of_a_large_pool_arrive_in_time(loss: float, seconds: float) -> None:
     measured = receipts.run({"nodes": 200, "bytes": 16, "loss": loss}, 1)
@@ -152,6 +153,7 @@ def test_receipts_of_a_large_pool_arrive_in_time(loss: float, seconds: float) ->
 # Large events
 
 
+@pytest.mark.slow
 def test_a_mebibyte_reaches_100_members_in_two_seconds_and_each_downloads_it_once() -> None:
     measured = receipts.run({"nodes": 100, "bytes": LARGE_MAX, "loss": 0.0}, 1)
 

@@ -38,6 +38,7 @@ def sees(host, other):
     return host.statuses().get(other.name) is MemberStatus.ALIVE
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("keys", [(), (b"k" * 16,)])
 @pytest.mark.parametrize("profile", [Config.lan, Config.wan])
 def test_s12_a_busy_pool_sends_nothing_into_the_pool_that_got_an_address(profile, keys):
@@ -142,6 +143,7 @@ def test_a_failed_member_that_only_tcp_reaches_is_joined_again(tcp_ping):
     world.run_until(lambda: sees(again, first), 40)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(4))
 def test_dead_machines_in_the_snapshot_do_not_delay_the_rejoin_by_a_tcp_timeout(seed):
     world = World(seed)

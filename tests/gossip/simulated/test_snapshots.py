@@ -132,6 +132,7 @@ def test_r15_two_islands_that_formed_at_the_start_grow_together() -> None:
     assert took <= 30
 
 
+@pytest.mark.slow
 def test_r16_halves_that_forgot_each_other_are_one_pool_again_after_a_restart_of_one_node() -> None:
     pool = Pool(33, reconnect_timeout=120.0)
     disks = Disks(pool)

@@ -96,6 +96,7 @@ async def whole(*clusters: Cluster, within: float) -> None:
     assert [alive(cluster) for cluster in clusters] == [len(clusters)] * len(clusters)
 
 
+@pytest.mark.slow
 async def test_r16_members_whose_name_gave_only_themselves_meet_much_later(
     site: Site, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -133,6 +134,7 @@ async def test_r17_a_lone_member_stays_quiet_and_finds_its_seed_within_10_s(
     assert await joining == 1
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("workers", "pause"), [(1, 0), (2, 0), (2, 300), (10, 30)])
 async def test_r16_a_redeployed_seed_that_lists_only_itself_is_found(
     site: Site, workers: int, pause: float
@@ -224,6 +226,7 @@ async def test_hundreds_of_dead_addresses_are_bounded_and_do_not_hide_a_new_one(
     await whole(a, await site.start("b"), within=10)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("target", ["a", "b"])
 async def test_an_address_that_leads_to_a_known_member_is_dialed_rarely(
     site: Site, target: str

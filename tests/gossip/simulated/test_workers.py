@@ -60,6 +60,7 @@ async def test_a_replacement_on_the_first_port_knows_the_others_at_once(gossip_c
         assert [event.payload for event in flushes] == [b"new"]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", [1, 17, 37, 42, 54, 59])  # they fail with a single farewell
 async def test_no_old_worker_stays_listed_after_a_reload(gossip_cluster, seed):
     dice = random.Random(seed)

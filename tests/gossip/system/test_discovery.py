@@ -198,6 +198,7 @@ async def test_a_malformed_source_is_refused_at_once(seed):
             await a.retry_join([seed])
 
 
+@pytest.mark.slow
 def test_no_source_is_imported_before_its_use():
     program = "import sys, agent.daemon.run; print(*sys.modules)"
     loaded = subprocess.check_output([sys.executable, "-c", program], text=True).split()

@@ -131,6 +131,7 @@ BODIES = st.dictionaries(
 )
 
 
+@pytest.mark.slow
 @given(
     st.lists(
         st.tuples(

@@ -3,6 +3,8 @@
 import re
 from functools import partial
 
+import pytest
+
 from gossip.serf.node import Node
 from simulations.bench.churn import AGENT, churning, main
 from tests.support.memory import objects_of
@@ -32,6 +34,7 @@ def traces_in(monitor):
     return {trace for text in texts for trace in EARLY.findall(text)}
 
 
+@pytest.mark.slow
 def test_a_server_keeps_no_trace_of_a_pruned_member_once_its_histories_are_full(monkeypatch):
     for target, value in SMALL.items():
         monkeypatch.setattr(target, value)

@@ -24,6 +24,7 @@ def ignore(_text: str) -> None:
     """Discard progress messages."""
 
 
+@pytest.mark.slow
 async def test_nodes_join_hear_an_event_and_see_one_leave() -> None:
     async with lab(3).pool("node") as pool:
         one, two, three = pool.agents

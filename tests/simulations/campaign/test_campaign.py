@@ -48,6 +48,7 @@ def test_g01_twenty_pools_keep_every_invariant_and_recover_from_faults(
     assert any({"E2", "L1", "L3", "L4", "L5", "L7", "L8", "L9"} <= r.times.keys() for r in results)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", [20, 21, 22, 23])
 def test_g01_a_pool_keeps_every_invariant_for_a_minute(seed):
     """The quick tier's sample."""
@@ -57,6 +58,7 @@ def test_g01_a_pool_keeps_every_invariant_for_a_minute(seed):
     assert result.node_seconds > 60
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("bug", PLANTED, ids=lambda bug: bug.name)
 def test_g02_every_planted_bug_is_caught(bug: Planted) -> None:
     seeds, violation = hunt(bug, seeds=10)
@@ -118,6 +120,7 @@ def test_a_campaign_reports_and_ends_with_status_0(capsys: pytest.CaptureFixture
     assert "trace " in output
 
 
+@pytest.mark.slow
 def test_a_short_campaign_succeeds_and_says_in_words_what_it_did_not_cover(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
@@ -130,6 +133,7 @@ def test_a_short_campaign_succeeds_and_says_in_words_what_it_did_not_cover(
     assert "packets_lost" not in output
 
 
+@pytest.mark.slow
 def test_a_campaign_long_enough_for_every_fault_fails_when_one_never_happened(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -240,6 +244,7 @@ def test_a_seed_is_replayed_at_exactly_its_length() -> None:
     assert float(replay.rpartition(" ")[2]) == minutes
 
 
+@pytest.mark.slow
 def test_a_campaign_as_json(capsys: pytest.CaptureFixture[str]) -> None:
     main(["campaign", "--seeds", "2", "--minutes", "0.2", "--jobs", "2", "--json"])
 
@@ -248,6 +253,7 @@ def test_a_campaign_as_json(capsys: pytest.CaptureFixture[str]) -> None:
     assert set(report["missing"]) <= set(COVERAGE)
 
 
+@pytest.mark.slow
 def test_the_plan_of_a_seed_runs_from_a_file(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -294,6 +300,7 @@ def test_bad_usage_says_what_is_wrong_and_ends_with_status_2(
     assert said in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_scale_prints_its_figures(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["scale", "--nodes", "30", "--seconds", "0.5", "--idle"]) == 0
 

@@ -63,6 +63,7 @@ each_fault = pytest.mark.parametrize(
 )
 
 
+@pytest.mark.sampled
 @each_fault
 def test_overlapping_faults_combine(step, read, none, one, two):
     found = states(read, {**step, "at": 1, "seconds": 2}, {**step, "at": 2, "seconds": 3})
@@ -75,6 +76,7 @@ def test_a_fault_may_start_as_another_ends(step, read, none, one, two):
     assert found == [none, one, one, one, one, none]
 
 
+@pytest.mark.sampled
 @each_fault
 def test_a_fault_follows_its_node_until_heal(step, read, none, one, two):
     restart = {"at": 2, "do": "restart", "nodes": NODE, "new_address": True}
@@ -88,6 +90,7 @@ def test_heal_ends_poison():
     assert 0 < sent[2] == sent[-1]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("step", "why"),
     [

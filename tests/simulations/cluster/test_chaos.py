@@ -80,6 +80,7 @@ def test_no_partition_is_drawn_when_the_other_side_may_be_stopped():
     assert not draw(1, ["a"], ["partition"], 0, 60, others=["b"], spared=[("b", 0, 60)])
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(8))
 def test_drawn_faults_leave_the_plans_own_steps_their_nodes(seed):
     plan = Plan.parse({"nodes": 3, "seconds": 45, "chaos": {"faults": ["kill", "restart"]}, "steps": [
@@ -164,6 +165,7 @@ def test_the_manuals_plan_is_shortened_and_both_written_plans_fail_again(tmp_pat
     assert main([command, str(folder / "drawn.toml"), *seed]) == 1
 
 
+@pytest.mark.slow
 def test_seeds_that_pass_count_their_faults_and_remove_an_earlier_result(tmp_path, capsys):
     (tmp_path / "smallest.toml").write_text("old")
     path = saved(tmp_path, chaos={"faults": ["kill", "partition"]})

@@ -196,6 +196,7 @@ async def test_make_run_with_a_taken_port_says_what_to_do() -> None:
     assert "HTTP_PORT=" in errors
 
 
+@pytest.mark.slow
 async def test_interrupting_make_run_ends_every_agent() -> None:
     with Ports() as ports:
         port = ports.take()
@@ -288,6 +289,7 @@ def exists(pid: int) -> bool:
     return Path(f"/proc/{pid}").exists()
 
 
+@pytest.mark.slow
 async def test_following_shows_a_killed_agent_and_a_fired_event() -> None:
     with Ports() as ports:
         port = ports.take()

@@ -111,6 +111,7 @@ async def test_a_graceful_leave_is_left_in_both_pools(datacenters: LocalDatacent
     assert await here.datacenters() == ["dc1"]
 
 
+@pytest.mark.slow
 async def test_a_signal_leaves_or_stops_in_both_pools_alike(datacenters: LocalDatacenters) -> None:
     (here, _), (server, _) = (cluster.agents for cluster in datacenters.clusters)
 
@@ -154,6 +155,7 @@ async def test_one_rotation_moves_the_keys_of_all_datacenters(tmp_path: Path) ->
     assert kept == [[new]] * 6
 
 
+@pytest.mark.slow
 async def test_r24_s12_a_thousand_cross_joins_mix_nothing(datacenters: LocalDatacenters) -> None:
     """Every agent repeatedly tries to join every pool that it does not belong to."""
     agents = [agent for cluster in datacenters.clusters for agent in cluster.agents]
@@ -214,6 +216,7 @@ async def test_make_run_with_datacenters_shows_them_and_succeeds() -> None:
     assert "done" in steps
 
 
+@pytest.mark.slow
 async def test_following_datacenters_shows_events_of_each() -> None:
     with Ports() as ports:
         port = ports.take()
@@ -238,6 +241,7 @@ async def test_too_many_agents_are_refused() -> None:
     assert "-n 6 is not between 1 and 5, 100 agents in all" in errors
 
 
+@pytest.mark.slow
 async def test_the_command_line_asks_for_the_wan_pool(datacenters: LocalDatacenters) -> None:
     (server, client), _ = (cluster.agents for cluster in datacenters.clusters)
 

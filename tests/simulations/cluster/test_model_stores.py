@@ -115,6 +115,7 @@ def failures(monkeypatch):
     loop.close()
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("seeds", [10, pytest.param(1000, marks=pytest.mark.slow)])
 @pytest.mark.parametrize("kind", VERDICTS)
 def test_a_model_store_gets_its_verdict(failures, kind, seeds):

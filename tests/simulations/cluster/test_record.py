@@ -278,6 +278,7 @@ def test_share_plot_includes_uninformed_nodes_and_starts_at_zero() -> None:
     assert plot.note.startswith("n = 2: 1 kill ")
 
 
+@pytest.mark.slow
 def test_problems_on_either_side_fail_the_comparison(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -299,6 +300,7 @@ def test_problems_on_either_side_fail_the_comparison(
     assert main(["compare", "--out", str(tmp_path)]) == 0
 
 
+@pytest.mark.slow
 def test_interrupted_comparison_keeps_the_process_report(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -317,6 +319,7 @@ def test_interrupted_comparison_keeps_the_process_report(
     assert "Time until all nodes noticed a kill (median) | 5 s |" in report
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["cluster", "compare", "simulate"])
 def test_interrupted_plan_writes_a_partial_report(
     command: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -93,6 +93,7 @@ def test_the_fault_that_the_evidence_points_at_is_tried_first(search):
     assert [plan.steps for plan in plans[1:]] == [(GUILTY.step,), (), (GUILTY.step,)]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("jobs", ["1", "3"])
 def test_the_first_failure_is_kept_beside_the_smallest(search, jobs):
     output, _ = search(loses_writes, "--shrink", "--jobs", jobs)
@@ -116,6 +117,7 @@ def test_the_next_search_removes_the_earlier_ones_files_and_no_others(search):
     assert (OUT / "notes.txt").exists()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "other", [[failure("crash")], [failure(), failure("crash")], [failure(result="error")]]
 )
@@ -170,6 +172,7 @@ def test_after_a_wrong_suspect_the_others_start_at_once():
     assert list(shortening.forecast())[:3] == [("b",), ("a",), ("a", "b", "c")]
 
 
+@pytest.mark.slow
 def test_jobs_report_the_lowest_failing_seed_and_stop_the_higher_ones(search):
     os.mkfifo("turn")
 
@@ -259,6 +262,7 @@ def test_a_busy_machine_is_reported_with_one_job(search, monkeypatch):
     assert json.loads((OUT / "report.json").read_text())["warnings"] == ["too busy"]
 
 
+@pytest.mark.slow
 def test_seeds_draw_the_faults_that_they_drew_in_0_4_0():
     def digest(draws):
         steps = [[s.to_dict() for fault in faults for s in fault.steps()] for faults in draws]

@@ -48,6 +48,7 @@ def junit(path):
     return [(case[0].tag, case[0].text) if len(case) else ("passed", "") for case in cases]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("steps", "why"),
     [
@@ -79,6 +80,7 @@ def test_expectations_and_servers_do_not_change_a_campaigns_history():
     assert len({run_plan(Plan.parse(data), 1).digest for data in plans}) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("action", ["poison", "reuse_address"])
 def test_faults_of_campaigns_can_be_recorded(action):
     plans = (plan_of(seed, 0.5)[0] for seed in range(100))
@@ -114,6 +116,7 @@ def test_run_reports_the_plans_own_steps(tmp_path, capsys):
     assert {file.name for file in (tmp_path / "out").glob("*.png")} == {"views.png", "events.png"}
 
 
+@pytest.mark.slow
 def test_run_fails_for_an_unmet_expectation_even_if_plots_are_broken(tmp_path, capsys, monkeypatch):
     monkeypatch.setattr(plots, "figure_of", None)
     path, xml = saved(tmp_path, KILL, expect(failed="dead:1")), tmp_path / "ci" / "junit.xml"
@@ -148,6 +151,7 @@ def cluster(folder, monkeypatch, run, xml="junit.xml"):
     return main(["cluster", "--plan", path, "--out", str(folder), "--junit", str(folder / xml)])
 
 
+@pytest.mark.slow
 def test_an_unmet_expectation_shows_its_output_and_logs_as_text(tmp_path, monkeypatch, capsys):
     def run():
         record = recorded()

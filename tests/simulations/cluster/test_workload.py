@@ -148,6 +148,7 @@ def test_output_of_a_read(printed, values):
     assert (list(found.values) if found.ok else None) == values
 
 
+@pytest.mark.slow
 def test_short_reads_of_100_000_writes_are_checked_in_linear_time():
     writes = [wrote(n, n) for n in range(1, 100_001)]
     last = Read(A, 2e5, 2e5, values=Values(((2, 100_000),)))

@@ -41,6 +41,7 @@ def random_history(rng):
         yield Operation(kind, start, start + rng.randrange(5), outcome, value, rng.choice(values))
 
 
+@pytest.mark.slow
 def test_the_search_agrees_with_trying_every_order():
     rng, verdicts = random.Random(1), Counter()
     for _ in range(10_000):

@@ -46,6 +46,7 @@ async def wrongly_accepted(cluster, injector):
     return list(tries)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("name", IN_PLANS)
 def test_plan_in_virtual_time(name):
     assert_all_hold({name: plans.in_virtual_time(CASES[name])}, [name])
@@ -63,6 +64,7 @@ def test_plan_in_virtual_time_fails_if_a_fault_does_nothing(name, tmp_path, caps
     assert "steps[0]" in "".join(capsys.readouterr())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", cases_of("fixture in virtual time"))
 def test_fixture_in_virtual_time(name, gossip_cluster, tmp_path):
     runs, count = fixtures.assign({name: CASES[name]})

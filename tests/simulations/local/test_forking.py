@@ -43,6 +43,7 @@ async def test_each_agent_has_its_own_session_log_randomness_and_exit_status(for
             assert f"Node name: {agent.name}" in agent.process.log.read_text()
 
 
+@pytest.mark.sampled
 @both_ways
 async def test_a_bad_configuration_is_reported(fork):
     async with LocalCluster(0, fork=fork) as cluster:
@@ -132,6 +133,7 @@ async def test_agents_are_programs_if_the_nursery_fails(monkeypatch, nursery):
         assert set(map(parent_of, cluster.agents)) == {os.getpid()}
 
 
+@pytest.mark.slow
 async def test_an_agent_with_interpreter_options_is_a_program():
     async with LocalCluster(1, command=[sys.executable, "-Xutf8", "-m", "agent"]) as cluster:
         assert parent_of(cluster.agents[0]) == os.getpid()

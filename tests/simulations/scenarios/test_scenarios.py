@@ -213,6 +213,7 @@ def test_a_column_of_times_has_one_unit_that_fits_all_of_it() -> None:
     )
 
 
+@pytest.mark.slow
 def test_a_report_says_nothing_about_components_that_it_did_not_run() -> None:
     part = part_of(SCENARIOS["lifeguard"])  # which runs two of them at its smallest
 
@@ -227,6 +228,7 @@ def test_a_report_says_nothing_about_components_that_it_did_not_run() -> None:
 # Plots
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("plot", [LINES, DOTS, LANES], ids=["lines", "dots", "lanes"])
 def test_a_plot_is_a_png(plot: Plot, tmp_path: Path) -> None:
     path = tmp_path / "plot.png"
@@ -238,6 +240,7 @@ def test_a_plot_is_a_png(plot: Plot, tmp_path: Path) -> None:
     assert len(data) > 5000
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     "plot",
     [
@@ -336,6 +339,7 @@ def test_narrow_log_axis_has_minor_labels_and_counts_have_integer_ticks() -> Non
     assert all("." not in label for label in labels(replace(LINES, curves=counts, log_y=False)))
 
 
+@pytest.mark.slow
 def test_plots_leave_no_figures_behind(tmp_path: Path) -> None:
     from matplotlib.figure import Figure  # noqa: PLC0415 - every worker would wait for it
 
@@ -371,6 +375,7 @@ def test_the_command_writes_a_report_with_plots(
     assert len(list(tmp_path.glob("*.png"))) == 3
 
 
+@pytest.mark.slow
 def test_a_missed_goal_ends_with_status_1(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -415,6 +420,7 @@ def test_a_folder_that_cannot_be_made_is_an_error_before_anything_runs(
     assert "no report can be written to" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_without_matplotlib_the_report_has_no_plots(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -56,10 +56,12 @@ def test_g05_the_same_seed_gives_the_same_history() -> None:
     assert digest(1) == digest(1)
 
 
+@pytest.mark.slow
 def test_another_seed_gives_another_history() -> None:
     assert digest(1) != digest(2)
 
 
+@pytest.mark.slow
 def test_r10_a_wall_clock_that_jumps_by_ten_years_changes_nothing(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -92,6 +94,7 @@ print(digest(3))
     assert answer.stdout.strip() == digest(3)
 
 
+@pytest.mark.slow
 def test_g05_a_seed_has_one_history_on_every_version_of_python() -> None:
     """`make newest` runs this too. A change of the protocol needs a new hash, from Python 3.11."""
     assert run_seed(0, 0.5).digest == "08a1b9c46bfef674998c2763b1e38d18"

@@ -55,6 +55,7 @@ def test_the_shortcut_through_push_pulls_does_not_change_history() -> None:
     assert history(shortcut=True) == history(shortcut=False)
 
 
+@pytest.mark.slow
 def test_shared_world_delivers_events_to_every_member() -> None:
     world = SharedWorld(60, 3)
     hosts = list(world.hosts.values())
@@ -94,6 +95,7 @@ def test_identical_views_share_storage() -> None:
     assert world.rows_held() < 0.5 * 2 * 300**2
 
 
+@pytest.mark.slow
 def test_the_figures_of_a_scale_run(monkeypatch: pytest.MonkeyPatch) -> None:
     peaks = iter([2**20, 2**20 + 40 * 50**2])  # the real peak depends on earlier tests
     monkeypatch.setattr(scale, internals.peak_memory.name, lambda: next(peaks))
@@ -114,6 +116,7 @@ def roster(size: int) -> Roster:
     return Roster([info_of(f"m{number}") for number in range(size)], 100.0)
 
 
+@pytest.mark.slow
 @settings(deadline=None)
 @given(st.data())
 def test_shared_rows_are_a_mapping_of_rows(data: st.DataObject) -> None:

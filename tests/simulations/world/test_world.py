@@ -164,6 +164,7 @@ def test_a_restart_without_its_disk_remembers_nothing() -> None:
     assert new.life == 2
 
 
+@pytest.mark.slow
 def test_s19_node_starts_with_a_damaged_snapshot() -> None:
     world = World(4)
     hosts = joined(world, 3)

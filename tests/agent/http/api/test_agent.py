@@ -103,6 +103,7 @@ async def test_members_have_all_fields(one: TestAgent) -> None:
     assert [member[key] for key in MEMBER_KEYS[5:]] == [1, 5, 2, 2, 5, 4]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("query", "status", "count"),
     [
@@ -315,6 +316,7 @@ async def test_join_answers_200_without_a_body(method: str) -> None:
         assert await statuses(a) == {"a": 1, "b": 1}
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("form", ["{}", "b/{}", "b%2F{}", "%31{0[1:]}"])
 async def test_the_address_is_the_rest_of_the_decoded_path(form: str) -> None:
     async with running("a") as a, running("b") as b:

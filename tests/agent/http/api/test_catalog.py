@@ -332,6 +332,7 @@ async def test_near_sorts_by_round_trip_and_puts_the_unknown_last(leader: TestAg
 # Blocking
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     "path",
     [

@@ -97,6 +97,7 @@ async def test_a_chunked_body_is_read(one: TestAgent) -> None:
     assert answer.json["Payload"] == base64.b64encode(b"abcde").decode()
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("path", "name"),
     [
@@ -185,6 +186,7 @@ async def test_cve_2025_11375_a_body_beyond_the_limit_is_413(chunked: bool) -> N
         assert agent.agent.cluster.stats()["event_time"] == "1"
 
 
+@pytest.mark.slow
 async def test_cve_2025_11375_an_endless_chunked_body_is_refused_while_it_comes() -> None:
     async with running(limits=GateLimits(body_timeout=0.3)) as agent:
         reader, writer = await asyncio.open_connection("127.0.0.1", agent.port)
@@ -236,6 +238,7 @@ async def test_an_empty_list_has_index_one(one: TestAgent) -> None:
         assert header not in answer.headers
 
 
+@pytest.mark.slow
 async def test_three_hundred_events_leave_the_newest_256_in_order(one: TestAgent) -> None:
     for number in range(300):
         await one.agent.user_events.sender.fire(
@@ -297,6 +300,7 @@ async def test_another_index_is_answered_at_once(one: TestAgent) -> None:
         assert answer.index == current.index
 
 
+@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_foreign_event_neither_releases_nor_extends_a_named_query(
     one: TestAgent,
@@ -447,6 +451,7 @@ def fired_by(agent: TestAgent) -> Subscription[Any]:
     return agent.agent.cluster.subscribe(kinds=(SerfEvent,))
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("setting", "query", "name", "coalesce"),
     [

@@ -29,6 +29,7 @@ async def services(leader: TestAgent) -> TestAgent:
     return leader
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("path", "expression", "left"),
     [
@@ -72,6 +73,7 @@ def names(data: Any) -> list[str]:
     return [next(one[key] for key in keys if key in one) for one in items]
 
 
+@pytest.mark.slow
 async def test_every_read_rejects_unsupported_filters_and_scopes(services: TestAgent) -> None:
     for route in ROUTES:
         if route.methods is not Methods.READ or not route.path.startswith("/v1/"):

@@ -117,6 +117,7 @@ async def test_an_outcome_that_is_lost_counts_as_failed(tmp_path, monkeypatch):
         assert len(await logged(one)) == 2
 
 
+@pytest.mark.slow
 async def test_a_handler_that_a_reload_removes_has_failed(one):
     async with handling(one, "user=sleep 100") as watches:
         asking = asyncio.create_task(state(one, "x?receipts=handled"))
@@ -263,6 +264,7 @@ async def test_retries_at_once_and_at_other_agents_deliver_one_event(tmp_path):
     assert (tmp_path / "got").read_text() == "v\n"
 
 
+@pytest.mark.slow
 async def test_an_id_that_the_agent_chose_is_known_after_thousands_of_events(one):
     ident = (await fire(one, "x", b"first"))["ID"]
     for _ in range(30):
@@ -279,6 +281,7 @@ async def refuse(*_, **__):
     raise BusyError("busy")
 
 
+@pytest.mark.slow
 async def test_one_event_reaches_all_datacenters_and_a_retry_mends_a_partial_result():
     async with two_datacenters() as agents:
         client, _, far, _ = agents
@@ -322,6 +325,7 @@ async def test_without_a_server_nothing_is_fired_for_all_datacenters(one):
 # Large events
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("form", ["serf=false", "serf"])
 async def test_a_large_event_arrives_in_order_and_stays_out_of_the_list(form):
     async with trio() as (a, _, c):
@@ -367,6 +371,7 @@ async def test_a_large_event_that_the_log_cannot_keep_is_refused(setting):
 # Parameters
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("query", "cause"),
     [

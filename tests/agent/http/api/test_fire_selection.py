@@ -128,6 +128,7 @@ async def test_members_that_no_filter_reaches_are_named():
     assert not answer["Receipts"]["Complete"]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("query", "size", "status", "cause"),
     [
@@ -219,6 +220,7 @@ async def test_exact_selectors_compare_whole_values_and_combine_with_filters():
             assert states(answer)["one"] == (state, None)
 
 
+@pytest.mark.slow
 async def test_a_member_is_unknown_only_if_no_datacenter_knows_it():
     async with two_datacenters() as (client, *_):
         both = f"member=web-2&member={client.agent.cluster.config.name}&receipts"
@@ -247,6 +249,7 @@ async def test_away_members_are_in_the_filter_and_not_in_the_receipts():
     assert (answer["Receipts"]["Complete"], list(states(answer))) == (True, ["one"])
 
 
+@pytest.mark.slow
 async def test_of_too_many_away_members_the_last_to_leave_get_the_event():
     names = [uuid.uuid5(uuid.NAMESPACE_DNS, str(n)).hex for n in range(300)]
     async with invented(tags={"app": "web"}) as (agent, others):

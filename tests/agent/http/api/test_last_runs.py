@@ -42,6 +42,7 @@ async def test_a_member_skips_a_rollout_that_began_before_the_rollback(one):
     assert (receipt["State"], receipt["Newer"]) == ("superseded", rollback["ID"])
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("kind", "query", "payload", "wins"),
     [
@@ -235,6 +236,7 @@ VALUES = st.recursive(
 )
 
 
+@pytest.mark.slow
 @given(st.dictionaries(KEYS, VALUES, max_size=3))
 def test_any_data_gives_a_report_or_a_value_error(fields):
     try:
@@ -245,6 +247,7 @@ def test_any_data_gives_a_report_or_a_value_error(fields):
     assert isinstance(report.last, Run | None)
 
 
+@pytest.mark.slow
 @given(VALUES | st.tuples(st.just(bytes(16)), SCALARS, st.integers(-1, 5)))
 def test_no_rollout_is_younger_than_its_event(value):
     event = decode_event(pack_current({"ID": ID, "n": "deploy", "ro": value}), 7)
@@ -252,6 +255,7 @@ def test_no_rollout_is_younger_than_its_event(value):
     assert event.rollout is None or 0 < event.rollout.age <= 7
 
 
+@pytest.mark.slow
 async def test_a_deployment_that_an_earlier_one_replaces_is_reported_until_the_next(
     one, monkeypatch
 ):

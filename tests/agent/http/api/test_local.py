@@ -119,6 +119,7 @@ async def test_check_definitions_are_never_shown() -> None:
         assert secret not in repr(agent.agent.local.services)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("count", [0, 1, 300])
 async def test_short_and_long_lists_have_the_same_format_also_when_pretty(count: int) -> None:
     names = sorted(f's"{number}ä' for number in range(count))
@@ -160,6 +161,7 @@ ODD_IDS = [
 ]
 
 
+@pytest.mark.slow
 async def test_unusual_ids_can_be_used_in_urls(one: TestAgent) -> None:
     for id_ in ODD_IDS:
         quoted = quote(id_, safe="")
@@ -226,6 +228,7 @@ async def test_counts_are_in_the_statistics(one: TestAgent) -> None:
 # Register and deregister
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("path", "body", "expected"),
     [
@@ -473,6 +476,7 @@ async def test_a_reload_applies_services_and_checks_without_a_restart() -> None:
 # Running checks
 
 
+@pytest.mark.slow
 async def test_checks_over_http_and_tcp_find_the_agent_itself(one: TestAgent) -> None:
     url = f"http://127.0.0.1:{one.port}/v1/status/peers"
     await put(one, "check/register", {"Name": "http", "HTTP": url, "Interval": "1s"})

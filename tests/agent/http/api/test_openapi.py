@@ -30,6 +30,7 @@ def test_a_new_route_cannot_be_left_undescribed(path):
         document([replace(next(iter(ROUTES)), path=path)])
 
 
+@pytest.mark.slow
 def test_the_description_is_not_loaded_at_the_start():
     program = "import sys, agent.daemon.run, agent.http.api.routes; print(*sys.modules)"
     assert "openapi" not in subprocess.check_output([sys.executable, "-c", program], text=True)

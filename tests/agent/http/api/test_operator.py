@@ -243,6 +243,7 @@ async def test_clients_rotate_unless_a_member_is_going_to_return(announce: str) 
         assert (status, ring(a), ring(b)) == (0, [NEW], [NEW]), output
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("method", "query", "body", "status", "text"),
     [
@@ -291,6 +292,7 @@ def test_members_that_do_not_answer_are_named() -> None:
 # The command line
 
 
+@pytest.mark.slow
 async def test_r47_rotate_moves_everybody_and_shows_fingerprints_only(tmp_path: Path) -> None:
     async with pair(tmp_path) as (server, client):
         code, out, err = await cli(server, "keyring", "-rotate", "-", stdin=f"{NEW}\n")
@@ -311,6 +313,7 @@ async def test_r47_rotate_moves_everybody_and_shows_fingerprints_only(tmp_path: 
     )
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("operation", ["-list", f"-install={NEW}", "-rotate"])
 async def test_keyring_without_encryption_says_how_to_turn_it_on(operation: str) -> None:
     async with running(**WAN) as agent:
@@ -320,6 +323,7 @@ async def test_keyring_without_encryption_says_how_to_turn_it_on(operation: str)
     assert "set encrypt on every agent and restart it, with encrypt_verify_incoming and" in err
 
 
+@pytest.mark.slow
 async def test_r47_rotate_keeps_the_old_key_while_a_member_is_down(tmp_path: Path) -> None:
     async with pair(tmp_path, pool=HASTY) as (server, client):
         await client.agent.stop()
@@ -341,6 +345,7 @@ async def test_r47_rotate_keeps_the_old_key_while_a_member_is_down(tmp_path: Pat
     assert OLD not in out
 
 
+@pytest.mark.slow
 async def test_reachability_and_queries_from_the_command_line(tmp_path: Path) -> None:
     pool = {"query_timeout_mult": 100}  # `reachability` waits these 2 s
     async with pair(tmp_path, pool=pool) as (server, client):
@@ -395,6 +400,7 @@ async def test_a_filter_that_excludes_everybody_gets_no_reply(one: TestAgent) ->
     assert answer.json["Replies"] == []
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("target", "body", "status", "text"),
     [

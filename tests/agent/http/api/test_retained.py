@@ -34,6 +34,7 @@ async def join(newcomer, agent):
 # Used IDs
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("first", "repeat"),
     [
@@ -161,6 +162,7 @@ async def damaged_file(folder, damage, peer=None):
     return path
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("damage", DAMAGE)
 async def test_a_damaged_file_is_set_aside_and_reported_until_the_user_acts(tmp_path, damage):
     path = await damaged_file(tmp_path, damage)

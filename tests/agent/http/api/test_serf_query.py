@@ -44,6 +44,7 @@ def senders(answer: Any, kind: str) -> list[str]:
     return sorted(reply["From"] for reply in answer.json["Replies"] if reply["Type"] == kind)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("query", "acks", "answers"),
     [
@@ -121,6 +122,7 @@ async def says_nothing(_query):
     return None
 
 
+@pytest.mark.sampled
 @pytest.mark.virtual_time
 @pytest.mark.parametrize(
     ("handler", "state", "problem"),

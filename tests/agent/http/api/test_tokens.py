@@ -35,6 +35,7 @@ async def put(agent: TestAgent, kind: str, body: Any) -> Answer:
     return await agent.put(f"/v1/agent/token/{kind}", data)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("kind", "setting"),
     [
@@ -133,6 +134,7 @@ async def test_each_write_uses_the_same_token_as_in_consul(
         assert sent["GET /v1/catalog/node/web"] == "t-default"
 
 
+@pytest.mark.slow
 def test_a_token_that_was_changed_is_hidden_in_the_log(tmp_path: Path) -> None:
     with started(*client(tmp_path), "-log-level=TRACE") as agent:
         agent.until("Log data")

@@ -10,6 +10,7 @@ import tempfile
 from pathlib import Path
 from unittest.mock import patch
 
+import pytest
 from hypothesis import Phase, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
@@ -148,7 +149,7 @@ class GroupingMachine(RuleBasedStateMachine):
                 self.loop.run_until_complete(self.stack.aclose())
 
 
-TestGrouping = GroupingMachine.TestCase
+TestGrouping = pytest.mark.slow(GroupingMachine.TestCase)
 # Each history starts agents. Short ones can be read without shrinking, which would take minutes.
 TestGrouping.settings = settings(
     MACHINES,

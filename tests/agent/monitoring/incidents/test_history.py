@@ -193,6 +193,7 @@ async def test_an_incident_keeps_its_length_when_the_clock_is_set(monkeypatch, s
         assert [round(seconds(entry)) for entry in await entries(agent)] == [15]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("state", "text"),
     [(State.LEFT, "left and came back"), (State.FAILED, "failed and returned, one after another")],

@@ -115,6 +115,7 @@ async def test_consul_exporter(leader):
     assert [member["Status"] for member in lan + wan] == [1, 1]
 
 
+@pytest.mark.slow
 async def test_a_failed_server_resets_only_its_own_stable_since_and_lowers_the_gauge():
     async def stable_since():
         return [one["StableSince"] for one in (await leader.get(HEALTH)).json["Servers"]]

@@ -55,7 +55,7 @@ def check_start(config: AgentConfig, flags: ParsedFlags) -> None:
             raise CommandError(
                 f"the agent cannot listen at {address}: {error.strerror}; check -bind and -client"
             ) from None
-    writable = (service.DATA_DIR, *flags.list("may-write"))
+    writable = (str(service.DATA_DIR), *flags.list("may-write"))
     for flag in ("log-file", "pid-file"):
         path = Path(flags.text(flag)).absolute()
         if flags.text(flag) and not any(path.is_relative_to(folder) for folder in writable):

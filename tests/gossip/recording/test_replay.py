@@ -191,7 +191,7 @@ def test_replay_reaches_the_same_changes_and_random_state(settings):
         assert replay.node.coordinates.all() == run.node.coordinates.all()
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("option", [{}, {"payloads": True}, {"anonymous": True}])
 def test_checkpoints_replay_exactly_and_have_no_secrets(option):
     run = story(compress=True)

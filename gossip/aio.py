@@ -1077,9 +1077,8 @@ class Cluster(PoolInsight):
             self._journal_changes.check()
         if notices := node.take_notices():
             self._notices.write(notices)
-            self.internals.directory.note_keys(
-                self.gossip_keys()
-            )  # each change of keys has a notice
+            # Each change of keys has a notice.
+            self.internals.directory.note_keys(self.gossip_keys())
         for summary in node.take_summaries():
             self.internals.keeper.see(summary)
         self._check_changes()

@@ -54,12 +54,14 @@ CROSS_SITE = (
 )
 NOT_LOCAL = (
     "Changing state is allowed from this machine only:"
-    " list the network of the client in http_config.allow_write_http_from"
+    " give the client one of http_tokens over HTTPS, as `gossip init -ci` does."
+    " To allow it without authentication, list its network in http_config.allow_write_http_from"
 )
 PROXIED = (
     "Changing state is allowed from this machine only, and this request came through a proxy"
-    " ({header}): to allow it to all clients of the proxy, list the proxy's address, {proxy},"
-    " in http_config.allow_write_http_from"
+    " ({header}): set http_config.trust_local to false, and give the client one of http_tokens."
+    " To allow it to all clients of the proxy without authentication,"
+    " list the proxy's address, {proxy}, in http_config.allow_write_http_from"
 )
 CHANGED_BY_GET = (
     "This GET would change state: use PUT,"

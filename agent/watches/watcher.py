@@ -107,9 +107,8 @@ class Watches:
         self._journal: RunJournal | None = None
         if cluster is not None:
             self._journal = RunJournal(cluster, folder, cluster.internals.keeper.aside)
-            cluster.internals.reports.sources.insert(
-                0, self._report
-            )  # the agent's source edits the runs
+            # First, because the agent's source edits the runs.
+            cluster.internals.reports.sources.insert(0, self._report)
         self._starting = True
         self._names = Names()
         self._dialer = Dialer(self._names)

@@ -107,13 +107,15 @@ async def fire(call: Call) -> Reply:
 
 async def _fire_here(call: Call, options: FireOptions) -> Outcome:
     agent = call.agent
-    if agent.seeds.is_joining:
+    is_joining = agent.seeds.is_joining
+    if is_joining:
         options = await await_join(agent.seeds, options)
+        is_joining = agent.seeds.is_joining
     firing = Firing(
         cluster=agent.cluster,
         sender=agent.user_events.sender,
         rollouts=agent.rollouts,
-        is_joining=agent.seeds.is_joining,
+        is_joining=is_joining,
         may_read=partial(may_read, call),
         record=partial(record_token, call),
         on_unlisted=agent.events.on_event,

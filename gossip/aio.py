@@ -1083,6 +1083,7 @@ class Cluster(PoolInsight):
         for summary in node.take_summaries():
             self.internals.keeper.see(summary)
         self._check_changes()
+        self.internals.detours.check()
         if node.lifecycle is Lifecycle.LEFT and self._left and not self._left.done():
             self._left.set_result(None)
         if node.lifecycle is Lifecycle.LOST_NAME and self._closing is None:

@@ -48,7 +48,7 @@ class _Ended(NamedTuple):
 
 
 class Detours:
-    """The detours of one pool. Call `sample` every `SAMPLE_INTERVAL`."""
+    """The detours of one pool. Call `sample` every `SAMPLE_INTERVAL` while there are any."""
 
     def __init__(self, probe_interval: float, probe_timeout: float) -> None:
         self._probe_interval = probe_interval
@@ -56,6 +56,11 @@ class Detours:
         self._peers = 0
         self._began_at: dict[str, float] = {}
         self._ended: deque[_Ended] = deque(maxlen=MAX_ENDED)
+
+    @property
+    def are_open(self) -> bool:
+        """Whether any member was on a detour at the last sample."""
+        return bool(self._began_at)
 
     def sample(self, paths: Mapping[str, Path], now: float) -> None:
         """Note how each member answered its last probe."""

@@ -137,9 +137,19 @@ class History:
         return found
 
     async def follow_paths(self) -> None:
-        """Sample the paths until cancelled. The journal keeps only the last one of each member."""
+        """Sample the paths until cancelled. The journal keeps only the last one of each member.
+
+        Sampling pauses while there is no detour, because wake-ups dominate an idle agent's CPU time.
+        """
+        seen = 0
         while True:
-            await asyncio.sleep(SAMPLE_INTERVAL)
+            delay = SAMPLE_INTERVAL
+            if not self._detours.are_open:
+                paused_at = time.monotonic()
+                seen = await self._cluster.internals.detours.wait(seen)
+                # Keep the rhythm. A whole interval from now would miss every shorter detour.
+                delay -= (time.monotonic() - paused_at) % SAMPLE_INTERVAL
+            await asyncio.sleep(delay)
             self._detours.sample(self._cluster.paths(), time.monotonic())
 
     async def wait(self, index: int, seconds: float | None) -> int:

@@ -10,6 +10,7 @@ from gossip.api.directory.directory import Directory
 from gossip.api.retained.keeper import Keeper
 from gossip.events import Member, MemberStatus, UserEvent
 from gossip.serf.members import describe_member
+from gossip.system.waiters import Changes
 
 if TYPE_CHECKING:
     from collections import Counter
@@ -54,6 +55,7 @@ class Internals:
         reports: what members say about their runs, services and checks.
         keeper: keeps the retained events.
         directory: knows whose the files are. The agent adds its own before the start.
+        detours: counts the probes that were answered only through a relay or over TCP.
     """
 
     def __init__(
@@ -71,6 +73,11 @@ class Internals:
         retained = files.event_log and Path(f"{files.event_log}.retained")
         self.keeper = Keeper(pool, reports, retained, stats)
         self.directory = Directory(pool, self.keeper, files)
+        self.detours = Changes(self._count_detours)
+
+    def _count_detours(self) -> int:
+        counters = self._pool.node.membership.meter.counters
+        return counters.get("probe_relayed", 0) + counters.get("probe_tcp", 0)
 
     @property
     def ignores_configured_key(self) -> bool:

@@ -13,26 +13,31 @@ if TYPE_CHECKING:
 
 __all__ = ["load"]
 
+_WHILE_LOADING = {
+    # aiohttp would parse the system's CA file twice, in a sixth of the startup time, for default TLS
+    # contexts that we never use: each of our clients passes its own context.
+    "SSL_CERT_FILE": os.devnull,
+    # This extension would load the C++ runtime, 1 MiB, for aiohttp's signals, which we never use.
+    "FROZENLIST_NO_EXTENSIONS": "1",
+}
+"""Environment variables that are set during the import only, so no child program inherits them."""
+
 
 def load(name: str) -> ModuleType:
     """Import a module with garbage collection disabled, then exempt its objects from collection.
 
     Module contents live until exit, and scanning them would take a tenth of the startup time.
-
-    The system's CA file is hidden meanwhile. aiohttp would parse it twice, in a sixth of the startup
-    time, for default TLS contexts that we never use: each of our clients passes its own context.
     """
     if name in sys.modules:
         return sys.modules[name]
-    ca_file = os.environ.get("SSL_CERT_FILE")
-    os.environ["SSL_CERT_FILE"] = os.devnull
+    before = {key: os.environ[key] for key in _WHILE_LOADING if key in os.environ}
+    os.environ.update(_WHILE_LOADING)
     gc.disable()
     try:
         return import_module(name)
     finally:
         gc.freeze()
         gc.enable()
-        if ca_file is None:
-            del os.environ["SSL_CERT_FILE"]
-        else:
-            os.environ["SSL_CERT_FILE"] = ca_file
+        for key in _WHILE_LOADING:
+            del os.environ[key]
+        os.environ.update(before)

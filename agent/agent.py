@@ -17,12 +17,10 @@ from typing import TYPE_CHECKING
 
 from agent.acl.own_tokens import OwnTokens
 from agent.acl.resolver import TokenResolver
-from agent.events.merged_events import BACKLOG
 from agent.events.recent import EventBuffer
 from agent.events.rollouts.records import RolloutRecords
 from agent.events.screening import Screening
 from agent.events.user_events import UserEvents
-from agent.forward.cache import Cache
 from agent.forward.forwarder import Forwarder
 from agent.local.anti_entropy.catalogs import ForwardedCatalog
 from agent.local.anti_entropy.own_entry import node_entry
@@ -32,7 +30,7 @@ from agent.local.report import add_local_state
 from agent.local.state import LocalState
 from agent.logs.lines import Value
 from agent.logs.stream import LogStream
-from agent.overload import BusyError
+from agent.overload import BACKLOG, BusyError
 from agent.pools.coordinates import datacenter_coordinates
 from agent.pools.dev_timings import warn_when_joined
 from agent.pools.force_leave import find_member
@@ -61,6 +59,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator
 
     from agent.config.schema import AgentConfig
+    from agent.forward.cache import Cache
     from agent.leadership.leader import Leader
     from agent.leadership.shared import SharedServer
     from agent.model.entries import NodeEntry, ServiceEntry
@@ -212,7 +211,7 @@ class Agent:
             source="" if ip_address(config.bind_addr).is_unspecified else config.bind_addr,
             tls=lambda: self.tls,
         )
-        self.cache = Cache(lambda: self.config.acl_ttl)
+        self._cache: Cache | None = None
         self.acl = TokenResolver(lambda: self.config, lambda: self.serving_store, self.forwarder)
         self.own_tokens = OwnTokens(config.http_tokens)
         catalog = ForwardedCatalog(self.forwarder, lambda: self.config)
@@ -339,6 +338,15 @@ class Agent:
             raise
 
     @property
+    def cache(self) -> Cache:
+        """The cached answers of servers, for ``?cached`` and DNS."""
+        if self._cache is None:
+            from agent.forward.cache import Cache  # noqa: PLC0415 - at first use
+
+            self._cache = Cache(lambda: self.config.acl_ttl)
+        return self._cache
+
+    @property
     def leaving(self) -> bool:
         """Whether `leave` has been called."""
         return self._leaving is not None
@@ -367,7 +375,8 @@ class Agent:
         """Stop immediately. Without a prior `leave`, other members see a failure. Idempotent."""
         await self._tasks.cancel()
         await self.local.stop()
-        await self.cache.close()
+        if self._cache is not None:
+            await self._cache.close()
         await self.acl.close()
         await self.forwarder.close()
         for pool in reversed(self.pools):

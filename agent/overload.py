@@ -1,10 +1,13 @@
-"""The error raised when the agent is overloaded."""
+"""The error raised when the agent is overloaded, and a limit that its parts share."""
 
 from __future__ import annotations
 
 from gossip.errors import GossipError
 
-__all__ = ["BusyError"]
+__all__ = ["BACKLOG", "BusyError"]
+
+BACKLOG = 65536
+"""Limit on the events waiting in a subscription. Joining a pool produces one event per member."""
 
 
 class BusyError(GossipError):

@@ -13,7 +13,6 @@ from agent.config.declaration import Kind
 from agent.config.dns import is_domain
 from agent.config.settings import DECLARED, AgentSettings
 from agent.model.secrets import secrets_in
-from agent.model.watches import event_handler_plans
 from gossip.wire.keyring import decode_key
 
 if TYPE_CHECKING:
@@ -109,6 +108,10 @@ class UncheckedConfig(AgentSettings):
     @property
     def all_watches(self) -> tuple[Plan, ...]:
         """`watches`, plus the watches that implement `event_handlers`."""
+        if not self.event_handlers:
+            return self.watches
+        from agent.model.watches import event_handler_plans  # noqa: PLC0415 - often off
+
         timeout = self.event_handler_timeout
         plans = (event_handler_plans(entry, timeout) for entry in self.event_handlers)
         return (*self.watches, *chain.from_iterable(plans))

@@ -16,7 +16,6 @@ from agent.config.declaration import Kind
 from agent.config.dns import is_dns_key
 from agent.config.files import MAX_FILE, DocumentError, read_document
 from agent.config.http_tokens import http_token
-from agent.config.receivers import usable_receiver
 from agent.config.serf_files import DEFAULTS, WITHOUT_EFFECT, is_serf_file, names_serf, translate
 from agent.config.spellings import SETTINGS
 from agent.decode import Body
@@ -24,7 +23,6 @@ from agent.durations import parse_duration
 from agent.flags import looks_secret, suggest
 from agent.model.definitions import check_definition, service_definition
 from agent.model.secrets import secrets_in
-from agent.model.watches import watch_definition
 from gossip.errors import GossipError
 from gossip.system.discovery.forms import Source, discover_problem
 
@@ -304,11 +302,23 @@ def _definitions(read: Callable[[Body], T], values: list[Any]) -> tuple[T, ...]:
     return tuple(found)
 
 
+def _watch(body: Body) -> object:
+    from agent.model.watches import watch_definition  # noqa: PLC0415 - often off
+
+    return watch_definition(body)
+
+
+def _receiver(body: Body) -> object:
+    from agent.config.receivers import usable_receiver  # noqa: PLC0415 - often off
+
+    return usable_receiver(body)
+
+
 _DEFINITIONS: Mapping[Kind, Callable[[Body], Any]] = {
     Kind.SERVICES: service_definition,
     Kind.CHECKS: check_definition,
-    Kind.WATCHES: watch_definition,
-    Kind.RECEIVERS: usable_receiver,
+    Kind.WATCHES: _watch,
+    Kind.RECEIVERS: _receiver,
     Kind.HTTP_TOKENS: http_token,
 }
 _DEFINED = frozenset(setting.key for setting in SETTINGS.values() if setting.kind in _DEFINITIONS)

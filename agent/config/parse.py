@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Any
 from agent.config.consul_keys import CONSUL_FLAGS, explain
 from agent.config.files import FORMATS, config_files
 from agent.config.layers import Layers
-from agent.config.receivers import with_further_lines
 from agent.config.rules import MISSING_DATA_DIR
 from agent.config.schema import AgentConfig, AgentConfigError
 from agent.config.settings import DECLARED
@@ -109,6 +108,8 @@ def parse(argv: Sequence[str], secrets: SecretFlags | None = None) -> AgentConfi
     layers.check_discover()
     notes = skipped + layers.notes
     if lines := secrets.further_lines.get("notify"):
+        from agent.config.receivers import with_further_lines  # noqa: PLC0415 - often off
+
         layers.values["notify"] = with_further_lines(layers.values.get("notify", ()), lines, notes)
     if idle := layers.conclude():
         notes.append(f"settings that have no effect here: {explain(idle)}")

@@ -7,7 +7,8 @@ from functools import lru_cache
 from typing import TYPE_CHECKING
 
 from agent.decode import Body
-from agent.model.receivers import MAX_RECEIVERS, NOT_HTTP, Format, receiver_definition
+from agent.model.definitions import MAX_RECEIVERS
+from agent.model.receivers import NOT_HTTP, Format, receiver_definition
 from gossip.errors import ConfigError, GossipError
 
 if TYPE_CHECKING:

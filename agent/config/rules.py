@@ -21,11 +21,9 @@ from agent.config.pools import lan_config, member_tags, wan_config
 from agent.config.store_rules import store_problems
 from agent.config.tls_rules import https_warnings, tls_problems, token_warnings
 from agent.durations import format_duration
-from agent.model.definitions import MAX_CHECKS, MAX_SERVICES
+from agent.model.definitions import MAX_CHECKS, MAX_RECEIVERS, MAX_SERVICES, MAX_WATCHES
 from agent.model.metadata import meta_problem
-from agent.model.receivers import MAX_RECEIVERS
 from agent.model.tags import LEAD_TAG, LONGEST_TAG
-from agent.model.watches import MAX_WATCHES, PlanError, event_handler_plans
 from agent.secrets.credentials import MAX_TOKEN, TOKENS, can_be_sent
 from agent.version import PROTOCOL_MAX, PROTOCOL_MIN
 from gossip.config import MAX_EVENT_LOG_SIZE, MAX_RECORD_SIZE
@@ -394,6 +392,8 @@ def _definition_problems(config: UncheckedConfig) -> Iterator[tuple[str, str]]:
         timeout = format_duration(config.event_handler_timeout)
         yield "event_handler_timeout", f"{timeout} is below 0s"
     for entry in config.event_handlers:
+        from agent.model.watches import PlanError, event_handler_plans  # noqa: PLC0415 - often off
+
         try:
             event_handler_plans(entry)
         except PlanError as error:

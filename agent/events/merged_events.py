@@ -11,6 +11,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
+from agent.overload import BACKLOG
 from gossip.api.subscriptions import Subscription
 from gossip.events import (
     Emitted,
@@ -36,14 +37,12 @@ if TYPE_CHECKING:
 
     from gossip.aio import Cluster
 
-__all__ = ["BACKLOG", "MEMBER_KINDS", "MemberChange", "MergedEvents", "Shown"]
+__all__ = ["MEMBER_KINDS", "MemberChange", "MergedEvents", "Shown"]
 
 PERIOD = 3.0
 """The maximum delay in seconds, as in Serf."""
 QUIET = 1.0
 """The delay ends after this many seconds without an event, as in Serf."""
-BACKLOG = 65536
-"""Limit on events waiting to be merged. Joining a pool produces one event per member."""
 
 MEMBER_KINDS: Mapping[type[MemberEvent], str] = {
     MemberJoined: "member-join",

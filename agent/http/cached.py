@@ -20,27 +20,9 @@ if TYPE_CHECKING:
     from agent.forward.cache import Fetch
     from agent.http.endpoint import Route
 
-__all__ = ["CACHED_PATHS", "answer_cached", "cache_scope", "is_cached"]
+__all__ = ["answer_cached", "cache_scope"]
 
-CACHED_PATHS = frozenset(
-    {
-        "/v1/catalog/connect/",
-        "/v1/catalog/datacenters",
-        "/v1/catalog/service/",
-        "/v1/catalog/services",
-        "/v1/health/connect/",
-        "/v1/health/ingress/",
-        "/v1/health/service/",
-    }
-)
-"""The routes that Consul 1.8 caches. The others ignore ``?cached``."""
 _NOT_IN_KEY = frozenset({"", "cached", "index", "wait", "token"})
-
-
-def is_cached(route: Route, call: Call) -> bool:
-    """Whether a request is for the cache. Older agents forward ``?cached``, which is ignored."""
-    wants = call.has("cached") and route.path in CACHED_PATHS
-    return wants and not call.hops and call.agent.config.http_config.use_cache
 
 
 async def answer_cached(route: Route, call: Call) -> Answer:

@@ -38,12 +38,11 @@ from agent.http.access import OPEN, run_authorized
 from agent.http.access_log import redact
 from agent.http.admission import NOT_FORWARDED, PUBLIC, admit, lease_of
 from agent.http.answers import Renderer
-from agent.http.cached import answer_cached, is_cached
 from agent.http.endpoint import EVERY_DATACENTER, NOTHING, Forwards
 from agent.http.error_responses import HttpError, escaped
 from agent.http.guard import Caller, Guard
 from agent.http.query import blocking, check_scope, parse_parameters, repeated_selector
-from agent.http.reading import JITTER, confirm_read, store_of, with_own_name
+from agent.http.reading import CACHED_PATHS, JITTER, confirm_read, store_of, with_own_name
 from agent.http.routing import Router, Target
 from agent.model.definitions import DefinitionError
 from agent.overload import BusyError
@@ -238,7 +237,9 @@ class Dispatcher:
 
     async def _serve(self, route: Route, call: Call) -> Answer:
         try:
-            if is_cached(route, call):
+            if _is_cached(route, call):
+                from agent.http.cached import answer_cached  # noqa: PLC0415 - at first use
+
                 return await answer_cached(route, call)
             return await self._handle_or_forward(route, call)
         except GossipError as error:
@@ -404,3 +405,9 @@ def _error_answer(error: HttpError | GossipError, call: Call) -> Answer:
             return Answer(429, text, {"Retry-After": "1"})
         case _:
             return Answer(500, text)
+
+
+def _is_cached(route: Route, call: Call) -> bool:
+    """Whether a request is for the cache. Older agents forward ``?cached``, which is ignored."""
+    wants = call.has("cached") and route.path in CACHED_PATHS
+    return wants and not call.hops and call.agent.config.http_config.use_cache

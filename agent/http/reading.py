@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from agent.store.watch import Topic
 
 __all__ = [
+    "CACHED_PATHS",
     "FAILED_READ",
     "JITTER",
     "check_read",
@@ -40,6 +41,18 @@ __all__ = [
 
 T = TypeVar("T")
 
+CACHED_PATHS = frozenset(
+    {
+        "/v1/catalog/connect/",
+        "/v1/catalog/datacenters",
+        "/v1/catalog/service/",
+        "/v1/catalog/services",
+        "/v1/health/connect/",
+        "/v1/health/ingress/",
+        "/v1/health/service/",
+    }
+)
+"""The routes that Consul 1.8 caches. The others ignore ``?cached``."""
 WAIT = 300.0
 """Default wait of a blocking query, seconds."""
 JITTER = 1 / 16

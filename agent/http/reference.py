@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from agent.http.api.routes import ROUTES
-from agent.http.cached import CACHED_PATHS
 from agent.http.endpoint import Forwards
+from agent.http.reading import CACHED_PATHS
 from agent.http.unsupported import FEATURES
 from agent.manual import Generated, table
 

@@ -27,7 +27,9 @@ __all__ = [
     "CONSUL_SERVICE",
     "MAINTENANCE",
     "MAX_CHECKS",
+    "MAX_RECEIVERS",
     "MAX_SERVICES",
+    "MAX_WATCHES",
     "NODE_CHECK",
     "NOT_RUN",
     "SERVICE_CHECK",
@@ -47,6 +49,9 @@ __all__ = [
 MAX_SERVICES = 4096
 MAX_CHECKS = 8192
 """Limits per agent. A running check takes about 4 KiB."""
+MAX_WATCHES = 64
+"""Limit on watches per agent. Each may have a program running."""
+MAX_RECEIVERS = 8
 MIN_INTERVAL = 1.0
 """Shorter check intervals are raised to this many seconds."""
 MIN_DEREGISTER_AFTER = 60.0

@@ -14,9 +14,8 @@ from gossip.errors import ConfigError
 if TYPE_CHECKING:
     from agent.decode import Body
 
-__all__ = ["ALERTS_PATH", "MAX_RECEIVERS", "NOT_HTTP", "Format", "Receiver", "receiver_definition"]
+__all__ = ["ALERTS_PATH", "NOT_HTTP", "Format", "Receiver", "receiver_definition"]
 
-MAX_RECEIVERS = 8
 ALERTS_PATH = "/api/v2/alerts"
 NOT_HTTP = "the URL is not an http:// or https:// URL"
 _OWN_HEADERS = frozenset({"connection", "content-length", "transfer-encoding"})

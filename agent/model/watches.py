@@ -21,7 +21,6 @@ if TYPE_CHECKING:
 __all__ = [
     "EVENT",
     "KV_TYPES",
-    "MAX_WATCHES",
     "POOL",
     "QUERY",
     "TYPES",
@@ -37,8 +36,6 @@ __all__ = [
     "watch_plan",
 ]
 
-MAX_WATCHES = 64
-"""Limit on watches per agent. Each may have a program running."""
 HTTP_TIMEOUT = 10.0
 """The default timeout of an HTTP handler, in seconds."""
 EVENT = "event"

@@ -8,13 +8,12 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from functools import partial
+from functools import cached_property, partial
 from typing import TYPE_CHECKING
 
 from agent.logs.lines import Value
 from agent.pools import witnesses
 from agent.pools.absences import Absences
-from agent.pools.agreement import Agreement
 from agent.pools.change_log import log_changes
 from agent.pools.coordinates import node_coordinates
 from agent.pools.force_leave import force_leave
@@ -30,6 +29,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
     from pathlib import Path
 
+    from agent.pools.agreement import Agreement
     from agent.pools.coordinates import NodeCoordinate
     from agent.pools.seeds import SeedSettings
     from gossip.api.event_feed import EventFeed
@@ -92,7 +92,13 @@ class Pool:
         self.cluster.on_query(witnesses.QUERY, partial(witnesses.testify, self.cluster))
         self._joining: asyncio.Task[None] | None = None
         self._tasks = Tasks(self.log)
-        self.agreement = Agreement(self.cluster, self._tasks)
+
+    @cached_property
+    def agreement(self) -> Agreement:
+        """Compares our member list with those of other members."""
+        from agent.pools.agreement import Agreement  # noqa: PLC0415 - at first use
+
+        return Agreement(self.cluster, self._tasks)
 
     # Lifecycle
 

@@ -11,8 +11,9 @@ from contextlib import closing
 from functools import partial
 from typing import TYPE_CHECKING
 
-from agent.events.merged_events import BACKLOG, MEMBER_KINDS, MemberChange, MergedEvents
+from agent.events.merged_events import MEMBER_KINDS, MemberChange, MergedEvents
 from agent.model.watches import ScriptHandler
+from agent.overload import BACKLOG
 from agent.process.captured import Tail
 from agent.watches.handler_queue import HandlerQueue
 from agent.watches.script import run_logged

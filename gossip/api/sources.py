@@ -10,7 +10,6 @@ from functools import partial
 from math import inf
 from typing import TYPE_CHECKING
 
-from gossip.api.local_network import LocalNetwork
 from gossip.system.discovery.blocking import in_own_thread
 from gossip.system.discovery.forms import Source, check_seed, split_seed
 
@@ -19,6 +18,7 @@ if TYPE_CHECKING:
     import threading
     from collections.abc import Callable, Collection, Mapping
 
+    from gossip.api.local_network import LocalNetwork
     from gossip.serf.node import Node
 
 __all__ = ["Sources"]
@@ -74,6 +74,8 @@ class Sources:
 
     def _local_network(self) -> LocalNetwork:
         if self._network is None:
+            from gossip.api.local_network import LocalNetwork  # noqa: PLC0415 - see above
+
             self._network = LocalNetwork(self._node, self._log)
         return self._network
 

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Any
 
 from agent.http.access import lists, own_node, reads, writes
 from agent.http.answers import row_json
-from agent.http.api.coordinate import render_coordinate
 from agent.http.api.debug_config import debug_config
 from agent.http.endpoint import Call, Methods, Reply, Route, Rows
 from agent.http.error_responses import HttpError
@@ -30,8 +29,9 @@ if TYPE_CHECKING:
     from agent.monitoring.monitor import Monitor
     from agent.pools.pool import Pool
     from gossip.events import Member
+    from gossip.serf.coordinates import Coordinate
 
-__all__ = ["render_member", "routes"]
+__all__ = ["render_coordinate", "render_member", "routes"]
 
 MEMBERS_WAIT = 300.0
 """Default wait of a blocking query in seconds. Consul uses it for everything but events."""
@@ -175,6 +175,16 @@ async def reload(call: Call) -> Reply:
     if problems := call.monitor.https_problems():
         headers["X-Reload-Warning"] = "; ".join(problems).encode("unicode_escape").decode()
     return Reply(headers=headers)
+
+
+def render_coordinate(coordinate: Coordinate) -> dict[str, Any]:
+    """Render a coordinate in Consul's format."""
+    return {
+        "Vec": list(coordinate.vec),
+        "Error": coordinate.error,
+        "Adjustment": coordinate.adjustment,
+        "Height": coordinate.height,
+    }
 
 
 def render_member(member: Member) -> dict[str, Any]:

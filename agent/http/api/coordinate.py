@@ -10,6 +10,7 @@ from agent.config.rule_language import Policy
 from agent.decode import Body, DecodeError
 from agent.http.access import OPEN, Access, in_path, lists, reads
 from agent.http.answers import row_json
+from agent.http.api.agent import render_coordinate
 from agent.http.endpoint import Call, Forwards, Methods, Reply, Route, Rows
 from agent.http.error_responses import HttpError
 from agent.http.query import blocking
@@ -17,7 +18,7 @@ from agent.model.consul_fields import WRITE, log_warnings
 from agent.pools.coordinates import NodeCoordinate
 from gossip.serf.coordinates import DIMENSIONS, Coordinate, is_usable
 
-__all__ = ["render_coordinate", "routes"]
+__all__ = ["routes"]
 
 WAIT = 300.0
 """Default wait of a blocking query, seconds."""
@@ -121,16 +122,6 @@ async def update(call: Call) -> Reply:
     call.agent.coordinate_table.update(entry)
     log_warnings(body.warnings(), "node", entry.node)
     return Reply()
-
-
-def render_coordinate(coordinate: Coordinate) -> dict[str, Any]:
-    """Render a coordinate in Consul's format."""
-    return {
-        "Vec": list(coordinate.vec),
-        "Error": coordinate.error,
-        "Adjustment": coordinate.adjustment,
-        "Height": coordinate.height,
-    }
 
 
 def _render(entry: NodeCoordinate) -> dict[str, Any]:

@@ -91,7 +91,6 @@ class Datagrams:
         self._machine: Machine | None = None
         self._stream: Any = None  # asyncio-dgram's stubs do not know the server's send
         self._socket: socket.socket | None = None  # unless it is simulated
-        self._gets_batches = True  # whether the transport may queue several datagrams at once
         self._ip = ""
         self._port = 0
         self._family = socket.AF_INET
@@ -125,8 +124,6 @@ class Datagrams:
                 self._zones.own = sock.getsockname()[3]
             self._stream = await asyncio_dgram.from_socket(sock)
             self._socket = sock if hasattr(sock, "recvfrom") else None
-            is_own_loop = isinstance(asyncio.get_running_loop(), asyncio.SelectorEventLoop)
-            self._gets_batches = self._socket is None or not is_own_loop
         except BaseException:
             sock.close()
             raise
@@ -150,7 +147,7 @@ class Datagrams:
         while not self._closed and not received:
             try:
                 received.append(await self._stream.recv())
-                while self._gets_batches and (more := _at_once(self._stream.recv())) is not None:
+                while (more := _at_once(self._stream.recv())) is not None:
                     received.append(more)
                 if self._socket is not None:
                     for _ in range(READ_AHEAD):

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from urllib.parse import urlsplit
 
 from gossip.errors import ConfigError
+from gossip.value_classes import value_class
 from gossip.wire.address import join_host_port
 
 __all__ = ["EtcdSettings", "parse_members"]
@@ -14,7 +15,7 @@ DEFAULT_PORT = 2379
 _SCHEMES = {"etcd": "http", "etcds": "https", "etcd+unix": ""}
 
 
-@dataclass(frozen=True, slots=True)
+@value_class(frozen=True, slots=True)
 class EtcdSettings:
     """The ``store`` settings of a server, and the datacenter whose records it uses."""
 

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import IntEnum
 from typing import TYPE_CHECKING, Any
 
 from agent.model.entries import folded
 from gossip.errors import GossipError
+from gossip.value_classes import value_class
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -39,7 +40,7 @@ class RuleError(GossipError):
         super().__init__(f"ACL rule compilation failed: {reason}")
 
 
-@dataclass(slots=True)
+@value_class(slots=True)
 class Rules:
     """Parsed rules.
 

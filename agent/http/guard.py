@@ -20,7 +20,6 @@ Agents. The server port rejects everything that a browser can send; see `check_a
 from __future__ import annotations
 
 import ipaddress
-from dataclasses import dataclass
 from functools import lru_cache
 from typing import TYPE_CHECKING, TypeAlias
 from urllib.parse import urlsplit
@@ -28,6 +27,7 @@ from urllib.parse import urlsplit
 from agent.config.addresses import UNIX
 from agent.http.error_responses import HttpError
 from gossip.system.interfaces import is_own
+from gossip.value_classes import value_class
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -75,7 +75,7 @@ _PROXY_HEADERS = frozenset({"forwarded", "via", "x-real-ip"})
 _PROXY_PREFIX = "x-forwarded-"
 
 
-@dataclass(slots=True)
+@value_class(slots=True)
 class Caller:
     """The sender of a request, as seen from its connection and headers.
 

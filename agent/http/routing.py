@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
 from itertools import chain
 from typing import TYPE_CHECKING
 from urllib.parse import quote, urlsplit
@@ -12,6 +11,7 @@ from agent.http.endpoint import Methods, Route
 from agent.http.error_responses import HttpError, escaped
 from agent.http.query import unquote
 from agent.http.unsupported import feature_at
+from gossip.value_classes import value_class
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
@@ -22,7 +22,7 @@ _PLAIN = ":@!$&'()*+,;=~"
 """Characters allowed unescaped in a path segment, besides letters, digits and ``-._``."""
 
 
-@dataclass(slots=True)
+@value_class(slots=True)
 class Target:
     """A parsed request target.
 

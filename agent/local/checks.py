@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from enum import Enum, auto
 from math import inf
 from typing import TYPE_CHECKING
@@ -23,6 +23,7 @@ from agent.logs.lines import Value
 from agent.model.entries import CheckEntry, Status, folded
 from agent.process.captured import cut
 from gossip.errors import GossipError
+from gossip.value_classes import value_class
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator
@@ -50,7 +51,7 @@ class Source(Enum):
     """Over HTTP. It exists until it is deregistered."""
 
 
-@dataclass(slots=True)
+@value_class(slots=True)
 class Check:
     """One check.
 

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from gossip.errors import GossipError
+from gossip.value_classes import value_class
 
 __all__ = [
     "MEMBER_EVENTS",
@@ -30,7 +29,7 @@ class FilterError(GossipError, ValueError):
     """A filter names an event that Serf does not have."""
 
 
-@dataclass(slots=True, frozen=True)
+@value_class(slots=True, frozen=True)
 class Filter:
     """Selects events by kind (``*`` for any) and by name (empty for any)."""
 

@@ -7,13 +7,14 @@ subscribes to pool events instead of querying an endpoint.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import TYPE_CHECKING, TypeAlias
 from urllib.parse import quote, urlsplit
 
 from agent.decode import DecodeError
 from agent.model.event_filters import QUERY, Filter, FilterError, parse_handler_filters
 from gossip.errors import GossipError
+from gossip.value_classes import value_class
 
 if TYPE_CHECKING:
     from agent.decode import Body
@@ -51,7 +52,7 @@ class PlanError(GossipError, ValueError):
     """A watch definition is invalid."""
 
 
-@dataclass(slots=True, frozen=True)
+@value_class(slots=True, frozen=True)
 class ScriptHandler:
     """A program that receives results on stdin. No shell is used.
 
@@ -62,7 +63,7 @@ class ScriptHandler:
     timeout: float | None = None
 
 
-@dataclass(slots=True, frozen=True, kw_only=True)
+@value_class(slots=True, frozen=True, kw_only=True)
 class HttpHandler:
     """An HTTP endpoint that receives results as request bodies.
 
@@ -80,7 +81,7 @@ class HttpHandler:
 Handler: TypeAlias = ScriptHandler | HttpHandler
 
 
-@dataclass(slots=True, frozen=True, kw_only=True)
+@value_class(slots=True, frozen=True, kw_only=True)
 class Plan:
     """One watch.
 

@@ -7,10 +7,11 @@ coordinates sent over HTTP.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple
 
 from gossip.events import MemberStatus
+from gossip.value_classes import value_class
 
 if TYPE_CHECKING:
     from gossip.aio import Cluster
@@ -19,7 +20,7 @@ if TYPE_CHECKING:
 __all__ = ["DatacenterCoordinates", "NodeCoordinate", "datacenter_coordinates", "node_coordinates"]
 
 
-@dataclass(slots=True, frozen=True)
+@value_class(slots=True, frozen=True)
 class NodeCoordinate:
     """The coordinate of one node."""
 

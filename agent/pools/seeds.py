@@ -7,13 +7,14 @@ The library does the work; see `gossip.api.seeking`. Members from the snapshot a
 from __future__ import annotations
 
 import asyncio
-from dataclasses import dataclass, fields
+from dataclasses import fields
 from typing import TYPE_CHECKING
 
 from agent.logs.lines import Value
 from agent.pools.servers import server_of
 from gossip.events import MemberStatus
 from gossip.system.discovery.forms import Source
+from gossip.value_classes import value_class
 
 if TYPE_CHECKING:
     import logging
@@ -29,7 +30,7 @@ POLL_INTERVAL = 0.05
 """Seconds between looks whether the first join has succeeded."""
 
 
-@dataclass(frozen=True, kw_only=True)
+@value_class(frozen=True, kw_only=True)
 class SeedSettings:
     """The join settings of one pool, named as in `agent.config.schema.AgentConfig`."""
 

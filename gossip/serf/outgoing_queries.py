@@ -12,13 +12,14 @@ Keys are never sent unencrypted in queries or replies; see `KEY_QUERIES`.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 from math import ceil, log10
 from typing import TYPE_CHECKING
 
 from gossip.errors import LimitError
 from gossip.events import MemberStatus, QueryAck, QueryAnswer, QueryReply
+from gossip.value_classes import value_class
 from gossip.wire.address import join_host_port
 from gossip.wire.messages import UserMessage
 from gossip.wire.query_outcome import QueryOutcome, QueryState, outcome_from
@@ -59,7 +60,7 @@ MAX_QUERY_TIMEOUT = 3600.0
 MAX_RELAY_FACTOR = 255
 
 
-@dataclass(slots=True, frozen=True)
+@value_class(slots=True, frozen=True)
 class Question:
     """The parameters of an outgoing query.
 

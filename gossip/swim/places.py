@@ -15,9 +15,11 @@ connection can be evicted after `Bounds.grace`.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from ipaddress import IPv6Address
 from typing import TYPE_CHECKING, Generic, TypeVar
+
+from gossip.value_classes import value_class
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -30,7 +32,7 @@ REPORT_INTERVAL = 60.0
 """Seconds between reports of refused or evicted connections."""
 
 
-@dataclass(slots=True, frozen=True, kw_only=True)
+@value_class(slots=True, frozen=True, kw_only=True)
 class Bounds:
     """How many connections may be open."""
 
@@ -56,7 +58,7 @@ class Bounds:
         )
 
 
-@dataclass(slots=True)
+@value_class(slots=True)
 class _Peer(Generic[T]):
     """The connections of one address. `silent` holds their start times, oldest first."""
 

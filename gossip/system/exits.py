@@ -25,6 +25,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from gossip.system.log_values import Value
+from gossip.value_classes import value_class
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -41,7 +42,7 @@ POLL_INTERVAL = 0.01
 """A wait polls, because a lock would have to survive forks and gevent's patching."""
 
 
-@dataclass(slots=True)
+@value_class(slots=True)
 class ExitWait:
     """How the exit waits for the handlers of one member.
 
@@ -84,7 +85,7 @@ class Hold:
         _exit.holds.pop(self, None)
 
 
-@dataclass(slots=True)
+@value_class(slots=True)
 class _Exit:
     """The state of this process. A forked child starts afresh, because it has none of the threads."""
 

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import IntEnum
 
+from gossip.value_classes import value_class
 from gossip.wire.codec import Fields, meta, name, pack, raw, u16, u32, uint
 
 __all__ = ["NodeState", "PushPull", "PushPullNode", "push_pull_node_from"]
@@ -19,7 +20,7 @@ class NodeState(IntEnum):
     LEFT = 3
 
 
-@dataclass(slots=True)
+@value_class(slots=True)
 class PushPullNode:
     """One member as the sender of a push/pull knows it."""
 
@@ -46,7 +47,7 @@ class PushPullNode:
         )
 
 
-@dataclass(slots=True)
+@value_class(slots=True)
 class PushPull:
     """A full state: every member the sender knows, and the state of the layer above.
 

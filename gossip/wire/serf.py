@@ -6,11 +6,12 @@ They travel as memberlist user messages (`messages.UserMessage`), as the user st
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import IntEnum
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from gossip.errors import WireError
+from gossip.value_classes import value_class
 from gossip.wire.ask import AskAnswer, AskRequest, decode_ask
 from gossip.wire.codec import (
     FieldError,
@@ -91,7 +92,7 @@ class QueryFlag(IntEnum):
     """Ours; see `gossip.wire.query_outcome`."""
 
 
-@dataclass(slots=True)
+@value_class(slots=True)
 class LeaveIntent:
     """Announces a voluntary or forced leave. `prune` removes the member immediately."""
 
@@ -104,7 +105,7 @@ class LeaveIntent:
         return b"\x00" + pack({"LTime": self.ltime, "Node": self.node, "Prune": self.prune})
 
 
-@dataclass(slots=True)
+@value_class(slots=True)
 class JoinIntent:
     """A member joined, or refutes a leave intent about itself."""
 
@@ -116,7 +117,7 @@ class JoinIntent:
         return b"\x01" + pack({"LTime": self.ltime, "Node": self.node})
 
 
-@dataclass(slots=True)
+@value_class(slots=True)
 class Query:
     """A question to all members that pass the filters; answers go to `addr` and `port`.
 
@@ -154,7 +155,7 @@ class Query:
         )
 
 
-@dataclass(slots=True)
+@value_class(slots=True)
 class QueryResponse:
     """An ack or an answer to the query with this Lamport time and id."""
 
@@ -177,7 +178,7 @@ class QueryResponse:
         )
 
 
-@dataclass(slots=True)
+@value_class(slots=True)
 class MemberInfo:
     """A member as a node answers about it in a name conflict vote; `status` is Serf's number."""
 
@@ -194,7 +195,7 @@ class MemberInfo:
     delegate_cur: int
 
 
-@dataclass(slots=True)
+@value_class(slots=True)
 class ConflictResponse:
     """A node's record of the disputed name, or None if it has none."""
 
@@ -222,7 +223,7 @@ class ConflictResponse:
         )
 
 
-@dataclass(slots=True)
+@value_class(slots=True)
 class KeyRequest:
     """Payload of the key queries; empty to list keys. Its repr does not show the key."""
 
@@ -233,7 +234,7 @@ class KeyRequest:
         return b"\x07" + pack({"Key": self.key})
 
 
-@dataclass(slots=True)
+@value_class(slots=True)
 class KeyResponse:
     """Answer to a key query; keys are base64 and not shown in its repr."""
 
@@ -254,7 +255,7 @@ class KeyResponse:
         )
 
 
-@dataclass(slots=True)
+@value_class(slots=True)
 class Relay:
     """Asks the receiver to forward a Serf message unchanged to another node."""
 

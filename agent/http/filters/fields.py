@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import Enum
 from typing import TYPE_CHECKING, TypeAlias
+
+from gossip.value_classes import value_class
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -32,21 +33,21 @@ class Leaf(Enum):
     TRUTH = "truth"
 
 
-@dataclass(frozen=True, slots=True)
+@value_class(frozen=True, slots=True)
 class Fields:
     """An object with named fields."""
 
     fields: Mapping[str, Kind]
 
 
-@dataclass(frozen=True, slots=True)
+@value_class(frozen=True, slots=True)
 class ListOf:
     """A list. A list of records matches if any of its items does."""
 
     item: Kind
 
 
-@dataclass(frozen=True, slots=True)
+@value_class(frozen=True, slots=True)
 class MapOf:
     """A map with user-defined keys."""
 

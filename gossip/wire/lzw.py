@@ -1,7 +1,7 @@
 """LZW as memberlist compresses with it: least significant bit first, codes of 9 to 12 bits.
 
 This is GIF's variant with 8-bit literals, without TIFF's early width change. `compress` matches
-Go's ``compress/lzw``. At about 0.25 us per code it is the most expensive step in handling a packet,
+Go's ``compress/lzw``. It is the most expensive step in handling a packet,
 so outgoing compression is optional.
 """
 
@@ -15,7 +15,8 @@ __all__ = ["Decompressor", "compress", "decompress"]
 
 _CLEAR: Final = 256
 _END: Final = 257
-_FULL: Final = 4096  # table entries at the largest width
+_WIDTH_MAX: Final = 12
+_FULL: Final = 1 << _WIDTH_MAX  # table entries
 _LITERALS: Final = [bytes((value,)) for value in range(256)]
 _CHUNK: Final = 64  # input bytes between output size checks; each can expand to 4 KiB
 
@@ -38,7 +39,7 @@ class Decompressor:
         self._bit_count = 0
         self._width = 9
         self._table = [*_LITERALS, b"", b""]
-        self._previous: bytes | None = None
+        self._previous = b""
 
     def step(self, max_output: int, max_input: int = 8192) -> bytes:
         """Decompress until about `max_output` bytes came out or `max_input` were read.
@@ -69,51 +70,53 @@ class Decompressor:
             )
         return bytes(out)
 
-    def _expand(self, chunk: bytes, position: int, out: bytearray) -> None:  # noqa: C901 - one loop
+    def _expand(self, chunk: bytes, position: int, out: bytearray) -> None:
         """Decode the codes that end in `chunk` and append the result to `out`."""
-        table, previous = self._table, self._previous
-        bits, bit_count, width = self._bits, self._bit_count, self._width
-        mask, size = (1 << width) - 1, len(self._table)
-        for index, byte in enumerate(chunk):
-            bits |= byte << bit_count
-            bit_count += 8
-            if bit_count < width:
-                continue  # a code has more than 8 bits: a byte completes one at the most
-            code = bits & mask
-            bits >>= width
-            bit_count -= width
-            if code == _CLEAR:
-                width, mask, size, previous = 9, 511, 258, None
-                del table[258:]
-                continue
-            if code == _END:
+        self._bits |= int.from_bytes(chunk, "little") << self._bit_count
+        self._bit_count += 8 * len(chunk)
+        while self._bit_count >= self._width and not self.finished:
+            code = self._expand_run(out)
+            size = len(self._table)
+            if code is None:
+                self._width = min(size.bit_length(), _WIDTH_MAX)
+            elif code == _CLEAR:
+                self._width, self._previous = 9, b""
+                del self._table[258:]
+            elif code == _END:
                 self.finished = True
-                break
-            if code < size:
-                entry = table[code]
-            elif code == size and previous is not None:
-                entry = previous + previous[:1]
             else:
                 raise WireError(
                     f"compressed data has the code {code} where {size} is the next free one",
                     layer="compress",
-                    offset=position + index,
+                    offset=position + len(chunk) - 1 - self._bit_count // 8,
                 )
+
+    def _expand_run(self, out: bytearray) -> int | None:
+        """Decode buffered codes of one width. Stop after one that has no bytes, and return it.
+
+        The length of the run is known in advance, which keeps all counting out of the loop.
+        """
+        table, previous, bits, width = self._table, self._previous, self._bits, self._width
+        mask = (1 << width) - 1
+        count = self._bit_count // width
+        if room := mask + 1 - len(table):  # a full table stays as it is until it is cleared
+            count = min(count, room)
+        for shift in range(0, count * width, width):
+            code = bits >> shift & mask
+            try:
+                entry = table[code]
+            except IndexError:  # a code may name the entry that it is about to add
+                entry = previous + previous[:1] if code == len(table) else b""
+            if not entry:
+                break
             out += entry
-            if previous is not None:
-                table.append(previous + entry[:1])
-                size += 1
-                if size > mask:
-                    if size == _FULL:
-                        previous = None
-                        continue
-                    width += 1
-                    mask = (1 << width) - 1
-            elif size == _FULL:
-                continue
+            if previous and room:
+                table.append(previous + _LITERALS[entry[0]])
             previous = entry
         self._previous = previous
-        self._bits, self._bit_count, self._width = bits, bit_count, width
+        self._bits >>= shift + width
+        self._bit_count -= shift + width
+        return None if entry else code
 
 
 def decompress(data: bytes, limit: int) -> bytes:

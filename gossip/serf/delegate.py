@@ -66,11 +66,16 @@ class SerfDelegate:
         """The newcomer as the application sees it, if that is to be asked."""
         if self._admit is None:
             return None
-        return describe_member(info, _CLAIMED.get(state, MemberStatus.ALIVE))
+        view = describe_member(info, _CLAIMED.get(state, MemberStatus.ALIVE))
+        self._node.members.previews[info.name] = info, view
+        return view
 
     def admit(self, newcomers: Sequence[Member]) -> str | None:
         """Ask the application."""
-        return None if self._admit is None else self._admit(newcomers)
+        reason = None if self._admit is None else self._admit(newcomers)
+        if reason:
+            self._node.members.previews.clear()
+        return reason
 
     def notify_join(self, record: Record, now: float) -> None:
         """A member is alive."""

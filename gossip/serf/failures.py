@@ -158,14 +158,19 @@ class Failures:
     def observe(self, emit: Callable[[Emitted, float], None], event: Emitted, now: float) -> None:
         """Note a change of the member list, and pass its event on."""
         emit(event, now)
-        if isinstance(event, MemberJoined | MemberUpdated):
+        if isinstance(event, MemberJoined):
             self._note_alive(event.member.name, now)
+            self._forget_leave(event.member.name, now)
+            self._note_status(event, now)
+        elif isinstance(event, MemberUpdated):
+            self._note_alive(event.member.name, now)
+        elif isinstance(event, MemberReaped):
+            self._forget_leave(event.member.name, now)
         elif isinstance(event, MemberFailed | MemberLeft):
             self._stop_awaiting(event.member.name)
-        if isinstance(event, MemberJoined | MemberReaped):
-            self._forget_leave(event.member.name, now)
-        if not isinstance(event, MemberJoined | MemberFailed | MemberLeft):
-            return
+            self._note_status(event, now)
+
+    def _note_status(self, event: MemberJoined | MemberFailed | MemberLeft, now: float) -> None:
         node, name = self._node, event.member.name
         member, held = node.members.get(name), self.table.get(name)
         self._old.discard(name)

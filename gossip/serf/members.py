@@ -12,6 +12,7 @@ has not arrived. Serf would report a failure first and correct it later.
 
 from __future__ import annotations
 
+from functools import cached_property
 from math import inf
 from typing import TYPE_CHECKING
 
@@ -119,6 +120,11 @@ class MemberRegistry:
             member.view = describe_member(member.info, member.status)
         return member.view
 
+    @cached_property
+    def previews(self) -> dict[str, tuple[NodeInfo, Member]]:
+        """The views made for admission, until `joined` reuses them. Only a cache, safe to clear."""
+        return {}
+
     def views(self) -> list[Member]:
         """Return all members in the order in which they were first seen."""
         return [self.view(member) for member in self._members.values()]
@@ -144,6 +150,10 @@ class MemberRegistry:
                     member.gone_at = now
         member.info = record.info
         self._set(member, status)
+        if preview := self.previews.pop(record.info.name, None):
+            info, view = preview
+            if info == record.info and view.status is status:
+                member.view = view
         self._count("member_join")
         self._emit(MemberJoined(self.view(member), change=self._record(member, now)), now)
 
@@ -205,6 +215,7 @@ class MemberRegistry:
 
     def reap(self, job: Job) -> None:
         """Add the step that removes failed and left members whose timeout has expired."""
+        self.previews.clear()  # of newcomers that did not join after all
         gone = self.with_status(MemberStatus.FAILED) + self.with_status(MemberStatus.LEFT)
         job.walk(gone, self._reap, CHANGES)
 

@@ -410,7 +410,7 @@ def is_torn_line(text: bytes) -> bool:
 
 
 def _peer_line(prefix: bytes, name: str, address: Address) -> bytes:
-    return prefix + _encode(name) + b" " + join_host_port(*address).encode()
+    return prefix + _encode(f"{name} {join_host_port(*address)}")
 
 
 def _encode(name: str) -> bytes:
@@ -423,7 +423,7 @@ def _fits_a_line(name: str) -> bool:
 
 
 def _is_writable(name: str, address: Address) -> bool:
-    return _fits_a_line(name) and _parse_address(join_host_port(*address)) is not None
+    return _fits_a_line(name) and _is_destination(*address)
 
 
 def _parse_address(text: str) -> Address | None:
@@ -433,8 +433,11 @@ def _parse_address(text: str) -> Address | None:
         return None
     if host.startswith("[") and host.endswith("]"):
         host = host[1:-1]
+    return (host, int(port)) if _is_destination(host, int(port)) else None
+
+
+def _is_destination(host: str, port: int) -> bool:
     try:
-        raw = parse_ip(host)
+        return is_usable(parse_ip(host), port)
     except ConfigError:
-        return None
-    return (host, int(port)) if is_usable(raw, int(port)) else None
+        return False

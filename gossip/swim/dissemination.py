@@ -174,8 +174,9 @@ class Dissemination:
             self.membership.limit = retransmit_limit(multiplier, nodes)
             self._eager_limit = self.farewell_transmits() if self._config.eager else 0
         if members is not None:
+            limit = retransmit_limit(multiplier, members)
             for queue in (self.intents, self.queries, self.events):
-                queue.limit = retransmit_limit(multiplier, members)
+                queue.limit = limit
 
     def farewell_transmits(self) -> int:
         """Return how many copies of a farewell count as sent after sending it directly."""

@@ -101,6 +101,8 @@ class Journal:
 
     def stalled_before(self, at: float) -> float:
         """Return the seconds lost to stalls that ended in the last minute."""
+        if not self._stalls:
+            return 0.0
         return plain_sum(late for end, late in self._stalls if at - end <= STALL_WINDOW)
 
     def accused_by(self, name: str, at: float) -> tuple[str, ...]:
@@ -108,9 +110,10 @@ class Journal:
 
         Fresh accusations are left out: after a partition, they can overtake the refutation.
         """
+        if name not in self.cases:
+            return ()
         before = at - self._membership.config.probe_interval
-        accused = self.cases[name].accused if name in self.cases else {}
-        return tuple(other for other, then in accused.items() if then < before)
+        return tuple(other for other, then in self.cases[name].accused.items() if then < before)
 
     # Evidence
 

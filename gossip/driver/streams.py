@@ -30,6 +30,10 @@ __all__ = ["Streams"]
 logger = logging.getLogger(__name__)
 
 READ_SIZE = 65536
+ROUNDS = 3
+"""Rounds of the event loop per slice: one reads a ping, one answers it, and one runs the slice."""
+MAX_YIELD = 0.02
+"""Seconds after which a slice waits for no further round, so that a busy loop does not starve it."""
 
 
 class Streams:
@@ -206,9 +210,13 @@ class Streams:
                 await writer.drain()
 
     async def _work(self, exchange: Exchange) -> None:
-        """Run one slice. All exchanges together get one per round of the event loop."""
+        """Run one slice. Exchanges take turns, and waiting packets are answered in between."""
         async with self._working:
-            await asyncio.sleep(0)
+            deadline = self._clock() + MAX_YIELD
+            for _ in range(ROUNDS):
+                await asyncio.sleep(0)
+                if self._clock() > deadline:
+                    break
             exchange.work(self._clock())
             self._wake()
 

@@ -99,7 +99,7 @@ class Exchange:
             return
         now = self._membership.enter(now)
         if self._job in self._membership.slices:
-            self._membership.slices.work(now)
+            self._membership.slices.work(now, asked=True)
         else:
             self._advance(now)
 

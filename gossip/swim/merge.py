@@ -108,6 +108,8 @@ class Merge:
             membership.notice(reason)
             membership.last_refusal = Refusal(membership.driver_time(now), reason)
             self._refuse(reason)
+        if len(self._newcomers) > READS and membership.slices.is_paced:
+            self._job.end_slice()  # admission takes all members in one call
         self._newcomers = []
         joining = self._join and self._dialed
         # A node that joins us with our own name and ID is the one that has to wait.

@@ -33,6 +33,8 @@ READS = 512
 """Items per slice if each is only compared or encoded."""
 PAUSE = 0.005
 """Seconds after which the timer runs a slice that nobody asked for."""
+PATIENCE = 0.05
+"""The same while an exchange asks. It outlasts a slice, or the timer would add a second at once."""
 
 _Item = TypeVar("_Item")
 
@@ -45,6 +47,8 @@ class Job:
         source: the peer that they were learned from.
         on_end: called at the end, with the text of the `GossipError` that cut it short, or None.
     """
+
+    _is_slice_over = False
 
     def __init__(
         self,
@@ -67,11 +71,18 @@ class Job:
         """Add ``step(part, now)`` for each part of `size` items. Earlier steps may add items."""
         self._steps.append((step, items, size))
 
+    def end_slice(self) -> None:
+        """Leave all further steps to the next slice, because the running one is costly."""
+        self._is_slice_over = True
+
     def advance(self, now: float) -> bool:
         """Run one slice, and return whether the job has ended."""
         error = None
         try:
             while self._steps:
+                if self._is_slice_over:
+                    self._is_slice_over = False
+                    return False
                 step, items, size = self._steps[0]
                 if items is None:
                     step(now)
@@ -91,9 +102,17 @@ class Job:
 
 
 class Slices:
-    """The unfinished jobs of one node, oldest first."""
+    """The unfinished jobs of one node, oldest first.
+
+    Attributes:
+        is_paced: whether `PATIENCE` and `Job.end_slice` apply. Flight records up to release 0.5.0
+            lack the field, and must be replayed in the slices in which they ran.
+    """
+
+    is_paced = False
 
     def __init__(self, timers: Timers, journal: Journal) -> None:
+        self.is_paced = True
         self._timers = timers
         self._journal = journal
         self._jobs: deque[Job] = deque()
@@ -111,8 +130,8 @@ class Slices:
         if len(self._jobs) == 1:
             self.work(now)
 
-    def work(self, now: float) -> None:
-        """Run one slice of the oldest job."""
+    def work(self, now: float, *, asked: bool = False) -> None:
+        """Run one slice of the oldest job. An exchange that has `asked` will ask for the next."""
         if not self._jobs:
             return
         job, ended = self._jobs[0], True  # a job that raises must not block the others
@@ -123,4 +142,5 @@ class Slices:
             if ended:
                 self._jobs.popleft()
             self._timers.cancel(self._timer)
-            self._timer = self._timers.call_at(now + PAUSE, self.work) if self._jobs else None
+            pause = PATIENCE if self.is_paced and asked and not ended else PAUSE
+            self._timer = self._timers.call_at(now + pause, self.work) if self._jobs else None

@@ -13,6 +13,8 @@ import pytest
 from agent.http.answers import LONG
 from agent.http.api.agent import render_member
 from agent.monitoring import feed
+from agent.monitoring.incidents import tracker
+from agent.monitoring.incidents.routine import Routine
 from agent.pools import change_log
 from agent.rpc import answers
 from gossip.events import MemberFailed
@@ -84,6 +86,16 @@ async def test_the_log_counts_a_crowd_of_joins_and_names_every_failure(monkeypat
     assert (titles["MemberJoined"], titles["MemberFailed"]) == (256, 600)
     assert f"more members joined members={601 - 256}" in caplog.messages
     assert max(steps) < 100
+
+
+async def test_the_history_does_not_let_a_crowd_of_joins_pile_up(monkeypatch):
+    monkeypatch.setattr(tracker, "MIN_PAUSE", 600)
+    monkeypatch.setattr(tracker, "HEARTBEAT", 600)
+    arrivals = counted(monkeypatch, Routine, "arrived", Routine.arrived)
+    async with invented() as (agent, others):
+        others.join(*NAMES)
+        await agent.put("/v1/event/fire/x")  # the driver's turn publishes the joins
+        await eventually(lambda: len(arrivals) == len(NAMES))
 
 
 async def test_an_idle_stream_does_not_look_at_every_member(monkeypatch):

@@ -124,6 +124,11 @@ class Grouping:
         self._resumed = set(entries.by_failed_member())  # down before this start
 
     @property
+    def unread(self) -> int:
+        """The number of changes since the last update."""
+        return self._cluster.changes_version - self._read
+
+    @property
     def unrecorded_at(self) -> float:
         """The time of the oldest failure that is in no entry yet."""
         changes = (failure.change for failure in self._unsettled())

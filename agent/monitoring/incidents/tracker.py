@@ -41,7 +41,9 @@ log = logging.getLogger(__name__)
 HEARTBEAT = 30.0
 """Seconds between writes. With the time that a failure may wait, this stays below a minute."""
 MIN_PAUSE = 0.25
-"""Seconds between two updates at least, so that a burst of changes shares one."""
+"""Seconds between two updates, so that a burst of changes shares one."""
+MAX_UNREAD = 512
+"""Changes that end this pause. One update for a whole large pool would hold up the loop."""
 MIN_GAP = 5.0
 """The shortest stall or step of the clock that is recorded, in seconds."""
 EXPIRY_INTERVAL = 3600.0
@@ -65,6 +67,7 @@ class Tracker:
         self._groupings: list[Grouping] = []
         self._news: dict[int, Entry] = {}
         self._wake = asyncio.Event()
+        self._hurry = asyncio.Event()
         self._started_at = self._updated_at = self._stalled_at = now = self._machine.clock()
         self._offset = self._machine.wall() - now
         self._save_at, self._expire_at = now, now + EXPIRY_INTERVAL
@@ -175,15 +178,19 @@ class Tracker:
         while (version := await changed(seen)) != seen:
             seen = version
             self._wake.set()
+            if any(grouping.unread >= MAX_UNREAD for grouping in self._groupings):
+                self._hurry.set()
 
     async def _run(self) -> None:
         while True:
             self._wake.clear()
+            self._hurry.clear()
             due_at = self._update()
             with suppress(TimeoutError):
                 async with asyncio.timeout(due_at - self._machine.clock() + 0.01):
                     await self._wake.wait()
-                await asyncio.sleep(MIN_PAUSE)
+                async with asyncio.timeout(MIN_PAUSE):
+                    await self._hurry.wait()
 
     def _update(self) -> float:
         """Record and report what has happened, and return when to update again."""

@@ -9,7 +9,7 @@ import pytest
 from gossip.events import MemberStatus
 from gossip.recording import recorder
 from gossip.swim.members import Status
-from gossip.swim.slices import CHANGES, READS
+from gossip.swim.slices import CHANGES, PAUSE, READS
 from gossip.wire.messages import Alive, PushPull, PushPullNode, Suspect
 from gossip.wire.serf import StateSync
 from tests.support.rigs import PORT, VSN, NodeRig, address_of, read_stream
@@ -81,6 +81,47 @@ def test_a_join_is_merged_in_slices_after_one_admission() -> None:
     assert (max(counts), sum(counts), asked) == (CHANGES, SIZE, [SIZE])
     assert (exchange.done, exchange.error) == (True, None)
     assert {m.status_ltime for m in rig.node.members if m.info.name != "me"} == {3}
+
+
+@pytest.mark.parametrize("is_old_record", [False, True])
+def test_no_slice_follows_an_admission_or_a_slow_slice_at_once(is_old_record: bool) -> None:
+    asked: list[Member] = []
+    rig = NodeRig(admit=asked.extend)
+    if is_old_record:
+        del rig.m.slices.is_paced
+    exchange = begin_join(rig, pool())
+    while not asked:
+        exchange.work(rig.now)
+
+    rig.advance(1.5 * PAUSE)
+
+    assert len(rig.node.members) - 1 == (2 * CHANGES if is_old_record else 0)
+
+
+def test_a_newcomer_is_described_once_unless_it_changes() -> None:
+    asked: list[Member] = []
+    rig = NodeRig(admit=asked.extend)
+    records = [
+        PushPullNode("ann", bytes((10, 1, 0, 1)), PORT, b"web", 1, Status.ALIVE, VSN),
+        PushPullNode("bob", bytes((10, 1, 0, 2)), PORT, b"new", 2, Status.ALIVE, VSN),
+        PushPullNode("bob", bytes((10, 1, 0, 2)), PORT, b"old", 1, Status.ALIVE, VSN),
+    ]
+
+    begin_join(rig, PushPull(join=True, nodes=records, user_state=b"").encode())
+
+    _, ann, bob = rig.node.members.views()
+    assert ann is asked[0]
+    assert bob.tags == {"role": "new"}
+
+
+@pytest.mark.parametrize("reason", [None, "no"])
+def test_nothing_is_kept_of_newcomers_that_do_not_join(reason: str | None) -> None:
+    rig = NodeRig(admit=lambda _: reason)
+    begin_join(rig, pool(size=3, state=Status.LEFT))
+
+    rig.advance(0 if reason else 2 * rig.node.config.reap_interval)
+
+    assert rig.node.members.previews == {}
 
 
 def test_a_rejected_last_member_keeps_the_whole_pool_out() -> None:

@@ -24,11 +24,12 @@ from typing import TYPE_CHECKING
 
 from simulations.bench.comparison import run_comparison
 from simulations.bench.figure import Goal, Group, Quantity, Samples
+from simulations.bench.installation import installed
 from simulations.bench.lab import share, to_stderr
 from simulations.bench.load import Answer, Client, LoadError, checked, load
 from simulations.bench.options import parse_comparison
 from simulations.bench.report import Report
-from simulations.bench.served import SYSTEMS, WRITERS, Catalog, Served, cores, served
+from simulations.bench.served import WRITERS, Catalog, Served, add_systems, cores, served
 from simulations.local.ports import Ports
 
 if TYPE_CHECKING:
@@ -343,10 +344,12 @@ async def compare(options: argparse.Namespace) -> Report:
     async with contextlib.AsyncExitStack() as stack:
         ports = stack.enter_context(Ports())
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="gossip-http-")))
+        release = stack.enter_context(installed(options))
+        https = "fire-https" in options.cases
         servers = []
         for system in options.systems:
             to_stderr(f"{system}: starting")
-            starting = served(system, ports, folder / system, https="fire-https" in options.cases)
+            starting = served(system, ports, folder / system, release, https=https)
             servers.append(await stack.enter_async_context(starting))
         os.sched_setaffinity(0, {cores()[1]})
         bench = Bench(catalog, options.seconds, options.connections, options.waiters, keys)
@@ -384,7 +387,8 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
         "connections": (8, "connections per load test"),
         "waiters": (1000, "clients that wait for one change"),
     }
-    return parse_comparison(parser, arguments, {"systems": SYSTEMS, "cases": cases}, numbers)
+    add_systems(parser)
+    return parse_comparison(parser, arguments, {"cases": cases}, numbers)
 
 
 def main(arguments: Sequence[str] | None = None) -> int:

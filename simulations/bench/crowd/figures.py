@@ -8,6 +8,7 @@ import time
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from gossip.swim.push_pull import SETTLE_TIME
 from gossip.wire.limits import LIST_MAX
 from simulations.bench.crowd.subject import WITHIN
 from simulations.bench.figure import Goal, Group, Quantity, Samples
@@ -26,6 +27,8 @@ if TYPE_CHECKING:
 __all__ = ["FIGURES", "measure"]
 
 TRAFFIC_WINDOW = 3.0
+AFTERMATH = SETTLE_TIME[1] + 0.1
+"""Seconds after a join by which our agent has begun its second exchange and its writes."""
 NEWS_WITHIN = 10.0
 REPEATS = 3
 """Repetitions per round of a push/pull or a member list."""
@@ -63,6 +66,8 @@ FIGURES = {
                 *_PAUSE,
             ),
         ),
+        Group("join-cpu", "only the CPU of that join, for many rounds", (_cpu(),)),
+        Group("join-pause", "only its pause, for many rounds", _PAUSE),
         Group(
             "news",
             f"its own news right after the join; never is over {NEWS_WITHIN:g} s",
@@ -116,8 +121,18 @@ def _fetched(subject: Subject, before: int) -> Samples:
     )
 
 
+async def _whole_join(subject: Subject) -> None:
+    """Include the work that follows after a random delay, which would else count only by chance."""
+    await subject.join()
+    await asyncio.sleep(AFTERMATH)
+
+
+async def _join_cpu(subject: Subject) -> Samples:
+    return {"cpu": [await subject.cost(_whole_join(subject))]}
+
+
 async def _join_cost(subject: Subject) -> Samples:
-    cpu = await subject.cost(subject.join())
+    cpu = await subject.cost(_whole_join(subject))
     before, started = subject.crowd.received, time.monotonic()
     await asyncio.sleep(TRAFFIC_WINDOW)
     rate = (subject.crowd.received - before) / (time.monotonic() - started)
@@ -129,7 +144,7 @@ async def _join_memory(subject: Subject) -> Samples:
 
 
 async def _join_pause(subject: Subject) -> Samples:
-    return await _paused(subject, subject.join())
+    return await _paused(subject, _whole_join(subject))
 
 
 async def _news(subject: Subject) -> Samples:
@@ -286,6 +301,8 @@ _Step = tuple[str, "Callable[[Subject], Awaitable[Samples]]"]
 _ON_NEW_AGENTS: list[_Step] = [
     ("join", _join_cost),
     ("join", _join_pause),
+    ("join-cpu", _join_cpu),
+    ("join-pause", _join_pause),
     ("news", _news),
     ("server", _server),
 ]

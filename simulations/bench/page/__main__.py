@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 PROGRAM = "python -m simulations.bench.page"
 STORED = "docs/performance.json"
 EXAMPLES = f"""examples:
-  {PROGRAM}                    everything, about 18 minutes on two idle cores
+  {PROGRAM}                    everything, about 20 minutes on two idle cores
   {PROGRAM} -parts dns,crowd   measure two parts again, and keep the others
   {PROGRAM} -write             only write pages and plots from {STORED}
 
@@ -35,7 +35,7 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     """Parse the command line. Exit with status 2 on bad usage."""
     parser = argparse.ArgumentParser(
         prog=PROGRAM,
-        description=f"Measure beside genuine Serf and Consul, and rewrite {' and '.join(PAGES)}.",
+        description=f"Measure beside genuine Serf and Consul, and rewrite {', '.join(PAGES)}.",
         epilog=EXAMPLES,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )

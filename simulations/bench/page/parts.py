@@ -76,6 +76,8 @@ _ALL = "node,agent,release,serf,consul"
 _GOSSIP = "node,agent,serf"
 _API = "agent,consul"
 _RELEASE = "-release 1e675d8"
+_PREVIOUS = "-release a263e285"
+_BOTH = "agent,release"
 PARTS = {
     # A machine's speed drifts by more than two releases differ. So they start in turns, and their
     # pools are observed at the same time.
@@ -108,9 +110,14 @@ PARTS = {
     "blocking": Part("blocking -cases kv,close", _API),
     "crowd": Part("crowd -n 1000 -figures join,pushpull,list,seed", _API),
     "exchange": Part("crowd -n 5000 -figures pushpull", _API),
-    "rollout": Part(
-        f"crowd -n 100,1000 -figures rollout {_RELEASE}", "agent,release", separate=True
+    "join": Part(f"crowd -n 1000 -figures join-cpu -rounds 7 {_RELEASE}", _BOTH, "-rounds 1"),
+    "pause": Part(
+        f"crowd -n 1000,5000 -figures join-pause -rounds 5 {_PREVIOUS}", _BOTH, "-rounds 1"
     ),
+    "fire": Part(
+        f"http -cases fire -nodes 4 -rounds 10 -seconds 0.5 {_PREVIOUS}", _BOTH, "-rounds 1"
+    ),
+    "rollout": Part(f"crowd -n 100,1000 -figures rollout {_RELEASE}", _BOTH, separate=True),
     "servers": Part(
         "servers -cases write-leader-1,write-leader-32,consistent-follower-32,kill-etcd,kill-leader"
         " -rounds 1 -seconds 2",

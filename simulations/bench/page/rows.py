@@ -1,4 +1,4 @@
-"""The figures that the page and the README show."""
+"""The figures that the page, the README and the changelog show."""
 
 from __future__ import annotations
 
@@ -11,7 +11,6 @@ NAMES = {
     "agent": "the agent",
     "serf": "Serf",
     "consul": "Consul",
-    "release": "release 0.4.0",
 }
 OURS = ("node", "agent")
 
@@ -39,12 +38,16 @@ class Row:
 
 @dataclass(frozen=True)
 class Table:
-    """Rows with one column for each system. `ratio` adds the first divided by the second."""
+    """Rows with one column for each system. `ratio` adds the first divided by the second.
+
+    `release` is the version of the system of that name, whose commit the parts of the rows give.
+    """
 
     head: str
     systems: tuple[str, ...]
     rows: tuple[Row, ...]
     ratio: bool = False
+    release: str = "0.4.0"
 
 
 _GOSSIP, _API = ("node", "agent", "serf"), ("agent", "consul")
@@ -90,6 +93,12 @@ _UPGRADE = (
     _START,
     Row("CPU of that start, ms", "start", "start.cpu", 1000),
     _LONE,
+    Row("CPU of a join among 1,000 members, ms", "join", "join-cpu at 1000.cpu"),
+)
+_PREVIOUS = (
+    Row("longest pause of a join among 1,000 members, ms", "pause", "join-pause at 1000.pause"),
+    Row("longest pause of a join among 5,000 members, ms", "pause", "join-pause at 5000.pause"),
+    Row("events fired over HTTP, per CPU second", "fire", "fire.core", above=True),
 )
 _OUTAGES = (
     Row("all of up to 20 members announce a machine without power, s", "power", "power.all"),
@@ -163,6 +172,9 @@ _HEADLINES = (
 TABLES = {
     "member": Table("an idle member among ten", (*_GOSSIP, "consul"), _MEMBER),
     "upgrade": Table("with default settings", ("agent", "release"), _UPGRADE, ratio=True),
+    "previous": Table(
+        "with default settings", ("agent", "release"), _PREVIOUS, ratio=True, release="0.5.0"
+    ),
     "news": Table("in a healthy pool", _GOSSIP, _NEWS),
     "stress": Table("under stress", _GOSSIP, _STRESS),
     "outages": Table("in an outage", ("agent", "serf"), _OUTAGES),

@@ -89,7 +89,7 @@ def test_a_measured_part_reaches_both_pages_and_the_plots(run, tmp_path):
 
     assert run("spread", program) == 0
 
-    for name in PAGES:
+    for name in ("docs/performance.md", "README.md"):
         assert "ms | 7 | 42 | 1,234 |" in (tmp_path / name).read_text("utf-8")
     assert {path.name for path in tmp_path.glob("docs/*.png")} == {
         path.name for path in ROOT.glob("docs/performance-*.png")

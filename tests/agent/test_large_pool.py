@@ -93,6 +93,8 @@ async def test_the_history_does_not_let_a_crowd_of_joins_pile_up(monkeypatch):
     monkeypatch.setattr(tracker, "HEARTBEAT", 600)
     arrivals = counted(monkeypatch, Routine, "arrived", Routine.arrived)
     async with invented() as (agent, others):
+        await agent.monitor.start()
+        await asyncio.sleep(0)  # the first update
         others.join(*NAMES)
         await agent.put("/v1/event/fire/x")  # the driver's turn publishes the joins
         await eventually(lambda: len(arrivals) == len(NAMES))

@@ -47,6 +47,8 @@ if TYPE_CHECKING:
 
 __all__ = ["SerfDelegate"]
 
+MAX_PREVIEWS = 8192
+"""Limit on the views kept for newcomers, who may never join. Further ones are made again."""
 _CLAIMED: Mapping[int, MemberStatus] = {
     Status.DEAD: MemberStatus.FAILED,
     Status.LEFT: MemberStatus.LEFT,
@@ -67,7 +69,8 @@ class SerfDelegate:
         if self._admit is None:
             return None
         view = describe_member(info, _CLAIMED.get(state, MemberStatus.ALIVE))
-        self._node.members.previews[info.name] = info, view
+        if len(previews := self._node.members.previews) < MAX_PREVIEWS:
+            previews[info.name] = info, view
         return view
 
     def admit(self, newcomers: Sequence[Member]) -> str | None:

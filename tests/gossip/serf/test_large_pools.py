@@ -124,6 +124,15 @@ def test_nothing_is_kept_of_newcomers_that_do_not_join(reason: str | None) -> No
     assert rig.node.members.previews == {}
 
 
+def test_the_views_kept_for_newcomers_are_limited(monkeypatch) -> None:
+    monkeypatch.setattr("gossip.serf.delegate.MAX_PREVIEWS", 2)
+    rig = NodeRig(admit=lambda _: None)
+
+    begin_join(rig, pool(size=3, state=Status.LEFT))
+
+    assert len(rig.node.members.previews) == 2
+
+
 def test_a_rejected_last_member_keeps_the_whole_pool_out() -> None:
     def admit(members: list[Member]) -> str | None:
         return "no" if members[-1].name == f"m1-{SIZE - 1}" else None

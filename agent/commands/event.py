@@ -349,6 +349,7 @@ COMMAND = Command(
         ("gossip event -wait=30s -handled deploy v2", "Learn whose handler failed."),
         ("gossip event -where=app=web -batch=2 deploy v2", "Two at a time, until one fails."),
         ("gossip event -retain -where=app=web deploy v2", "New web servers will run it too."),
+        ("gossip event -retain -where=app=web -handled deploy v1", "Roll back to v1."),
         ("gossip event -member=web-1 -member=web-2 restart", "Address two members."),
         ("gossip event -serf deploy 1609030", "Run the handlers of Serf agents."),
         ("gossip event -name=level -- -3", "A payload that begins with a dash follows --."),

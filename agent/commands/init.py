@@ -150,7 +150,8 @@ def _set_up(context: Context) -> None:
     if is_service:
         lines.append(_start(context, files, config, must_join=has_seeds and has_pools_key))
     elif missing and Path(config.data_dir, "node-id").exists():
-        context.note("if the agent runs, restart it to apply the new files")
+        step = "reload" if all(file.path.suffix == ".pem" for file in missing) else "restart"
+        context.note(f"if the agent runs, {step} it to apply the new files")
     steps = _next_steps(config, None if is_service else folder, flags)
     if context.json:
         written = [str(file.path) for file in missing]
@@ -212,7 +213,8 @@ def _next_steps(config: AgentConfig, folder: Path | None, flags: ParsedFlags) ->
     remote = shlex.join([*gossip, "init", "-invitation=-", *place, *same])
     if "'" in remote:  # ssh passes the words through a second shell
         remote = shlex.quote(remote)
-    steps["Invite a machine with the same tags and handlers"] = f"{invite} | ssh HOST {remote}"
+    if not _is_only_ci(flags):  # which has none of the flags to repeat
+        steps["Invite a machine with the same tags and handlers"] = f"{invite} | ssh HOST {remote}"
 
     address = client_for(config).address
     event = [*(gossip if address.startswith("unix:") else ["gossip"]), "event"]

@@ -69,9 +69,9 @@ def ci_files(
     if config.https.cert_file in {"", str(key)}:
         files += _certificate_files(key, ca, host)
         copies["CONSUL_CACERT"] = ca
-        by_comment[f"To renew it, delete ci/*.pem, run `gossip init -ci={event}`, and reload."] = {
-            "tls": {"https": {"cert_file": str(key), "key_file": str(key)}}
-        }
+        by_comment[
+            "To renew: delete ci/*.pem, run init with only -ci and any -dir, and reload."
+        ] = {"tls": {"https": {"cert_file": str(key), "key_file": str(key)}}}
     parts = (f"# {comment}\n{to_hcl(values)}" for comment, values in by_comment.items())
     names_event = re.search(rf'event \\?"{re.escape(event)}\\?"', _existing(folder / "ci.hcl"))
     if not (keep_edits and names_event):

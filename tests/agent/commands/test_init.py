@@ -198,7 +198,8 @@ def test_a_certificate_is_renewed_beside_edited_files(init, folder):
         path.unlink()
 
     assert "ci.hcl differs" in init("-ci=other").err
-    assert init("-ci=deploy").code == 0
+    renewal = init("-ci=deploy")
+    assert (renewal.code, "Invite" in renewal.out) == (0, False)
     assert {path for path, _ in contents(folder).items() - before.items()} == certificates
 
 

@@ -135,7 +135,9 @@ async def test_a_failed_handlers_output_and_the_reason_are_shown_as_text(page):
     async with handling("one", r"printf '<b>no</b> space\n  left\n' >&2; exit 3") as agent:
         await open_events(page, url_of(agent))
         await fire(page, "deploy")
-        await expect(page.locator(".group .output div")).to_have_text(["<b>no</b> space", "left"])
+        # "Last runs" shows the same output, sooner or later.
+        output = page.locator("#receipts .group .output div")
+        await expect(output).to_have_text(["<b>no</b> space", "left"])
         await page.route("**/fire/*", lambda to: to.continue_(url=f"{to.request.url}&node=^wbe"))
         await fire(page, "deploy")
         await shows(page, card(1), "Incomplete. No member matches the filters.")

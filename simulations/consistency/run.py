@@ -7,7 +7,7 @@ import json
 import random
 import time
 from collections import Counter
-from itertools import repeat
+from itertools import cycle
 from typing import TYPE_CHECKING, Any
 
 from simulations.consistency.client import Client
@@ -45,7 +45,9 @@ class Run:
         self.checked = 0
         self._folder = folder
         self._workers = Workers(self.client, rng, stale=stale)
-        self._schedule = repeat([Fault("cut", "server", 4)]) if stale else schedule(seed)
+        # The servers take turns: while the leader is cut off, nothing is written that a read could miss.
+        cuts = cycle([Fault("cut", "server", 4, pick)] for pick in range(3))
+        self._schedule = cuts if stale else schedule(seed)
 
     async def execute(self, seconds: float, progress: Callable[[str], None]) -> None:
         """Inflict faults for at least `seconds`. The verdict is in `problems`."""

@@ -20,7 +20,7 @@ def test_passes(): ...
 """
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("interop", "summary"),
     [("required", "1 failed, 1 passed, 2 errors"), ("", "1 passed, 3 skipped")],

@@ -80,6 +80,7 @@ def test_a_tier_runs_its_tests_and_counts_the_others(options, passed, last, tmp_
     assert lines[-1] == last
 
 
+@pytest.mark.slow
 def test_a_test_that_needs_something_special_fails_without_the_marker(tmp_path):
     lines = lines_of(UNMARKED, tmp_path, "--tier=quick", "-rfE")
 

@@ -88,13 +88,17 @@ def _timeout(item):
     return marker.args[0] if marker and marker.args else 0
 
 
+def _is_long(item):
+    return _timeout(item) or item.get_closest_marker("quick")
+
+
 def _spread_long_tests(items, workers):
-    """Deal out the tests with a timeout of their own, so that each worker begins with some.
+    """Deal out the tests that are marked `quick` or `timeout`, so that each worker begins with some.
 
     At the end they would leave workers idle. xdist gives the workers equal, consecutive shares.
     """
-    total, long = len(items), sorted(filter(_timeout, items), key=_timeout, reverse=True)
-    items[:] = [item for item in items if not _timeout(item)]
+    total, long = len(items), sorted(filter(_is_long, items), key=_timeout, reverse=True)
+    items[:] = [item for item in items if not _is_long(item)]
     for worker in range(workers):
         start = worker * total // workers
         items[start:start] = long[worker::workers]

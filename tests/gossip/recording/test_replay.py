@@ -425,6 +425,7 @@ def test_a_checkpoint_can_name_only_the_core(state):
         Replay(write([{"epoch": 0, "paused": ""}, state]))
 
 
+@pytest.mark.slow
 def test_altered_content_raises_only_our_errors():
     plain, dice = content(saved(story(compress=True), 20, 10)), random.Random(1)
     for _ in range(50):

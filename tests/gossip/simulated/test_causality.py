@@ -129,6 +129,7 @@ def chains() -> dict[str, tuple[int, int, int]]:
     return results
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", HOSTILE)
 def test_r56_no_message_sets_off_an_endless_chain(
     name: str, chains: dict[str, tuple[int, int, int]]

@@ -31,7 +31,9 @@ def after(*starts, record=WEB):
         ({"keys": ("k2",)}, Change()),  # an earlier release has rotated it
         ({"name": "new"}, Change(is_renamed=True)),
         ({"node_id": "new", "name": "new"}, Change(is_copied=True)),
-        ({"node_id": "new", "keys": ("k2",), "configured": ("k2",)}, Change(is_copied=True)),
+        ({"node_id": "new"}, Change()),
+        ({"node_id": "new", "keys": ("k2",), "configured": ("k2",)}, Change()),
+        ({"node_id": "new", "keys": (), "configured": ("k2",)}, Change(move=KEY)),
         ({"node_id": "new", "configured": ("k2",)}, CLONE),
         ({"name": "new", "configured": ("k2",)}, CLONE),
         ({"name": "new", "keys": (), "configured": ("k2",)}, Change(is_renamed=True, move=KEY)),

@@ -4,9 +4,10 @@ People copy disks, rename containers and move machines. Only settings count as e
 the result depends neither on time nor on the members that this one meets. Several rows can apply.
 
     renamed      another name                          its former names are no peers
-    copied       another node ID                       a new member, without the original's past
-    moved        another datacenter or label,          nothing of the old pool may reach the new one
-                 or no key in common
+    copied       two of: another name, another         a new member, without the original's past
+                 node ID, a new key
+    moved        another datacenter or label,          nothing of the old pool may reach the new one,
+                 or no key in common                   and its handlers are told of a loss
     redirected   no key, and only new seeds            it may have moved; see `is_redirected`
 
 A stored keyring overrides the configured key, which is outdated after every rotation. The exception
@@ -79,8 +80,9 @@ def compare(record: Owner, start: Owner) -> Change:
     has_new_key = bool(start.keys and start.configured) and known.isdisjoint(start.configured)
     has_new_name = start.name != record.name
     has_new_id = bool(record.node_id and start.node_id) and start.node_id != record.node_id
-    # The clone of a whole disk still has the original's node ID.
-    is_copied = has_new_id or (has_new_name and has_new_key)
+    # One difference is not enough. Some start scripts generate the node ID, and the clone of a
+    # whole disk still has the original's.
+    is_copied = [has_new_name, has_new_id, has_new_key].count(True) >= 2
 
     move = ""
     if start.datacenter != record.datacenter:

@@ -125,3 +125,18 @@ async def test_a_pool_without_seeds_meets_again_after_moving_whole(tmp_path, cha
         assert not one.agent.seeds.is_joining
         async with start(7002, **change):
             await eventually(lambda: one.agent.cluster.count(MemberStatus.ALIVE) == 2)
+
+
+async def test_a_new_node_id_alone_keeps_the_events_and_the_runs(tmp_path):
+    async with running("peer") as peer:
+        for number in range(3):
+            node_id = f"{ID[:-1]}{number}"
+            async with running("web", node_id=node_id, data_dir=str(tmp_path)) as web:
+                await join(web, peer)
+                await asyncio.sleep(10)
+                listed = (await web.get("/v1/event/list")).json
+                assert [event["Name"] for event in listed] == (["revoke"] if number else [])
+                await web.agent.leave()
+            await peer.put("/v1/event/fire/revoke")
+            await asyncio.sleep(10)
+    assert not list(tmp_path.rglob("*.aside-*"))

@@ -115,9 +115,13 @@ class Cluster(PoolInsight):
             `on_event` keep their places in a folder beside it, whose name adds ``.cursors``.
             Retained events are in a file whose name adds ``.retained``. One that adds ``.owner``
             records whose files these are; without an event log it is beside the snapshot. A start
-            with another label or an unrelated key sets them aside; see `set_aside_events`.
+            with another label or an unrelated key sets them aside, even if the whole pool has made
+            that change. Handlers then get `on_missed`, and `adopt_events` restores the retained
+            events. To keep everything, list the former key after the new one for one start.
         keyring_file: file that stores the keys, as in Serf and Consul. An existing file overrides
             the configured keys; a missing one is created from them. None keeps keys in memory only.
+            The file is set aside instead if the configured keys are all unknown to it, and the name
+            or the label has changed too: the member is then taken for a clone in another pool.
         workers: makes this one of a service's worker processes. `start` then takes a free port and
             joins the other workers, and `close` leaves.
         handler_threads: how many plain handlers of `on_query` may run at a time, up to 256. The
@@ -987,7 +991,7 @@ class Cluster(PoolInsight):
 
     def _start_handlers(self) -> None:
         if self._event_handlers is not None and self._context is not None:
-            self._event_handlers.start(self._context)
+            self._event_handlers.start(self._context, is_copy=self.internals.directory.is_copy)
 
     def _receipt(self, logged: UserEvent, handled: bool) -> Receipt:  # noqa: FBT001 - as `judges`
         if self._event_handlers is None:

@@ -53,7 +53,10 @@ def with_cause(finding: Finding, pool: Pool, *, may_name: bool) -> Finding:
         elif may_name:
             reasons.insert(0, f"{pool.cluster.config.name} has refused a member. {text}.")
     if pool.cluster.internals.ignores_configured_key and finding.state != "differ":
-        step = "If the pool has that key, stop this agent, delete serf/*.keyring, and start it."
+        step = (
+            "If it has missed a rotation, stop it, put that key first in serf/*.keyring, and start"
+            " it (see encryption.md). To move it to another pool, delete those files instead."
+        )
         reasons.insert(0, "It uses its stored keyring, which lacks the configured key.")
         steps.insert(0, step)
     return finding._replace(reason=" ".join(reasons).rstrip(), next=" ".join(steps).rstrip())

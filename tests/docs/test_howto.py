@@ -228,6 +228,26 @@ HOW_TOS = [
     ),
     HowTo(
         "encryption",
+        "After a missed rotation",
+        before="""gossip keygen >key
+gossip agent -node=one -bind=10.0.0.1 -data-dir=data-1 -encrypt-file=key
+# on 10.0.0.2
+gossip agent -node=two -bind=10.0.0.2 -data-dir=data-2 -encrypt-file=key -retry-join=10.0.0.1 -event-handler='user:job=cat >>ran'
+gossip event -handled job first
+gossip leave && flock data-2/agent.lock true
+# on 10.0.0.1
+gossip keygen >key
+until gossip keyring -rotate - <key; do sleep 1; done
+gossip event job second
+""",
+        shows={
+            "gossip keyring -list": r"\A(?s:(?!.*\[1/2\]).*\[2/2\])",
+            "cat ran": r"\Afirst\s+second\s*\Z",
+        },
+        after="gossip keyring -list\nuntil grep -q second ran; do sleep 0.2; done\ncat ran\n",
+    ),
+    HowTo(
+        "encryption",
         "Replace a leaked key",
         before="""gossip keygen >key
 gossip agent -node=one -bind=10.0.0.1 -data-dir=data-1 -encrypt-file=key

@@ -105,6 +105,11 @@ class Directory:
         return self._owner.former_names
 
     @property
+    def is_copy(self) -> bool:
+        """Whether this start has found the files of another member."""
+        return self._change.is_copied
+
+    @property
     def servers(self) -> tuple[str, ...]:
         """See `Owner`."""
         return self._owner.servers
@@ -168,7 +173,10 @@ class Directory:
             keyring = None if self._change.replaces_keyring else self.files.keyring
             self.files = Files(keyring=keyring)
         else:
-            text = "this member starts as a newcomer reason=%s set_aside=%s"
+            text = (
+                "this member starts as a newcomer, and runs no event that waited for it"
+                " reason=%s set_aside=%s"
+            )
             log.warning(text, reason, Value(",".join(map(str, renamed))))
 
     async def claim(self) -> None:

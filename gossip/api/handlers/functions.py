@@ -121,12 +121,14 @@ class EventHandlers:
         await self._files.open()
         await self._journal.open()
 
-    def start(self, context: Context) -> None:
+    def start(self, context: Context, *, is_copy: bool) -> None:
         """Start the new handlers in the cluster's context, so that simulated faults reach them."""
         if not self._is_reconciled:
             self._is_reconciled = True
             has_retained = bool(self._keeper.table.digest)
-            self._journal.reconcile(self._files.others(()), has_retained=has_retained)
+            self._journal.reconcile(
+                self._files.others(()), has_retained=has_retained, is_copy=is_copy
+            )
         for name, handler in self._handlers.items():
             if handler.reader is None:
                 context.copy().run(self._start, handler, _identity(name))

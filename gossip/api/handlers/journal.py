@@ -97,8 +97,13 @@ class RunJournal:
         """Write what is left. Idempotent."""
         await asyncio.gather(self._file.close(), self.keys.close())
 
-    def reconcile(self, files: Collection[ProgressFile], *, has_retained: bool) -> None:
-        """Complete the runs from all progress files, also those of handlers that are gone."""
+    def reconcile(
+        self, files: Collection[ProgressFile], *, has_retained: bool, is_copy: bool = False
+    ) -> None:
+        """Complete the runs from all progress files, also those of handlers that are gone.
+
+        With `is_copy`, the files are another member's. An agent has set those aside by now.
+        """
         # Files with a key come first, so that no other is given the same.
         ordered = sorted(files, key=lambda file: not (file.state and file.state.key))
         changes = [self.record_for(file).complete_table() for file in ordered]
@@ -110,8 +115,9 @@ class RunJournal:
             self._raise_clock(states)
         for file in files:
             if file.state and file.state.moves < self._aside.moves:
-                # The table has these runs now, and knows which count. The log was not lost by damage.
-                file.state = file.state._replace(latest=(), ran=(), is_ahead=True)
+                # The table has these runs now, and knows which count. The log is set aside, so the
+                # reader reports a loss. A copy is a new member, and was owed nothing.
+                file.state = file.state._replace(latest=(), ran=(), is_ahead=is_copy)
 
     def _counts(self, run: Run) -> bool:
         return self._aside.counts(run.name, run.moves)

@@ -4,6 +4,7 @@ import asyncio
 import errno
 import shutil
 from base64 import b64encode
+from collections import defaultdict
 from pathlib import Path
 
 import pytest
@@ -157,3 +158,84 @@ async def test_an_emptied_record_is_named(machines, tmp_path, caplog):
     (tmp_path / "a/event_log.owner").write_bytes(b"")
     assert len(await (await machines.start("a")).retained()) == 1
     assert "the record is unreadable" in caplog.text
+
+
+class Jobs:
+    """Members whose handler notes each job, and each call of `on_missed`."""
+
+    def __init__(self, world, folder):
+        self.world = world
+        self.folder = folder
+        self.ran = defaultdict(list)
+
+    async def start(self, disk, seed=None, *, keys, name=None, keyring=False, seconds=0):
+        async def job(event):
+            await asyncio.sleep(seconds)
+            self.ran[disk].append(event.payload.decode())
+
+        with self.world.on(disk):
+            cluster = Cluster(
+                Config.lan(name or disk, keys=keys),
+                event_log=self.folder / disk / "log",
+                keyring_file=self.folder / disk / "keyring" if keyring else None,
+            )
+            cluster.on_event("job", job, on_missed=lambda _: self.ran[disk].append("missed"))
+            await cluster.start()
+            if seed:
+                await cluster.join([seed])
+        await asyncio.sleep(3)
+        return cluster
+
+    async def miss_a_rotation(self):
+        """The key is rotated and a job is fired while b is away. Return the member that stays."""
+        a = await self.start("a", keys=(OLD,))
+        await stop(await self.start("b", "a", keys=(OLD,)))
+        async for _ in a.keys.rotate(NEW):
+            pass
+        await a.fire("job", b"1")
+        await asyncio.sleep(20)
+        return a
+
+
+async def stop(*clusters):
+    for cluster in clusters:
+        await cluster.leave()
+        await cluster.close()
+
+
+@pytest.fixture
+def jobs(gossip_cluster, tmp_path):
+    return Jobs(gossip_cluster, tmp_path)
+
+
+async def test_a_backlog_that_is_set_aside_is_reported_once(jobs):
+    a = await jobs.start("a", keys=(OLD,))
+    b = await jobs.start("b", "a", keys=(OLD,), seconds=3)
+    for number in "1234":
+        assert (await a.deliver("job", number.encode())).complete
+    await stop(b, a)
+    for _ in range(2):
+        a = await jobs.start("a", keys=(NEW,))
+        await stop(await jobs.start("b", "a", keys=(NEW,)), a)
+        assert jobs.ran["b"] == ["1", "missed"]
+
+
+async def test_a_member_that_returns_with_only_the_new_key_is_told(jobs):
+    await jobs.miss_a_rotation()
+    await jobs.start("b", "a", keys=(NEW,))
+    assert jobs.ran["b"] == ["missed"]
+
+
+async def test_a_member_that_returns_with_both_keys_loses_nothing(jobs):
+    a = await jobs.miss_a_rotation()
+    b = await jobs.start("b", "a", keys=(NEW, OLD))
+    await a.keys.remove(OLD)
+    await stop(b)
+    await jobs.start("b", "a", keys=(NEW,))
+    assert jobs.ran["b"] == ["1"]
+
+
+async def test_a_copy_is_told_of_no_loss(jobs):
+    await stop(await jobs.start("a", keys=(OLD,), keyring=True))
+    await jobs.start("a", name="copy", keys=(NEW,), keyring=True)
+    assert jobs.ran["a"] == []

@@ -181,19 +181,32 @@ class Internals:
 
 
 class _Alias:
-    """Forwards every use of one attribute of a cluster to its `internals`."""
+    """Forwards every use of one attribute of a cluster to its `internals`.
+
+    A subclass may assign the name before `internals` exists. The attribute is then its own.
+    """
 
     def __init__(self, name: str) -> None:
         self._name = name
 
     def __get__(self, cluster: Any, _owner: type | None = None) -> Any:
-        return self if cluster is None else getattr(cluster.internals, self._name)
+        if cluster is None:
+            return self
+        if self._name in vars(cluster):
+            return vars(cluster)[self._name]
+        return getattr(cluster.internals, self._name)
 
     def __set__(self, cluster: Any, value: object) -> None:
-        setattr(cluster.internals, self._name, value)
+        if self._name in vars(cluster) or not hasattr(cluster, "internals"):
+            vars(cluster)[self._name] = value
+        else:
+            setattr(cluster.internals, self._name, value)
 
     def __delete__(self, cluster: Any) -> None:
-        delattr(cluster.internals, self._name)
+        if self._name in vars(cluster):
+            del vars(cluster)[self._name]
+        else:
+            delattr(cluster.internals, self._name)
 
     def __call__(self, cluster: Any, *args: object, **kwargs: object) -> Any:
         """Serve a call through the class, such as ``Cluster.left_for(cluster, name)``."""

@@ -4,7 +4,7 @@ from unittest.mock import patch
 
 import pytest
 
-from gossip import Cluster
+from gossip import Cluster, Config
 
 pytestmark = [pytest.mark.gossip_cluster(nodes=1, seed=1), pytest.mark.filterwarnings("error")]
 
@@ -29,3 +29,18 @@ async def test_an_assignment_reaches_the_internals_and_can_be_undone(gossip_clus
         with patch.object(cluster, name) as replacement:
             assert getattr(cluster, name) is getattr(cluster.internals, name) is replacement
         assert getattr(cluster, name) == before
+
+
+def test_a_subclass_keeps_its_own_attribute_from_before_the_constructor():
+    class Tracking(Cluster):
+        def __init__(self, config):
+            self.last_seen = {}
+            super().__init__(config)
+
+    cluster = Tracking(Config.lan("a"))
+    assert cluster.last_seen == {}
+    cluster.last_seen = {"b": 1}
+    assert cluster.last_seen == {"b": 1}
+    assert callable(cluster.internals.last_seen)
+    del cluster.last_seen
+    assert cluster.last_seen == cluster.internals.last_seen

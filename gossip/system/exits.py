@@ -5,6 +5,7 @@ Handlers run in daemon threads, which Python would kill. So an exit has these st
 1. The main thread returns, and the other threads that keep the process alive end.
 2. The *first wait*, for the handlers that run at that moment. Python's own executor waits here too.
    They can still use an open cluster, start threads, and rely on what `atexit` functions clean up.
+   So `atexit` is too late to tell a handler to stop. Do that before the main thread returns.
 3. The `atexit` functions run. One of them closes each `SyncCluster`. A worker leaves first, and
    closes only after its event handlers, so that their receipts can still be asked for.
 4. The *last wait*, for the handlers that began meanwhile. Those that outlast it are logged as errors.
@@ -40,6 +41,10 @@ QUIET_TIME = 0.1
 """Seconds of a wait before it is logged. A handler that is just returning is no news."""
 POLL_INTERVAL = 0.01
 """A wait polls, because a lock would have to survive forks and gevent's patching."""
+_BEFORE_ATEXIT = (
+    "atexit functions run only after this wait;"
+    " to end a handler sooner, tell it to stop before the main thread returns"
+)
 
 
 @value_class(slots=True)
@@ -148,7 +153,8 @@ def _interrupt() -> None:
 
 
 def _first_wait() -> None:
-    wait_for([hold for hold in _exit.holds.copy() if not hold.wait.leaves_first])
+    holds = [hold for hold in _exit.holds.copy() if not hold.wait.leaves_first]
+    wait_for(holds, advice=_BEFORE_ATEXIT)
 
 
 def _last_wait() -> None:
@@ -166,8 +172,11 @@ def _last_wait() -> None:
     _exit.is_last_wait = False  # later `atexit` functions may still need handlers
 
 
-def wait_for(holds: list[Hold]) -> None:
-    """Wait until each one is released or has reached its limit."""
+def wait_for(holds: list[Hold], advice: str = "") -> None:
+    """Wait until each one is released or has reached its limit.
+
+    `advice` is logged once, after the first warning.
+    """
     began = time.monotonic()
     try:
         while holds and not _exit.is_interrupted:
@@ -181,6 +190,9 @@ def wait_for(holds: list[Hold]) -> None:
                     hold.is_logged = True
                     text = "the exit waits up to %g s for a running handler: %s"
                     logger.warning(text, hold.wait.timeout, hold)
+                    if advice:
+                        logger.warning(advice)
+                        advice = ""
     except (KeyboardInterrupt, SystemExit):  # the latter from a signal handler, such as gunicorn's
         _interrupt()
 

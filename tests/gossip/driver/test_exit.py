@@ -91,6 +91,34 @@ def test_an_open_cluster_serves_its_handler_before_the_atexit_functions():
 
 
 @pytest.mark.slow
+def test_the_first_wait_says_that_atexit_functions_come_later():
+    with program("cluster = busy()") as process:
+        await_the_wait(process)
+        assert process.stderr.readline().startswith("atexit functions run only after this wait")
+
+
+@pytest.mark.slow
+def test_a_flag_that_is_set_before_the_main_thread_returns_ends_the_wait():
+    text = """
+        stopping = threading.Event()
+
+        def job(_):
+            began.set()
+            stopping.wait()
+
+        try:
+            cluster = busy(job)
+            atexit.register(print, "saved")
+        finally:
+            stopping.set()
+    """
+    with program(text) as process:
+        output, errors = process.communicate()
+    assert (process.returncode, output) == (0, "saved\n")
+    assert "kills" not in errors
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "send"),
     [

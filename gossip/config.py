@@ -8,6 +8,7 @@ Flags and files are parsed elsewhere (``agent/config/parse.py``).
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping  # noqa: TC003 - `typing.get_type_hints` needs it
 from dataclasses import dataclass, field, fields, replace
 from typing import TYPE_CHECKING
 
@@ -17,7 +18,6 @@ from gossip.wire.address import normal_ip
 from gossip.wire.limits import KEY_SIZES
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
     from typing import Unpack
 
     from gossip.settings import Changes, Settings

@@ -19,6 +19,7 @@ and an ID derived from those three values, so all members give it the same ID.
 
 from __future__ import annotations
 
+import dataclasses
 import logging
 import re
 from collections.abc import Mapping
@@ -152,6 +153,10 @@ class TagSelector(NamedTuple):
         return TagSelector(where, patterns).selects(known)
 
 
+# orjson refuses a named tuple unless it is also a dataclass. It remains a tuple, as in 0.6.0.
+dataclass(init=False, repr=False, eq=False)(TagSelector)
+
+
 def _pairs(texts: Iterable[str]) -> Iterable[tuple[str, str]]:
     for text in texts:
         key, _, value = text.partition("=")
@@ -177,6 +182,21 @@ class FiredEvent:
     tag_selector: TagSelector | None = field(default=None, compare=False, repr=False, kw_only=True)
     json: bytes = field(default=b"", init=False, compare=False, repr=False)
     """The event's JSON, cached by the agent's HTTP API when the event is first listed."""
+    # A pickle lists the values in this order. Add new fields here, and to `_restore_event`.
+
+
+def _restore_event(event: FiredEvent, state: Sequence[object]) -> None:
+    """Set the fields of an unpickled event. One that 0.5.0 has pickled lacks `tag_selector`."""
+    names = [one.name for one in dataclasses.fields(event)]
+    values = list(state)
+    if len(values) == len(names) - 1:
+        values.insert(names.index("tag_selector"), None)
+    for name, value in zip(names, values, strict=False):
+        object.__setattr__(event, name, value)
+
+
+# Not in the class, where `dataclass` would replace it before Python 3.11.4.
+FiredEvent.__setstate__ = _restore_event  # type: ignore[attr-defined]
 
 
 class Service(Protocol):

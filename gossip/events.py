@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping  # noqa: TC003 - `typing.get_type_hints` needs it
 from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import TYPE_CHECKING, TypeAlias
 
+from gossip.swim.evidence import Change  # noqa: TC001 - `typing.get_type_hints` needs it
 from gossip.wire.serf import UserEvent
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
-
-    from gossip.swim.evidence import Change
+    from collections.abc import Callable, Sequence
 
 __all__ = [
     "Admit",

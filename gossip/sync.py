@@ -41,6 +41,7 @@ from gossip.errors import GossipError
 from gossip.events import QueryReply
 from gossip.system.exits import EXIT_TIMEOUT, at_child_exit, wait_for
 from gossip.system.uwsgi import warn_if_threads_cannot_run
+from gossip.wire.query_outcome import QueryOutcome  # noqa: TC001 - `typing.get_type_hints` needs it
 
 if TYPE_CHECKING:
     from collections.abc import (
@@ -74,7 +75,6 @@ if TYPE_CHECKING:
     )
     from gossip.serf.coordinates import Coordinate
     from gossip.swim.evidence import Change
-    from gossip.wire.query_outcome import QueryOutcome
 
 __all__ = ["SyncCluster", "SyncReplies", "SyncSubscription"]
 

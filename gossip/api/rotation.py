@@ -13,13 +13,12 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Literal, Protocol, TypeAlias
 
+from gossip.api.key_result import KeyResult  # noqa: TC001 - `typing.get_type_hints` needs it
 from gossip.errors import GossipError
 from gossip.wire.keyring import decode_key, encode_key, fingerprint
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
-
-    from gossip.api.keys import KeyResult
 
 __all__ = ["RotatedKeys", "RotationAction", "RotationError", "RotationStep", "rotate"]
 

@@ -11,6 +11,7 @@ import asyncio
 import errno
 import logging
 import socket
+from collections.abc import Sequence  # noqa: TC003 - `typing.get_type_hints` needs it
 from contextlib import suppress
 from dataclasses import dataclass
 from ipaddress import ip_address
@@ -26,7 +27,7 @@ from gossip.system.tasks import Tasks
 from gossip.wire.address import join_host_port, normal_ip
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Sequence
+    from collections.abc import Awaitable, Callable
 
     from gossip.api.insight import PoolInsight
     from gossip.api.retry import Joiner

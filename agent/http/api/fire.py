@@ -24,6 +24,7 @@ from agent.http.api.fire_options import (
     selector_of,
     tag_selector_of,
 )
+from agent.http.api.fire_unknown import warn_of_unknown
 from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
 from agent.http.error_responses import HttpError, TooLargeError
 from agent.http.keep_alive import STREAM_HEADERS
@@ -79,6 +80,7 @@ async def fire(call: Call) -> Reply:
     sends counts meanwhile. ``?id=`` makes a retry safe, ``?dc=*`` fires in all datacenters, and
     ``?large`` permits a payload of 1 MiB. ``?retain`` [keeps the event](retained-events.md) for later members.
     ``?request-id=`` is like ``?id=``, but does not choose the format: a Serf event ignores it.
+    ``?dry-run`` and ``?batch`` are refused, and other unknown parameters are named in ``Warning``.
     """
     options = fire_options(call)
     try:
@@ -93,6 +95,7 @@ async def fire(call: Call) -> Reply:
         if options.large or options.retain:
             raise HttpError(400, str(error)) from None
         raise HttpError(500, f"{error}{USE_LARGE}") from None  # Consul's status
+    warn_of_unknown(call, outcome.notes)
     if not options.receipts:
         return Reply(_render(outcome))
     if (collection := outcome.collection) is None:

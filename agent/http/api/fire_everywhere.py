@@ -13,6 +13,7 @@ from agent.events.rendering import render_event
 from agent.events.selectors import FILTERS, MEMBER_SELECTORS
 from agent.forward.forwarder import NO_SERVERS
 from agent.forward.messages import TOKEN_HEADER
+from agent.http.api.fire_unknown import warn_of_unknown
 from agent.http.endpoint import Call, Reply
 from gossip.errors import GossipError
 
@@ -56,6 +57,7 @@ async def fire_everywhere(call: Call, options: FireOptions, payload: bytes) -> R
 
     results = await asyncio.gather(*map(fire_in, datacenters))
     body["Datacenters"] = dict(zip(datacenters, results, strict=True))
+    warn_of_unknown(call, body)  # the datacenters have not seen them
     if options.receipts:
         judge_everywhere(body, handled=options.handled)
     return Reply(body, status=502 if any(result["Error"] for result in results) else 200)

@@ -21,6 +21,7 @@ from agent.events.selectors import (
     in_order,
     one_filter,
 )
+from agent.http.api.fire_unknown import refuse_rollout
 from agent.http.endpoint import EVERY_DATACENTER
 from agent.http.error_responses import HttpError, refuse_controls
 from agent.http.query import MAX_WAIT, parse_truth, unquote
@@ -55,6 +56,7 @@ def prepare_fire(call: Call) -> None:
     refuse_controls(call.rest)
     if not call.parameters:
         return
+    refuse_rollout(call)
     try:
         _combine_filters(call)
     except SelectorError as error:

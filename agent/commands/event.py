@@ -8,6 +8,7 @@ from http.client import HTTPMessage
 
 from agent.commands.support.base import HTTP_FLAGS, Command, CommandError, printable
 from agent.commands.support.client import DEFAULT_TIMEOUT, ApiError, Response, refusal, segment
+from agent.commands.support.proxies import LOST_QUERY
 from agent.commands.support.requests import heading
 from agent.commands.support.selection import (
     SELECTOR_FLAGS,
@@ -52,6 +53,9 @@ _REFUSALS = (
     "No known Consul servers",
 )
 """Parts of the errors that an agent gives before it fires, although their status is 5xx."""
+_SELECTORS = {"where", "member", "member-tag", "node", "service"}
+_SIGNS_OF_QUERY = ("Selection", "NodeFilter", "ServiceFilter", "Datacenters", "AlreadyFired")
+"""The answer to a request with selectors has one of these fields."""
 
 
 def run(context: Context) -> int:
@@ -66,6 +70,10 @@ def run(context: Context) -> int:
         refuse_empty(flags)  # or it would forget another event
     else:
         warn_of_empty(context)
+    if "datacenter" in flags.values and not flags.text("datacenter"):
+        context.note(
+            "Warning: -datacenter is empty, so it means this agent's. Is a shell variable unset?"
+        )
     query = query_of(flags)
     if flags.on("forget"):
         from agent.commands.support.retained import forget  # noqa: PLC0415 - rarely needed
@@ -82,7 +90,20 @@ def run(context: Context) -> int:
         raise UsageError(f"flag -{flag} needs -batch; nothing was fired" for flag in alone)
     with heading("Error firing event"):
         event = _fire(context, name, query, _payload(context, args))
+    if _lacks_selection(query, event):
+        raise CommandError(
+            f"Event {event['ID']} was fired at ALL members of the agent's datacenter, because "
+            f"the request has lost its selectors: {LOST_QUERY}",
+            INCOMPLETE,
+        )
     return _report(context, query, event, warned)
+
+
+def _lacks_selection(query: dict[str, object], event: dict[str, Any]) -> bool:
+    """Whether the agent has fired without the query. From 0.7.0 on, it refuses such a request."""
+    if not (query.keys() & _SELECTORS or query.get("dc") == "*"):
+        return False
+    return not any(map(event.get, _SIGNS_OF_QUERY))
 
 
 def _report(

@@ -13,6 +13,7 @@ and this agent's own watches. They all pass these steps, in this order:
     origin and network of a write     yes      -                     -
     secret routes need sealing        -        yes                   -
     parse and check the parameters    yes      yes                   yes
+    parameters that a proxy has lost  yes      -                     -
 
 The request is then forwarded to a server, or its token is checked and its handler runs here.
 """
@@ -41,6 +42,7 @@ from agent.http.answers import Renderer
 from agent.http.endpoint import EVERY_DATACENTER, NOTHING, Forwards
 from agent.http.error_responses import HttpError, escaped
 from agent.http.guard import Caller, Guard
+from agent.http.lost_query import check_query
 from agent.http.query import blocking, check_scope, parse_parameters, repeated_selector
 from agent.http.reading import CACHED_PATHS, JITTER, confirm_read, store_of, with_own_name
 from agent.http.routing import Router, Target
@@ -129,6 +131,7 @@ class Dispatcher:
                 call.parameters = parse_parameters(target.query)
                 if caller is not None and call.get("token"):
                     self._warn_about_url_token()
+            check_query(call)
             began = perf_counter()
             try:
                 if name := repeated_selector(target.query, call.parameters, route.combines):

@@ -149,3 +149,58 @@ async def test_the_wait_at_an_earlier_release_outlasts_the_idle_limit(release, t
         await old.process.close()
     assert code == 0, out
     assert (tmp_path / "runs").read_text() == "ran\n"
+
+
+def dropping_nginx(folder, port):
+    """With a variable in `proxy_pass`, nginx passes on no query."""
+    location = f"location ~ ^/pool/(.*)$ {{ proxy_pass http://127.0.0.1:{port}/$1; {HOST} }}"
+    return nginx(folder, location)
+
+
+async def test_a_command_fails_if_a_proxy_drops_a_query_that_it_needs(tmp_path):
+    async with running() as one, dropping_nginx(tmp_path, one.port) as proxy:
+        for command in (
+            "event -where=app=web deploy",
+            "event -where=app=web -batch=1 deploy",
+            "event -dc=dc2 deploy",
+            "receipts -member=web-1 deploy",
+        ):
+            code, out = await gossip(f"http://{proxy}/pool", *command.split())
+            assert code == 1, out
+            assert "$is_args$args" in out
+        assert await logged(one) == []
+
+
+async def test_a_command_works_if_a_proxy_drops_a_query_that_it_does_not_need(tmp_path):
+    async with (
+        running() as one,
+        handling(one, "user:deploy=true"),
+        dropping_nginx(tmp_path, one.port) as proxy,
+    ):
+        for command in (
+            "event deploy",
+            "event -dc=dc1 -serf=false deploy",
+            "event -batch=1 -wait=40s deploy",
+            "events",
+        ):
+            code, out = await gossip(f"http://{proxy}/pool", *command.split())
+            assert code == 0, out
+
+
+async def test_a_dropped_query_is_noticed_at_an_earlier_release(release_0_5_0, tmp_path, ports):
+    old = LocalAgent(
+        "old", release_0_5_0, http_port=ports.take(), gossip_port=ports.take(),
+        folder=tmp_path / "old", arguments=["-event-handler=user:deploy=true"],
+    )  # fmt: skip
+    try:
+        await old.restart(40)
+        rollout = ("event", "-member=old", "-batch=1", "-wait=40s", "deploy")
+        async with dropping_nginx(tmp_path, old.http[1]) as proxy:
+            code, out = await gossip(f"http://{proxy}/pool", *rollout)
+            assert (code, "nothing was fired" in out) == (1, True), out
+            code, out = await gossip(f"http://{proxy}/pool", "event", "-where=app=web", "deploy")
+            assert (code, "ALL members" in out) == (2, True), out
+        code, out = await gossip(old.url, *rollout)
+        assert code == 0, out
+    finally:
+        await old.process.close()

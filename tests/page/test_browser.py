@@ -109,6 +109,19 @@ async def test_an_event_is_fired_once_and_listed_after_earlier_ones(page):
         await shows(page, "#feed", "a/b?c")
 
 
+async def test_an_event_is_not_fired_if_its_query_is_lost(page):
+    async def drop_query(route):
+        await route.continue_(url=route.request.url.partition("?")[0])
+
+    async with running() as agent:
+        await page.route(re.compile("/v1/event/fire/"), drop_query)
+        await page.goto(url_of(agent))
+        script = """import("./api.js")
+            .then((api) => api.request("event/fire/x?member=one", { method: "PUT" }))
+            .then(() => "fired", (error) => error.message)"""
+        assert "has lost query parameters" in await page.evaluate(script)
+
+
 async def test_receipts_are_counted_and_then_listed_with_the_failure_first(page, tmp_path):
     hostile, name = "<img src=x onerror=alert(1)>", "<i>deploy</i>"
     slow = f"{until_exists(tmp_path / 'go')}; exit 3"

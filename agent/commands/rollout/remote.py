@@ -10,6 +10,7 @@ from agent.commands.rollout.effects import Pause, Request
 from agent.commands.rollout.options import batch_seconds, query_for
 from agent.commands.rollout.plan import in_groups
 from agent.commands.support.client import ApiError, segment
+from agent.commands.support.proxies import LOST_QUERY, needed_parameters
 from agent.events.verdict import Sighting
 from gossip.consul_events import FiredEvent
 from gossip.system.records import to_data
@@ -69,7 +70,24 @@ class Remote:
         """Return the agent's list of the rollout's members. `more` has further query parameters."""
         query = self._selectors() | more
         path = f"/v1/internal/rollout/plan/{segment(self._name)}"
-        return (yield from self._request(Request("GET", path, query)))
+        answer = yield from self._request(Request("GET", path, query))
+        is_confirmed = isinstance(answer, dict) and set(answer.get("Parameters", ())) >= set(query)
+        if needed_parameters(query) and not is_confirmed:
+            yield from self._check_query_arrives(path)
+        return answer
+
+    def _check_query_arrives(self, path: str) -> Waiting[None]:
+        """Raise `ApiError` if a proxy drops the query, so that the plan has all members.
+
+        Before 0.7.0, a plan does not say what was asked. But the agent refuses an invalid pattern.
+        """
+        try:
+            yield from self._request(Request("GET", path, {"node": "("}))
+        except ApiError as error:
+            if error.status != 400:
+                raise
+        else:
+            raise ApiError(f"the request has lost its query, so nothing was fired: {LOST_QUERY}")
 
     def start(self) -> Waiting[str]:
         """Give the rollout its age, or find the one that it has. Return a warning, if there is one."""

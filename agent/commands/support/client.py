@@ -13,6 +13,13 @@ from base64 import b64encode
 from contextlib import contextmanager, suppress
 from urllib.parse import quote, urlencode, urlsplit
 
+from agent.commands.support.proxies import (
+    QUERY_HEADER,
+    needed_parameters,
+    redirect_target,
+    unused_proxy,
+)
+
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     import ssl
@@ -203,7 +210,7 @@ class Client:
         connection = self._connection()
         try:
             with self._connection_errors(timeout):
-                answer = self._ask(connection, method, _target(path, query), body, timeout)
+                answer = self._ask(connection, method, path, query, body=body, timeout=timeout)
                 data = answer.read(MAX_BODY + 1)
                 if answer.length and len(data) <= MAX_BODY:
                     raise http.client.IncompleteRead(data, answer.length)
@@ -214,7 +221,7 @@ class Client:
         if missing_ok and answer.status == 404 and "X-Consul-Index" in answer.headers:
             return Response(self.address, answer.headers, b"null")
         if answer.status != 200 and not (answer.status == accept and data.startswith(b"{")):
-            raise refusal(answer.status, data)
+            raise refusal(answer.status, data, answer.getheader("Location", ""))
         if answer.headers.get_content_type() == "text/html":  # this 200 does not mean success
             raise ApiError(f"{self.address} answers with a web page and is not an agent", sent=True)
         return Response(self.address, answer.headers, data)
@@ -238,9 +245,10 @@ class Client:
         connection, method = self._connection(), "GET" if body is None else "PUT"
         try:
             with self._connection_errors(timeout or DEFAULT_TIMEOUT):
-                answer = self._ask(connection, method, _target(path, query), body, timeout)
+                answer = self._ask(connection, method, path, query, body=body, timeout=timeout)
                 if answer.status != 200:
-                    raise refusal(answer.status, answer.read(MAX_LINE))
+                    location = answer.getheader("Location", "")
+                    raise refusal(answer.status, answer.read(MAX_LINE), location)
                 while line := answer.readline(max_line):
                     yield line.decode("utf-8", "replace").removesuffix("\n")
             if body is None:
@@ -255,15 +263,20 @@ class Client:
         self,
         connection: http.client.HTTPConnection,
         method: str,
-        target: str,
+        path: str,
+        query: Mapping[str, object] | None,
+        *,
         body: bytes | None,
         timeout: float | None,
     ) -> http.client.HTTPResponse:
+        headers = self.headers
+        if query and (needed := needed_parameters(query)):
+            headers = headers | {QUERY_HEADER: needed}
         self._open(connection)
         connection.sock.settimeout(timeout)
         # An agent rejects an oversized body before reading all of it; its response names the limit.
         with suppress(BrokenPipeError, ConnectionResetError):
-            connection.request(method, self._prefix + target, body, self.headers)
+            connection.request(method, self._prefix + _target(path, query), body, headers)
         return connection.getresponse()
 
     @contextmanager
@@ -294,6 +307,8 @@ class Client:
         except (OSError, UnicodeError) as error:
             timed_out = isinstance(error, TimeoutError)
             reason = "timed out" if timed_out else self._reason(error, "not a host name")
+            if connection.sock is None and not self._path:  # else the host was reached
+                reason += unused_proxy(self._host, tls=self._tls is not None)
             raise ApiError(f"cannot connect to {self.address}: {reason}") from None
 
     def _reason(self, error: Exception, default: str) -> str:
@@ -313,10 +328,12 @@ def _target(path: str, query: Mapping[str, object] | None) -> str:
     return f"{path}?{urlencode(query, doseq=True, errors='surrogateescape')}"
 
 
-def refusal(status: int, data: bytes) -> ApiError:
+def refusal(status: int, data: bytes, location: str = "") -> ApiError:
     """Return the error for a status. Of a proxy's error page, it shows only the heading."""
     text = data[:4096].decode("utf-8", "replace")
-    if text.startswith("<"):
+    if location and 300 <= status < 400:  # the body may repeat the target with its secrets
+        text = f"a redirect to {redirect_target(location)}, which is not followed"
+    elif text.startswith("<"):
         text = text.partition("<h1>")[2].partition("</h1>")[0] or text
     return ApiError(
         f"Unexpected response code: {status} ({text.strip()})", status=status, sent=True

@@ -103,6 +103,7 @@ async def plan(call: Call) -> Reply:
     answer = {
         "Members": members,
         "Unknown": unknown,
+        "Parameters": list(call.parameters),  # shows that no proxy has dropped them
         "Agent": cluster.config.name if may_read(call, cluster.config.name) else "",
         "Failures": known.failures if known else 0,
         "Maintenance": await _in_maintenance(

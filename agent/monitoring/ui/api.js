@@ -4,6 +4,7 @@ import { view } from "./state.js";
 
 const TIMEOUT = 10_000;
 const STREAM_SILENCE = 40_000; // the agent sends a comment every 15 s
+const NEEDED = ["where", "member", "wan", "prune"]; // the agent refuses if a proxy drops these
 
 export const token = () => sessionStorage.getItem("token");
 export const setToken = (value) => sessionStorage.setItem("token", value);
@@ -12,8 +13,11 @@ export const setToken = (value) => sessionStorage.setItem("token", value);
 export async function request(path, options) {
   const url = new URL(`../v1/${path}`, location.href);
   if (view.wan) url.searchParams.set("wan", "1");
+  const headers = token() ? { "X-Consul-Token": token() } : {};
+  const needed = NEEDED.filter((name) => url.searchParams.has(name));
+  if (needed.length) headers["X-Gossip-Query"] = needed.join();
   const response = await fetch(url, {
-    headers: token() ? { "X-Consul-Token": token() } : {},
+    headers,
     cache: "no-store",
     redirect: "error",
     signal: AbortSignal.timeout(TIMEOUT),

@@ -167,7 +167,11 @@ class FakeAgent:
             fired = event(
                 len(self.events) + 1, unquote(request.path.rsplit("/", 1)[1]), request.body
             )
-            return Answer.of(fired | {"LTime": 0})
+            filters = {
+                f"{key.title()}Filter": request.query.get(key, "")
+                for key in ("node", "service", "tag")
+            }
+            return Answer.of(fired | filters | {"LTime": 0})
         if request.method == "PUT":
             return Answer()
         return Answer(405, f"method {request.method} not allowed".encode())

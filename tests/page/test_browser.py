@@ -109,11 +109,12 @@ async def test_an_event_is_fired_once_and_listed_after_earlier_ones(page):
         await shows(page, "#feed", "a/b?c")
 
 
-async def test_an_event_is_not_fired_if_its_query_is_lost(page):
+async def test_an_event_is_not_fired_if_its_query_is_lost(browser):
     async def drop_query(route):
         await route.continue_(url=route.request.url.partition("?")[0])
 
-    async with running() as agent:
+    async with running() as agent, await browser.new_context() as context:
+        page = await context.new_page()  # the browser logs the 400, which the fixture forbids
         await page.route(re.compile("/v1/event/fire/"), drop_query)
         await page.goto(url_of(agent))
         script = """import("./api.js")

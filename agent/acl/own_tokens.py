@@ -118,6 +118,13 @@ class OwnTokens:
         else:
             self.local.revoke()
 
+    def named(self, name: str) -> OwnToken:
+        """Return the token with this name, or raise `AclError`."""
+        for token in self._by_digest.values():
+            if token.definition.name == name:
+                return token
+        raise AclError(NOT_FOUND)
+
     def find(self, secret: str) -> OwnToken:
         """Return the token with this secret, or raise `AclError`."""
         token = self._by_digest.get(digest(secret))

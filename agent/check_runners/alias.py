@@ -2,6 +2,9 @@
 
 Node checks count for each of the node's services. Other alias checks are ignored, because two of
 them could keep each other critical forever.
+
+An alias that one of ``http_tokens`` registered must not read for it. It quotes only the checks of
+its own service, and cannot ask the catalog.
 """
 
 from __future__ import annotations
@@ -23,6 +26,7 @@ __all__ = ["ALIAS", "Aliased", "ask_catalog", "judge"]
 
 ALIAS = "alias"
 """The kind of these checks."""
+NO_CATALOG = "none of http_tokens opens the catalog, which an alias of another node needs"
 _FROM_WORST = (Status.CRITICAL, Status.UNKNOWN, Status.WARNING)
 
 
@@ -52,14 +56,22 @@ def judge(
         for one in relevant:
             if one.status is status:
                 worst = Status.WARNING if status is Status.WARNING else Status.CRITICAL
+                if _is_of_a_token(check) and one.service_id != check.service_id:
+                    return Result(worst, "Aliased check failing")
                 return Result(worst, f'Aliased check "{one.name}" failing: {one.output}')
     return Result(Status.PASSING, "All checks passing." if relevant else "No checks found.")
+
+
+def _is_of_a_token(check: CheckDefinition) -> bool:
+    return check.registrant is not None and bool(check.registrant.token)
 
 
 async def ask_catalog(
     check: CheckDefinition, ask: Callable[[str, str], Awaitable[Answer]]
 ) -> Result:
     """Evaluate an alias of another node. `ask(target, token)` runs a GET inside the agent."""
+    if _is_of_a_token(check):
+        return Result(Status.CRITICAL, NO_CATALOG)
     node, answers = check.alias_node, []
     for path in ("catalog/node", "health/node"):
         answer = await ask(f"/v1/{path}/{quote(node, safe='')}", check.token)

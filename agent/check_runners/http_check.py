@@ -2,18 +2,21 @@
 
 Redirects are followed as in Go's client. To keep secrets from leaking, the configured headers, body
 and password go only to the original host, and never from https to http. Connections are not reused,
-so each run tests that the server accepts new ones.
+so each run tests that the server accepts new ones. Every request of a run, on whatever host, names
+the check's registrant: any address or redirect may lead back to this agent.
 """
 
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 from typing import TYPE_CHECKING
 from urllib.parse import urljoin, urlsplit
 
 from agent.check_runners.periodic import Result
 from agent.durations import format_duration
 from agent.model.entries import Status
+from agent.model.registrant import HEADER
 from agent.net.dial import ClientTls, DialError
 from agent.net.http_client import AnswerError, Request, send
 from agent.process.captured import Tail
@@ -21,6 +24,7 @@ from agent.secrets.in_urls import hide, shown_url, url_secrets
 
 if TYPE_CHECKING:
     from agent.model.definitions import CheckDefinition
+    from agent.model.registrant import Registrant
     from agent.net.dial import Dialer
     from agent.net.http_client import Response
 
@@ -32,6 +36,9 @@ MAX_REDIRECTS = 10
 _REDIRECTS = {301, 302, 303, 307, 308}
 _SCHEMES = {"http", "https"}
 _HEADERS = {"User-Agent": "Consul Health Check", "Accept": "text/plain, text/*, */*"}
+_RESERVED = {HEADER.lower(), "connection"}
+"""Headers that a registrant cannot set. ``Connection`` can make a proxy drop the other one, or keep
+the connection open, so that a body passes for a second request."""
 
 
 async def ask(check: CheckDefinition, within: float, dialer: Dialer) -> Result:
@@ -42,7 +49,7 @@ async def ask(check: CheckDefinition, within: float, dialer: Dialer) -> Result:
     try:
         async with asyncio.timeout(within):
             for _ in range(MAX_REDIRECTS + 1):
-                async with send(dialer, request) as response:
+                async with send(dialer, _marked(request, check.registrant)) as response:
                     target = _redirect(request, response) if check.follow_redirects else None
                     if target is None:
                         await found.read(response)
@@ -93,6 +100,13 @@ def _request(check: CheckDefinition) -> Request:
         check.body.encode(),
         ClientTls(verify=not check.skip_verify, name=check.tls_server_name),
     )
+
+
+def _marked(request: Request, registrant: Registrant | None) -> Request:
+    if registrant is None:
+        return request
+    kept = [(name, value) for name, value in request.headers if name.lower() not in _RESERVED]
+    return replace(request, headers=[(HEADER, registrant.text), *kept])
 
 
 def _redirect(request: Request, response: Response) -> Request | None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import Counter
+from dataclasses import replace
 from functools import cached_property
 from typing import TYPE_CHECKING, Protocol
 
@@ -52,11 +53,13 @@ class Runners:
 
     Attributes:
         ask_catalog: runs a GET inside the agent; set by `LocalState.use_catalog`.
+        token_digests: those of the secrets of ``http_tokens``; `LocalState` keeps them current.
         stats: counts ``runs``, script ``timeouts``, and runs that ``waited`` for a free slot.
     """
 
     def __init__(self) -> None:
         self.ask_catalog: Callable[[str, str], Awaitable[Answer]] | None = None
+        self.token_digests: frozenset[str] = frozenset()
         self.stats: Counter[str] = Counter(runs=0, timeouts=0, waited=0)
         self._names = Names()
         self._scripts = asyncio.Semaphore(MAX_SCRIPTS)
@@ -121,4 +124,6 @@ class Runners:
         if check.kind == ALIAS:
             assert self.ask_catalog is not None  # noqa: S101 - see `start`
             return ask_catalog(check, self.ask_catalog)
+        if check.registrant is not None:
+            check = replace(check, registrant=check.registrant.at_present(self.token_digests))
         return self._probes.run(check, within)

@@ -15,6 +15,8 @@ from agent.http.endpoint import Forwards
 from agent.http.query import token_of
 from agent.logs.lines import Value
 from agent.model.entries import DENIED
+from agent.model.registrant import Registrant
+from agent.secrets.credentials import digest
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -23,7 +25,15 @@ if TYPE_CHECKING:
     from agent.http.endpoint import Call, Route
     from agent.http.guard import Caller
 
-__all__ = ["NOT_FORWARDED", "PUBLIC", "admit", "lease_of", "record_firing", "record_token"]
+__all__ = [
+    "NOT_FORWARDED",
+    "PUBLIC",
+    "admit",
+    "lease_of",
+    "record_firing",
+    "record_token",
+    "registrant_of",
+]
 
 log = logging.getLogger(__name__)
 
@@ -55,20 +65,43 @@ NO_RULE = _CLOSED.format("this route, because no rule can name it")
 def admit(route: Route, call: Call, caller: Caller) -> None:
     """Set `Call.own_token` if the client needs or sends a token, or raise `AclError`."""
     secret = token_of(call.parameters, call.headers)
-    if caller.on_this_machine and not secret:
+    inherited = _inherited_token(caller)
+    if caller.on_this_machine and not secret and not inherited:
         return
     closed = _why_closed(route, call)
     if route.path not in PUBLIC:
         # This may be a local user or a proxy. Either way, the last hop has crossed no network.
         is_untrusted_local = not caller.trust_local and caller.connects_locally
-        if not secret:
+        if not secret and not inherited:
             raise AclError(closed or (NEEDS_TOKEN_OR_SOCKET if is_untrusted_local else NEEDS_TOKEN))
-        if not (caller.over_tls or is_untrusted_local or caller.on_this_machine):
+        if not (caller.over_tls or is_untrusted_local or caller.has_trusted_sender):
             raise AclError(NEEDS_HTTPS)  # first, so that plain HTTP confirms no guess
-        call.own_token = call.agent.own_tokens.find(secret)
+        tokens = call.agent.own_tokens
+        call.own_token = tokens.find(secret) if secret else tokens.named(inherited)
         call.read_body = partial(_read_body, call.own_token.lease, call.read_body)
     if closed:
         raise AclError(closed)
+
+
+def _inherited_token(caller: Caller) -> str:
+    """Return the name of the token that registered the calling check, or "".
+
+    Anybody can send a name, so it counts only from a sender that has all rights without it.
+    """
+    registrant = caller.registrant
+    return registrant.token if registrant and caller.has_trusted_sender else ""
+
+
+def registrant_of(call: Call) -> Registrant | None:
+    """Return the limits for the checks that a request registers, or None if there are none."""
+    caller = call.caller
+    address = ""
+    if caller is not None:
+        address = caller.registered_from if caller.has_trusted_sender else caller.address
+    if call.own_token is None:
+        return Registrant(address) if address else None
+    token = call.own_token.definition
+    return Registrant(address, token.name, digest(token.secret).hex())
 
 
 def _why_closed(route: Route, call: Call) -> str:

@@ -115,6 +115,7 @@ class Dispatcher:
             unsealed: another agent forwarded the request without sealing it.
         """
         call.monitor, call.dispatch = self._monitor, self.dispatch
+        call.caller = caller
         try:
             target = self._checked_target(call, caller)
             route, call.rest = self.router.find(target)

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from agent.forward.messages import Answer
     from agent.http.access import Access
     from agent.http.filters.fields import Fields
+    from agent.http.guard import Caller
     from agent.monitoring.monitor import Monitor
 
 __all__ = [
@@ -134,6 +135,7 @@ class Call:
         rights: the rights of the request's token; None while ACLs are off.
         shows: the predicate for items that the token may see; None allows all.
         own_token: the one of ``http_tokens`` that the client was admitted with.
+        caller: the client, if the request came through the HTTP interface.
         dispatch: answers another request, as the listener of this one would.
     """
 
@@ -152,6 +154,7 @@ class Call:
     rights: Rights | None = None
     shows: Callable[[Any], bool] | None = None
     own_token: OwnToken | None = None
+    caller: Caller | None = None
     monitor: Monitor = field(init=False)
     dispatch: Callable[[Call], Awaitable[Answer]] = field(init=False)
 

@@ -12,9 +12,11 @@ rejected unless the origin is listed. Browsers mark image requests as cross-site
 so a GET may change state only there, unless the configuration allows it everywhere.
 
 Networks. Writes are accepted from this machine and from listed networks. A request with a proxy's
-headers never counts as local. With ``trust_local`` off, no request over TCP does.
+headers never counts as local. With ``trust_local`` off, no request over TCP does. Nor does that of
+a check which another machine has registered; see `agent.model.registrant`.
 
-Agents. The server port rejects everything that a browser can send; see `check_agent`.
+Agents. The server port rejects everything that a browser or a client's check can send; see
+`check_agent`.
 """
 
 from __future__ import annotations
@@ -26,6 +28,8 @@ from urllib.parse import urlsplit
 
 from agent.config.addresses import UNIX
 from agent.http.error_responses import HttpError
+from agent.model.registrant import HEADER as CHECK_HEADER
+from agent.model.registrant import Registrant
 from gossip.system.interfaces import is_own
 from gossip.value_classes import value_class
 
@@ -74,6 +78,7 @@ _Ip: TypeAlias = ipaddress.IPv4Address | ipaddress.IPv6Address
 _LOOPBACK = "127.0.0.1"
 _DEFAULT_PORTS = {"http": "80", "https": "443"}
 _PROXY_HEADERS = frozenset({"forwarded", "via", "x-real-ip"})
+_NOT_OF_AGENTS = frozenset({"origin", CHECK_HEADER.lower()})
 _PROXY_PREFIX = "x-forwarded-"
 
 
@@ -113,8 +118,29 @@ class Caller:
         return address.is_loopback or equal or is_own(address)
 
     @property
+    def address(self) -> str:
+        """The sender's IP address. A proxy on the Unix socket counts as coming from loopback."""
+        return _LOOPBACK if self.remote is None else self.remote
+
+    @property
+    def registrant(self) -> Registrant | None:
+        """The client that the request says it is made for, if it comes from a check."""
+        return Registrant.parse(self.headers.get(CHECK_HEADER, ""))
+
+    @property
+    def registered_from(self) -> str:
+        """The address of `registrant`, unless there is none or it counted as local."""
+        registrant = self.registrant
+        return registrant.address if registrant else ""
+
+    @property
     def on_this_machine(self) -> bool:
-        """Whether the client counts as local. A proxied request may come from anywhere."""
+        """Whether the client counts as local. For a check, its registrant must do so too."""
+        return self.has_trusted_sender and not self.registered_from
+
+    @property
+    def has_trusted_sender(self) -> bool:
+        """Whether a local program sent the request. A proxied one may come from anywhere."""
         if self.remote is not None and not self.trust_local:
             return False
         return self.connects_locally and not proxy_header(self.headers)
@@ -227,23 +253,23 @@ class Guard:
         headers = caller.headers
         if not self._is_own_site(caller):
             raise HttpError(403, CROSS_SITE)
-        # A proxy on the Unix socket counts as coming from loopback.
-        sender = _LOOPBACK if caller.remote is None else caller.remote
-        if not (has_token or caller.on_this_machine or self._is_listed(sender)):
+        if not (has_token or self._may_write_from(caller)):
             header = proxy_header(headers)
-            text = PROXIED.format(header=header, proxy=sender) if header else NOT_LOCAL
+            text = PROXIED.format(header=header, proxy=caller.address) if header else NOT_LOCAL
             raise HttpError(403, text)
         if by_get and not self._get_changes and not caller.by_loopback_name:
             raise HttpError(403, CHANGED_BY_GET)
 
     def check_agent(self, caller: Caller) -> None:
-        """Reject any request that a browser could have sent to the server port.
+        """Reject any request to the server port that a browser or a client's check could have sent.
+
+        A check has the address of a member, which is all that a pool without a key asks for.
 
         Raises:
             HttpError: 403, or 421 for a name that is not ours.
         """
         for name in caller.headers:
-            if name.lower() == "origin" or name.lower().startswith("sec-fetch-"):
+            if name.lower() in _NOT_OF_AGENTS or name.lower().startswith("sec-fetch-"):
                 raise HttpError(403, NOT_AN_AGENT.format(header=name))
         if caller.headers.get("Content-Type", "").lower() != AGENT_TYPE:
             raise HttpError(403, NOT_AN_AGENT.format(header=f"Content-Type but {AGENT_TYPE}"))
@@ -261,6 +287,12 @@ class Guard:
             if not _is_same_origin(origin, headers.get("Host", "")):
                 return False
         return headers.get("Sec-Fetch-Site", "none").lower() in {"same-origin", "none"}
+
+    def _may_write_from(self, caller: Caller) -> bool:
+        """Whether the sender may write without a token, and so may the registrant of a check."""
+        if (origin := caller.registered_from) and not self._is_listed(origin):
+            return False
+        return caller.has_trusted_sender or self._is_listed(caller.address)
 
     def _is_listed(self, remote: str) -> bool:
         address = parse_ip(remote)

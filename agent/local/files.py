@@ -33,6 +33,7 @@ from agent.model.definitions import (
     status_of,
     target_fields,
 )
+from agent.model.registrant import Registrant
 from agent.model.registrations import service_fields
 from gossip.errors import GossipError
 from gossip.system.files import remove_private, write_private
@@ -343,7 +344,15 @@ def check_data(check: CheckDefinition) -> dict[str, Any]:
         "FailuresBeforeWarning": check.warning_after,
         "FailuresBeforeCritical": check.critical_after,
         "Token": check.token,
+        **_registrant_fields(check.registrant),
     }
+
+
+def _registrant_fields(registrant: Registrant | None) -> dict[str, str]:
+    """Version 0.6.0 neither writes nor reads these keys."""
+    if registrant is None:
+        return {}
+    return {"Registrant": registrant.text, "RegistrantDigest": registrant.secret_digest}
 
 
 def _encode(data: Mapping[str, Any] | None) -> bytes | None:
@@ -357,7 +366,8 @@ def _read_service(body: Body) -> tuple[str, ServiceDefinition]:
 
 def _read_check(body: Body) -> tuple[str, CheckDefinition]:
     definition = check_definition(body)
-    return definition.id, definition
+    registrant = Registrant.parse(body.text("Registrant"), body.text("RegistrantDigest"))
+    return definition.id, replace(definition, registrant=registrant)
 
 
 def _read_state(body: Body) -> tuple[str, tuple[SavedStatus, int]]:

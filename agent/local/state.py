@@ -28,6 +28,7 @@ from agent.model.definitions import (
     MAX_SERVICES,
 )
 from agent.model.entries import Status
+from agent.secrets.credentials import digest
 from gossip.errors import ConfigError, GossipError, LimitError
 from gossip.system.tasks import Tasks
 from gossip.system.waiters import Waiters
@@ -86,6 +87,7 @@ class LocalState:
         self.reaped = self.refused = 0
         self._config = config
         self._runners = Runners()
+        self._runners.token_digests = _token_digests(config)
         self.checks = Checks(config.node_name, self.changes, self._runners)
         self._files = LocalFiles(data_dir)
         self._lock = asyncio.Lock()
@@ -157,6 +159,7 @@ class LocalState:
     def follow(self, config: AgentConfig) -> None:
         """Apply a reloaded configuration; see `agent.daemon.reload`."""
         self._config = config
+        self._runners.token_digests = _token_digests(config)
         gone = self._follow_services(config) | self._follow_checks(config, {})
         for check in self.checks:
             if check.source is Source.CLIENT and (problem := self._unusable(check.definition)):
@@ -419,6 +422,10 @@ class LocalState:
                     log.warning(
                         "service critical for too long, deregistered id=%s", Value(service_id)
                     )
+
+
+def _token_digests(config: AgentConfig) -> frozenset[str]:
+    return frozenset(digest(token.secret).hex() for token in config.http_tokens or ())
 
 
 def _check_files(check_id: str) -> list[Key]:

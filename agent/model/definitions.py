@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
     from agent.decode import Body
+    from agent.model.registrant import Registrant
 
 __all__ = [
     "CONSUL_SERVICE",
@@ -125,6 +126,8 @@ class CheckDefinition:
         warning_after: consecutive failures before a warning; 0 skips that stage.
         critical_after: consecutive failures before the check is critical.
         token: replaces the agent's token for catalog writes.
+        registrant: the client whose rights limit the check; None for a configuration file or a
+            trusted local client. No request can set it.
         warnings: messages to log on registration.
         ignored: the same for fields without effect. They are compared, so a reload logs new ones.
     """
@@ -157,6 +160,7 @@ class CheckDefinition:
     warning_after: int = 0
     critical_after: int = 0
     token: str = field(default="", repr=False)
+    registrant: Registrant | None = field(default=None, repr=False)
     warnings: tuple[str, ...] = field(default=(), compare=False)
     ignored: tuple[str, ...] = ()
 

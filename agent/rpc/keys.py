@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from agent.rpc.command_error import RpcError
@@ -20,6 +21,8 @@ if TYPE_CHECKING:
 
 __all__ = ["COMMANDS"]
 
+log = logging.getLogger(__name__)
+
 
 def _change(operation: KeyOperation) -> _Command:
     """Build the command that installs, uses or removes a key."""
@@ -33,6 +36,7 @@ def _change(operation: KeyOperation) -> _Command:
 async def list_keys(session: Session, _request: Request) -> Mapping[str, Any]:
     """List the keys and how many members have each."""
     result = await session.agent.cluster.keys.list()
+    log.info("gossip keys listed interface=rpc from=%s", session.peer)
     return _answer(result, {"Keys": result.keys, "PrimaryKeys": result.primary_keys})
 
 

@@ -96,7 +96,7 @@ class Session:
         self.monitor: int | None = None
         self.pending = queries.PendingQueries()
         self._write = write
-        self._peer = peer
+        self.peer = peer
         self._check_watcher = check_watcher
         self._stage = _Stage.CONNECTED
         self._unanswered: list[int] = []
@@ -129,7 +129,7 @@ class Session:
             if request.command == "auth":
                 return await self._authenticate(request)
             if self._stage is _Stage.GREETED:
-                log.warning("a client has not authenticated from=%s", self._peer)
+                log.warning("a client has not authenticated from=%s", self.peer)
                 await self.send(request.seq, error=AUTH_REQUIRED)
                 return True
             return await self._command(request)
@@ -236,7 +236,7 @@ class Session:
             self._stage = _Stage.ADMITTED
         else:
             self.stats["rpc_auth_failed"] += 1
-            log.warning("a client sent a wrong key from=%s", self._peer)
+            log.warning("a client sent a wrong key from=%s", self.peer)
         await self.send(request.seq, error="" if right else AUTH_INVALID)
         return True
 

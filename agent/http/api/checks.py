@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from agent.decode import Body
 from agent.durations import format_duration, parse_duration
 from agent.http.access import own_node, writes
+from agent.http.admission import registrant_of
 from agent.http.answers import json_text
 from agent.http.api.entries import check_shown
 from agent.http.api.local_access import (
@@ -68,7 +69,8 @@ async def register(call: Call) -> Reply:
     body.refuse_unknown()
     check_scripts(call, [definition])
     token = definition.token or call.given_token
-    await call.agent.local.register_check(replace(definition, token=token))
+    definition = replace(definition, token=token, registrant=registrant_of(call))
+    await call.agent.local.register_check(definition)
     await call.agent.sync.wait_synced()
     return Reply()
 

@@ -7,6 +7,7 @@ own LAN pool only, including any errors. Listing reveals the keys, so it is guar
 
 from __future__ import annotations
 
+import logging
 import re
 from typing import TYPE_CHECKING
 
@@ -17,13 +18,17 @@ from agent.http.access import Access
 from agent.http.api.key_operations import KEYRING_PATH, METHODS, error_text, operate
 from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
 from agent.http.error_responses import HttpError
+from agent.http.guard import proxy_header
 from agent.http.query import parse_truth
+from agent.logs.lines import Value
 from gossip.wire.keyring import KeyringError, decode_key
 
 if TYPE_CHECKING:
     from gossip.api.keys import KeyOperation
 
 __all__ = ["routes"]
+
+log = logging.getLogger(__name__)
 
 MAX_BODY = 4096
 """Maximum size of a request in bytes. A key takes 44."""
@@ -72,11 +77,28 @@ async def keyring(call: Call) -> Reply:
         local_only=local_only or call.hops > 0,
         token=call.token,
     )
+    if operation == "list":
+        _log_listing(call)
     if call.hops:
         return Reply([answer.to_json() for answer in answers])
     if problem := error_text(answers):
         raise HttpError(500, problem)
     return Reply([answer.to_json() for answer in answers]) if operation == "list" else Reply()
+
+
+def _log_listing(call: Call) -> None:
+    """Say who asked for the keys. An ACL token's ID is its secret, so it cannot be named."""
+    caller = call.caller
+    if caller is None:  # the server that the client asked has logged its address
+        log.info("gossip keys listed interface=server-port from=another-server")
+        return
+    client = "with a token" if call.given_token else "without a token"
+    if caller.registered_from:
+        client = f"a check registered from {caller.registered_from}"
+    elif header := proxy_header(caller.headers):
+        client += f", through a proxy ({header})"
+    sender = caller.remote or "unix"
+    log.info("gossip keys listed interface=http from=%s client=%s", sender, Value(client))
 
 
 def relay_factor_of(call: Call) -> int:

@@ -7,6 +7,7 @@ from operator import attrgetter
 
 from agent.decode import Body
 from agent.http.access import lists
+from agent.http.admission import registrant_of
 from agent.http.answers import json_text
 from agent.http.api.checks import check_scripts, parse_enable, reason_of
 from agent.http.api.entries import service_shown
@@ -55,12 +56,13 @@ async def register(call: Call) -> Reply:
     body.refuse_unknown()
     replace_checks = _replaces_checks(call)
     check_scripts(call, definition.checks)
-    if token := definition.token or call.given_token:
-        definition = replace(
-            definition,
-            token=token,
-            checks=tuple(replace(check, token=check.token or token) for check in definition.checks),
-        )
+    token = definition.token or call.given_token
+    registrant = registrant_of(call)
+    checks = tuple(
+        replace(check, token=check.token or token, registrant=registrant)
+        for check in definition.checks
+    )
+    definition = replace(definition, token=token, checks=checks)
     await call.agent.local.register_service(definition, replace_checks=replace_checks)
     await call.agent.sync.wait_synced()
     return Reply()

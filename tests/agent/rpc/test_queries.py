@@ -201,6 +201,18 @@ async def test_keys_are_installed_used_listed_and_removed(start_agent: StartAgen
         assert (await client.keys("list-keys"))["Keys"] == {OTHER: 2}
 
 
+@pytest.mark.promise("Each listing of the gossip keys is logged.")
+async def test_a_listing_of_keys_is_logged_without_them(
+    start_agent: StartAgent, caplog: pytest.LogCaptureFixture
+) -> None:
+    caplog.set_level("INFO")
+    one = await start_agent("one", encrypt=KEY)
+    async with one.client() as client:
+        await client.keys("list-keys")
+    assert "gossip keys listed interface=rpc from=127.0.0.1:" in caplog.text
+    assert KEY not in caplog.text
+
+
 async def test_a_key_error_includes_each_members_message(start_agent: StartAgent) -> None:
     one = await start_agent("one", encrypt=KEY)
     raw = await one.raw()

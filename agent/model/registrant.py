@@ -1,0 +1,60 @@
+"""Who registered a check, so that its requests get no more rights than that client had.
+
+A check that calls its own agent connects from this machine, where no token is needed. The requests
+of a client's check therefore carry `HEADER`. It needs no signature, because it can only take rights
+away: `agent.http.admission` accepts its token only where a request without it may do everything.
+``Via`` would do the same, but applications and proxies act on that header too.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, NamedTuple
+from urllib.parse import parse_qsl, urlencode
+
+if TYPE_CHECKING:
+    from collections.abc import Container
+
+__all__ = ["HEADER", "Registrant"]
+
+HEADER = "X-Gossip-Check"
+REVOKED = "(revoked)"
+"""No token can have this name."""
+MAX_TEXT = 256
+"""Characters of a text to read. The longest that an agent writes has fewer."""
+
+
+class Registrant(NamedTuple):
+    """A client that lacks some of the rights of a trusted local one.
+
+    Attributes:
+        address: its IP address; empty if it counted as local.
+        token: the name of its one of ``http_tokens``, if it had one.
+        secret_digest: tells whether that token still has the same secret. It is never sent.
+    """
+
+    address: str = ""
+    token: str = ""
+    secret_digest: str = ""
+
+    @property
+    def text(self) -> str:
+        """The form in `HEADER` and in a check's file."""
+        return urlencode({"from": self.address, "token": self.token}, safe=":@")
+
+    def at_present(self, digests: Container[str]) -> Registrant:
+        """Drop the token's rights unless its secret is one of those in force.
+
+        Otherwise the holder of a leaked secret would keep them after its replacement.
+        """
+        if self.token and self.secret_digest not in digests:
+            return self._replace(token=REVOKED)
+        return self
+
+    @classmethod
+    def parse(cls, text: str, secret_digest: str = "") -> Registrant | None:
+        """Read `text`. Return None if it names no limit."""
+        if not text:
+            return None
+        fields = dict(parse_qsl(text[:MAX_TEXT]))
+        found = cls(fields.get("from", ""), fields.get("token", ""), secret_digest)
+        return found if found.address or found.token else None

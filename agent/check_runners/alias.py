@@ -3,8 +3,8 @@
 Node checks count for each of the node's services. Other alias checks are ignored, because two of
 them could keep each other critical forever.
 
-An alias that one of ``http_tokens`` registered must not read for it. It quotes only the checks of
-its own service, and cannot ask the catalog.
+An alias that one of ``http_tokens`` registered must not read for it, so it quotes only the checks
+of its own service. It still mirrors any status, or it would take a working service out of DNS.
 """
 
 from __future__ import annotations
@@ -26,7 +26,6 @@ __all__ = ["ALIAS", "Aliased", "ask_catalog", "judge"]
 
 ALIAS = "alias"
 """The kind of these checks."""
-NO_CATALOG = "none of http_tokens opens the catalog, which an alias of another node needs"
 _FROM_WORST = (Status.CRITICAL, Status.UNKNOWN, Status.WARNING)
 
 
@@ -56,22 +55,22 @@ def judge(
         for one in relevant:
             if one.status is status:
                 worst = Status.WARNING if status is Status.WARNING else Status.CRITICAL
-                if _is_of_a_token(check) and one.service_id != check.service_id:
+                if not _may_quote(check, one):
                     return Result(worst, "Aliased check failing")
                 return Result(worst, f'Aliased check "{one.name}" failing: {one.output}')
     return Result(Status.PASSING, "All checks passing." if relevant else "No checks found.")
 
 
-def _is_of_a_token(check: CheckDefinition) -> bool:
-    return check.registrant is not None and bool(check.registrant.token)
+def _may_quote(check: CheckDefinition, aliased: Aliased) -> bool:
+    if check.registrant is None or not check.registrant.token:
+        return True
+    return not check.alias_node and aliased.service_id == check.service_id
 
 
 async def ask_catalog(
     check: CheckDefinition, ask: Callable[[str, str], Awaitable[Answer]]
 ) -> Result:
     """Evaluate an alias of another node. `ask(target, token)` runs a GET inside the agent."""
-    if _is_of_a_token(check):
-        return Result(Status.CRITICAL, NO_CATALOG)
     node, answers = check.alias_node, []
     for path in ("catalog/node", "health/node"):
         answer = await ask(f"/v1/{path}/{quote(node, safe='')}", check.token)

@@ -7,6 +7,7 @@ or for batches is refused, because ignoring it would run the event on all member
 from __future__ import annotations
 
 import json
+import re
 from typing import TYPE_CHECKING, Any
 
 from agent.events.selectors import FILTERS, MEMBER_SELECTORS
@@ -46,13 +47,17 @@ _REFUSALS = {
 }
 """By the name in lower case, without ``-`` and ``_``."""
 _OFF = frozenset({"0", "f", "false", "n", "no", "none", "null", "off"})
+_BATCH_SIZE = re.compile(r"([0-9]{1,6} ?%?|true|yes|on)?")
 
 
 def refuse_rollout(call: Call) -> None:
     """Raise `HttpError` if the request asks for a dry run or for batches."""
     for name in _unknown(call):
         refusal = _REFUSALS.get(name.lower().replace("-", "").replace("_", ""))
-        if refusal and not _OFF.issuperset(map(str.lower, call.all(name))):
+        values = {value.lower() for value in call.all(name)} - _OFF
+        if refusal == NO_BATCHES:  # a label, such as ?batch=nightly, asks for none
+            values = set(filter(_BATCH_SIZE.fullmatch, values))
+        if refusal and values:
             raise HttpError(400, refusal)
 
 

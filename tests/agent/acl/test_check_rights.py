@@ -242,10 +242,14 @@ async def test_a_restart_keeps_the_rights_that_the_file_names(tmp_path, is_old, 
             await eventually(lambda: status in one.agent.local.checks.get("probe").entry.output)
 
 
-async def test_an_alias_of_a_token_does_not_read_the_catalog():
-    async with running(**WITH_TOKENS) as one:
+async def test_an_alias_of_a_token_mirrors_another_node_without_its_output():
+    async with running(server=True, bootstrap=True, **WITH_TOKENS) as one:
         one.agent.local.use_catalog(one.http.ask)
-        assert "none of http_tokens" in await result(one, {"AliasNode": "other"})
+        check = {"Name": "hidden", "Status": "warning", "Output": "hidden"}
+        other = {"Node": "other", "Address": "192.0.2.1", "Check": check}
+        await put(one, "/v1/catalog/register", other, secret="", source="127.0.0.1")
+        assert await result(one, {"AliasNode": "other"}) == "Aliased check failing"
+        assert one.agent.local.checks.get("probe").entry.status == "warning"
 
 
 async def test_an_alias_of_a_token_mirrors_another_service_without_its_output():

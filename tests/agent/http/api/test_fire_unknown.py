@@ -25,7 +25,10 @@ async def test_a_dry_run_and_batches_are_refused():
 
 
 async def test_other_unknown_parameters_are_named_and_the_event_is_fired():
-    queries = ("dry-run=False", "batch=0", "members=web-1", "filter=x", "node-meta=a:b&receipts")
+    queries = (
+        "dry-run=False", "batch=0", "batch=nightly", "members=web-1", "filter=x",
+        "node-meta=a:b&receipts",
+    )  # fmt: skip
     async with running() as one:
         for query in queries:
             event = await fire(one, f"deploy?{query}")

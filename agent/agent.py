@@ -167,6 +167,7 @@ class Agent:
             sends_stderr=lambda: self.config.event_handler_send_stderr,
             on_new_leader=lambda: self.sync.compare_soon(),  # noqa: PLW0108 - `sync` is made later
             on_rollout=self._note_rollout,
+            has_late_tags=bool(config.rpc_addr),
         )
         self.lan = Pool(
             "lan",
@@ -225,7 +226,7 @@ class Agent:
         )
         self._syncing: asyncio.Task[None] | None = None
         self._watching_dates: asyncio.Task[None] | None = None
-        self.user_events = UserEvents(self.cluster, self.events, screening.ids)
+        self.user_events = UserEvents(self.cluster, self.events, screening.ids, screening.late_tags)
         self._asking: Counter[bool] = Counter()  # by whether the client uses Serf's RPC
         self._leaving: asyncio.Task[None] | None = None
         self._tasks = Tasks(log)

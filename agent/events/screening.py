@@ -11,6 +11,7 @@ import logging
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from agent.events.late_tags import LateTags
 from agent.logs.lines import Value
 from gossip.api.event_feed import EventFeed
 from gossip.api.handlers.ids import KnownIds
@@ -51,10 +52,12 @@ class Screening:
         sends_stderr: whether receipts may include a failed handler's standard error.
         on_new_leader: called when a server announces that it leads.
         on_rollout: gets each event of a rollout and its time, hidden or not, after the core's input.
+        has_late_tags: whether a client may set this agent's tags after its start.
 
     Attributes:
         feed: applies these rules. Pass it to the cluster of the LAN pool.
         ids: finds the events of that feed by ID.
+        late_tags: knows the events that are visible only because their tags may still be set.
     """
 
     def __init__(
@@ -66,6 +69,7 @@ class Screening:
         sends_stderr: Callable[[], bool],
         on_new_leader: Callable[[], None],
         on_rollout: Callable[[FiredEvent, float | None], None],
+        has_late_tags: bool,
     ) -> None:
         self._on_rollout = on_rollout
         self._node_name = node_name
@@ -78,8 +82,10 @@ class Screening:
             judges=self._receipt,
             on_hidden=self._read_hidden,
             may_put_off=lambda: not log.isEnabledFor(logging.DEBUG),  # that level shows each event
+            has_late_tags=has_late_tags,
         )
         self.ids = KnownIds(self.feed)
+        self.late_tags = LateTags(self.feed, lambda event: self._read_hidden(event, _OTHER_TAGS))
 
     def _reason_to_hide(self, event: UserEvent) -> str:
         """Return one of the four reasons above, or the error of a damaged event, or nothing."""
@@ -94,7 +100,8 @@ class Screening:
                 asyncio.get_running_loop().call_soon(self._on_rollout, fired, event.fired_at)
             if not self._is_for_us(event):
                 return _FILTERED
-            return "" if self.feed.has_tags_for(fired) else _OTHER_TAGS
+            is_visible = self.feed.has_tags_for(fired) or self.late_tags.hold_next()
+            return "" if is_visible else _OTHER_TAGS
         except (WireError, EventError) as error:
             return str(error)
 
@@ -123,9 +130,14 @@ class Screening:
                 return skipped_for_tags(has_them_now=self.feed.has_tags_for(fired))
             if visible and self.feed.withholds(visible):
                 return Receipt(ReceiptState.PENDING)
-        if not handled:
-            return Receipt(ReceiptState.RECEIVED)
-        outcome = self._outcome_of(visible) if visible else Receipt(ReceiptState.FAILED)
+        outcome = Receipt(ReceiptState.RECEIVED)
+        if handled:
+            outcome = self._outcome_of(visible) if visible else Receipt(ReceiptState.FAILED)
+        if visible and outcome.state is ReceiptState.RECEIVED:
+            if self.late_tags.is_held(visible):
+                return Receipt(ReceiptState.PENDING)
+            if self.late_tags.is_skipped(visible):
+                return skipped_for_tags(has_them_now=self.feed.has_tags_for(fired_event(visible)))
         # Our own clients get no standard error either, since they may be on another machine.
         return outcome if self._sends_stderr() else Receipt(*outcome, newer=outcome.newer)
 

@@ -16,6 +16,7 @@ from gossip.events import Gap
 from gossip.events import UserEvent as SerfEvent
 
 if TYPE_CHECKING:
+    from agent.events.late_tags import LateTags
     from agent.events.recent import EventBuffer
     from gossip.aio import Cluster
     from gossip.api.handlers.ids import KnownIds
@@ -33,7 +34,10 @@ POLL_INTERVAL = 0.05
 class UserEvents:
     """Connects the LAN pool to `recent`, the list of recent events. `sender` fires events."""
 
-    def __init__(self, cluster: Cluster, recent: EventBuffer, ids: KnownIds) -> None:
+    def __init__(
+        self, cluster: Cluster, recent: EventBuffer, ids: KnownIds, late_tags: LateTags
+    ) -> None:
+        self.late_tags = late_tags
         self._cluster = cluster
         self._recent = recent
         self.sender = EventSender(cluster, ids)
@@ -52,7 +56,9 @@ class UserEvents:
             async for entry in entries:
                 self._after = entry.cursor or ""
                 if isinstance(entry, SerfEvent):
-                    if not entry.large:
+                    if self.late_tags.is_held(entry):  # later events wait, to keep their order
+                        await self.late_tags.decide(entry)
+                    if not (entry.large or self.late_tags.is_skipped(entry)):
                         self._receive(entry)
                 else:
                     if isinstance(entry, Gap):

@@ -52,6 +52,7 @@ class EventFeed:
         on_hidden: gets each event that `hides` hid, with the reason, after the node's input.
         may_put_off: whether the log's write may be put off while nobody waits for its entries.
             `follow` and subscriptions without a cursor do not count as waiting; see `awaited`.
+        has_late_tags: whether tags may be set only after the start; see `wait_for_tags`.
 
     Attributes:
         on_wanted: called when somebody begins to wait for withheld entries.
@@ -64,8 +65,10 @@ class EventFeed:
         judges: Callable[[UserEvent, bool], Receipt] | None = None,
         on_hidden: Callable[[UserEvent, str], None] = lambda _event, _reason: None,
         may_put_off: Callable[[], bool] | None = None,
+        has_late_tags: bool = True,
     ) -> None:
         self._may_put_off = may_put_off
+        self._has_late_tags = has_late_tags
         self.on_wanted: Callable[[], None] = lambda: None
         self.hides = hides
         self.judges = judges
@@ -165,6 +168,11 @@ class EventFeed:
         former = next((tags for until, tags in self._former_tags if until >= position), None)
         return former is not None and selector.selects(former)
 
+    @property
+    def expects_tags(self) -> bool:
+        """Whether `wait_for_tags` still waits."""
+        return asyncio.get_running_loop().time() < self._tags_due_at
+
     async def wait_for_tags(
         self,
         event: FiredEvent,
@@ -175,8 +183,9 @@ class EventFeed:
 
         It may call `set_tags` only after its join, which has already fetched the events. Until then
         a tag may be missing, or a placeholder. The wait holds up the handler's later events, which
-        `between` yields, so it ends once a settled tag rules the event out. A tag is settled if the
-        application has changed it, or if one of those events asks for its present value.
+        `between` yields, so it ends once a settled tag rules the event out. A tag is settled
+        while it has a value that one of those events asks for. A change settles nothing, because
+        the application may set a tag in steps, such as ``warming`` and then ``ready``.
         """
         selector = event.tag_selector
         left = self._tags_due_at - asyncio.get_running_loop().time()
@@ -279,7 +288,7 @@ class EventFeed:
         self._entries = log.entries
         self._start = log.entries.end
         self._released = log.entries.extent
-        if self.hides is None:  # an agent starts with all of its tags
+        if self._has_late_tags:
             self._tags_due_at = asyncio.get_running_loop().time() + TAG_WAIT
         self._wake()
 
@@ -289,9 +298,7 @@ class EventFeed:
         if not former or former[-1][0] < self.logged:  # or no event arrived under the old ones
             former.append((self.logged, self._tags))
         self._settled_tags = {
-            key: value
-            for key, value in tags.items()
-            if key in self._settled_tags or value != self._tags.get(key)
+            key: value for key, value in self._settled_tags.items() if tags.get(key) == value
         }
         self._tags = tags
         self._tag_waiters.wake(None)

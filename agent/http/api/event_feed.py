@@ -58,7 +58,7 @@ async def feed(call: Call) -> Reply:
         entries, cursor = await _page(call, shared, cursor, limit)
         if entries or not is_waiting or clock() >= deadline:
             return Reply(partial(_page_json, shared, entries, cursor, pretty=call.pretty))
-        is_waiting = await log.wait(cursor, deadline - clock())
+        is_waiting = await call.agent.user_events.late_tags.wait(cursor, deadline - clock())
         if call.agent.config.acl_datacenter:  # the token may have lost rights meanwhile
             await authorize(_ACCESS, call, local=True)
 
@@ -89,12 +89,17 @@ async def _page(
 ) -> tuple[dict[Hashable, bytes], str]:
     """Return the entries' JSON by key, and the cursor after the last one that was read or skipped."""
     log, pretty, size = call.agent.cluster.feed, call.pretty, 0
+    late_tags = call.agent.user_events.late_tags
     page: dict[Hashable, bytes] = {}
     while True:
         await shared.wait_turn()
         batch = log.read(cursor, BATCH)
         for entry in batch:
+            if late_tags.is_held(entry):
+                return page, cursor
             cursor = entry.cursor or ""
+            if late_tags.is_skipped(entry):
+                continue
             if isinstance(entry, UserEvent) and not _is_wanted(call, shared, entry):
                 continue
             key = "entry", entry_key(entry, call.rights), pretty

@@ -247,6 +247,8 @@ async def test_an_event_waits_for_a_tag_that_is_set_after_the_start(web, app, af
 
     await web.cluster.set_tags({"app": app})
     await first
+    if app != "web":  # it may still become that
+        await asyncio.sleep(TAG_WAIT)
 
     assert await web.over_http(b"v5", ident, tag_selector=selector) == state
     assert web.seen == ([b"v5"] if state == "handled" else [])
@@ -260,7 +262,9 @@ async def hold_an_event_for_web(web, app):
     await web.fire(b"for all")
 
 
-@pytest.mark.parametrize(("app", "first"), [("web", [b"for web"]), ("db", []), ("starting", None)])
+@pytest.mark.parametrize(
+    ("app", "first"), [("web", [b"for web"]), ("db", None), ("starting", None)]
+)
 async def test_an_event_waits_until_a_tag_of_the_start_is_replaced(web, app, first):
     await hold_an_event_for_web(web, "starting")
     await web.cluster.set_tags({"app": "starting", "other": "tag"})
@@ -270,6 +274,17 @@ async def test_an_event_waits_until_a_tag_of_the_start_is_replaced(web, app, fir
     await asyncio.sleep(TAG_WAIT if first is None else 1)
 
     assert web.seen == [*(first or []), b"for all"]
+
+
+async def test_an_event_waits_for_a_tag_that_is_set_in_two_steps(web):
+    await hold_an_event_for_web(web, "starting")
+    await web.cluster.set_tags({"app": "warming"})
+    await asyncio.sleep(3)
+
+    await web.cluster.set_tags({"app": "web"})
+    await asyncio.sleep(1)
+
+    assert web.seen == [b"for web", b"for all"]
 
 
 async def test_an_event_for_the_present_tag_ends_the_wait_for_the_former(web):
@@ -289,6 +304,7 @@ async def test_a_changed_tag_does_not_cancel_the_events_that_wait(web):
     await web.cluster.set_tags({"state": "new"})
 
     assert await delivery == "handled"
+    await asyncio.sleep(TAG_WAIT)
     assert await web.over_http(b"b", tag_selector=TagSelector(("state=old",))) == "filtered"
     assert web.seen == [b"4", b"a"]
 

@@ -1,0 +1,82 @@
+"""Holds the events for tags that a client of Serf's RPC may be about to set.
+
+An agent hides an event that asks for tags that it lacks. But tags from ``serf tags`` are lost at a
+restart, and the join fetches the events before a script can set them again. So during the feed's
+wait for tags, such an event is logged as visible:
+
+    held --> selected    the tags have come; it is an ordinary event from now on
+        `--> skipped     the event list and the HTTP feed leave it out
+
+Handlers wait in their own backlogs, as those of the library do.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING
+
+from gossip.consul_events import fired_event
+from gossip.events import UserEvent
+from gossip.system.waiters import Waiters
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from gossip.api.event_feed import EventFeed
+    from gossip.consul_events import FiredEvent
+    from gossip.serf.event_log.entries import Entry
+
+__all__ = ["LateTags"]
+
+
+class LateTags:
+    """This start's events that were logged without their tags. `on_skip` gets a skipped one."""
+
+    def __init__(self, feed: EventFeed, on_skip: Callable[[UserEvent], None]) -> None:
+        self._feed = feed
+        self._on_skip = on_skip
+        self._held: set[str | None] = set()  # cursors; both sets grow only during the wait
+        self._skipped: set[str | None] = set()
+        self._decisions: Waiters[None] = Waiters()
+
+    def hold_next(self) -> bool:
+        """Hold the event that is about to be logged, and return True, if tags may still come."""
+        if not self._feed.expects_tags:
+            return False
+        self._held.add(self._feed.cursor(self._feed.logged + 1))
+        return True
+
+    def is_held(self, entry: Entry) -> bool:
+        """Whether an entry waits for `decide`."""
+        return entry.cursor in self._held
+
+    def is_skipped(self, entry: Entry) -> bool:
+        """Whether an entry was held, and its tags did not come."""
+        return entry.cursor in self._skipped
+
+    async def decide(self, logged: UserEvent) -> None:
+        """Wait for the tags of a held event, and then select or skip it."""
+        event = fired_event(logged)
+        position = self._feed.position(logged.cursor or "") or 0
+        await self._feed.wait_for_tags(event, position, self._between)
+        self._held.discard(logged.cursor)
+        if not self._feed.has_tags_for(event, position):
+            self._skipped.add(logged.cursor)
+            self._on_skip(logged)
+        self._decisions.wake(None)
+
+    async def wait(self, after: str, seconds: float) -> bool:
+        """Like `EventFeed.wait`, but a held event is nothing to read yet."""
+        clock = asyncio.get_running_loop().time
+        deadline = clock() + seconds
+
+        def is_decided() -> bool:
+            return not any(map(self.is_held, self._feed.read(after, 1)))
+
+        if not await self._feed.wait(after, seconds):
+            return False
+        return await self._decisions.until(None, is_decided, deadline - clock())
+
+    def _between(self, after: str, until: int) -> list[FiredEvent]:
+        entries = self._feed.read(after, until - (self._feed.position(after) or 0))
+        return [fired_event(entry) for entry in entries if isinstance(entry, UserEvent)]

@@ -1,0 +1,84 @@
+"""An agent with Serf's RPC holds an event for tags that a client may be about to set."""
+
+import asyncio
+
+import pytest
+
+from agent.rpc.server import RpcServer
+from gossip.api import event_feed
+from gossip.consul_events import EVENT_PREFIX, FiredEvent, TagSelector, encode_event
+from gossip.wire.receipt import ReceiptState
+from simulations.peers import SerfRpc
+from tests.agent.http.api.test_fire import ID, fire, logged
+from tests.agent.watches.test_event_handlers import handling
+from tests.support.agents import eventually, running
+
+RPC = {"rpc_addr": "127.0.0.1:0"}
+
+
+async def fire_for_web_and_for_all(one):
+    """Fire as a sender does that has seen this agent's tags of an earlier start."""
+    event = FiredEvent(ID, "deploy", b"web", tag_selector=TagSelector(("app=web",)))
+    await one.agent.cluster.fire(EVENT_PREFIX + "deploy", encode_event(event), coalesce=False)
+    await fire(one, "deploy", b"all")
+
+
+def receipt(one):
+    feed = one.agent.cluster.feed
+    *_, oldest = feed.events()
+    return feed.judges(oldest, False).state
+
+
+async def shown(one):
+    """Return the payloads in the event list and in the feed, in base64."""
+    listed = (await one.get("/v1/event/list")).json
+    return [[event["Payload"] for event in events] for events in (listed, await logged(one))]
+
+
+async def test_a_handler_runs_the_event_once_the_rpc_has_set_its_tag_in_two_steps(tmp_path):
+    ran = tmp_path / "ran"
+    ran.touch()
+    async with running(**RPC) as one, handling(one, f"user:deploy=echo $(cat) >>{ran}"):
+        await fire_for_web_and_for_all(one)
+        rpc = RpcServer(one.agent)
+        await rpc.start()
+        try:
+            host, _, port = rpc.address.rpartition(":")
+            async with SerfRpc((host, int(port))) as client:
+                await client.tags({"app": "warming"})
+                assert await shown(one) == [[], []]
+                await client.tags({"app": "web"})
+        finally:
+            await rpc.close()
+
+        await eventually(lambda: ran.read_text().split() == ["web", "all"])
+        assert await shown(one) == [["d2Vi", "YWxs"]] * 2
+        assert receipt(one) is ReceiptState.RECEIVED
+
+
+@pytest.mark.virtual_time
+async def test_no_reader_gets_the_event_if_its_tag_does_not_come():
+    clock = asyncio.get_running_loop().time
+    began = clock()
+    async with running(**RPC) as one:
+        await fire_for_web_and_for_all(one)
+        assert receipt(one) is ReceiptState.PENDING
+
+        answer = await one.ask("GET", "/v1/event/feed?wait=1m", seconds=90)
+
+        assert clock() - began == pytest.approx(event_feed.TAG_WAIT, abs=1)
+        assert [entry["Payload"] for entry in answer.json["Entries"]] == ["YWxs"]
+        assert await shown(one) == [["YWxs"]] * 2
+        assert receipt(one) is ReceiptState.FILTERED
+
+
+@pytest.mark.virtual_time
+@pytest.mark.parametrize(("settings", "uptime"), [({}, 0), (RPC, event_feed.TAG_WAIT)])
+async def test_nothing_is_held_without_the_rpc_or_after_the_wait(settings, uptime):
+    async with running(**settings) as one:
+        await asyncio.sleep(uptime)
+
+        await fire_for_web_and_for_all(one)
+
+        assert await shown(one) == [["YWxs"]] * 2
+        assert receipt(one) is ReceiptState.FILTERED

@@ -66,6 +66,8 @@ class Observer(NamedTuple):
             recovered=self._named(report.recovered) if report.healthy_for <= idle_for else "",
             unchecked=self._named(report.unchecked),
             doubt=doubt,
+            awaited_ttl=report.awaited_ttl,
+            awaited_warns=report.awaited_warns,
         )
 
     def _named(self, check: CriticalCheck | None) -> str:

@@ -38,7 +38,7 @@ OUTCOMES = {state for state in ReceiptState if state.is_final} - {ReceiptState.D
 _GOOD = {*(state for state in ReceiptState if state.is_good), NEVER_RAN}
 _JSON_KEYS = (
     "Status", "Receipt", "Silent", "HealthyFor", "Unhealthy", "Recovered", "Unchecked", "Doubt",
-    "Maintenance", "Overdue",
+    "Maintenance", "Overdue", "AwaitedTTL", "AwaitedWarns",
 )  # fmt: skip
 
 
@@ -54,6 +54,8 @@ class Sighting(NamedTuple):
         unchecked: names a check that has no good result from the end of the demanded period.
         doubt: why its health may rest on older results, or an empty string.
         is_overdue: it has left, and is not back at the time that it announced.
+        awaited_ttl: the TTL of `unchecked`, if that is good and only waits for an update, or 0.
+        awaited_warns: that check's status is ``warning`` rather than ``passing``.
     """
 
     status: int
@@ -66,6 +68,8 @@ class Sighting(NamedTuple):
     doubt: str = ""
     in_maintenance: bool = False
     is_overdue: bool = False
+    awaited_ttl: float = 0.0
+    awaited_warns: bool = False
 
     def to_json(self) -> dict[str, Any]:
         """Return the JSON data for a rollout's command."""
@@ -73,7 +77,7 @@ class Sighting(NamedTuple):
 
     @classmethod
     def of_json(cls, data: dict[str, Any]) -> Sighting:
-        """Undo `to_json`. An agent of 0.5.0 sends fewer keys."""
+        """Undo `to_json`. An agent of an earlier release sends fewer keys."""
         pairs = zip(cls._fields, _JSON_KEYS, strict=True)
         return cls(**{field: data[key] for field, key in pairs if key in data})
 
@@ -140,7 +144,13 @@ def _health_problem(sighting: Sighting, needed: float) -> str:
         if sighting.recovered:
             problem += f", after {sighting.recovered} was critical"
         return problem
+    period = format_duration(needed)
+    if sighting.unchecked and sighting.awaited_ttl:
+        status = "has only a warning" if sighting.awaited_warns else "is passing"
+        return (
+            f"{sighting.unchecked} {status}, but has had no update since the end of the {period}; "
+            f"allow its TTL of {format_duration(sighting.awaited_ttl)}"
+        )
     if sighting.unchecked:
-        period = format_duration(needed)
         return f"{sighting.unchecked} has no good result from the end of the {period}"
     return ""

@@ -7,11 +7,13 @@ A check's status may be older than the version that a handler has just installed
 from __future__ import annotations
 
 import asyncio
+from math import inf
 from typing import TYPE_CHECKING
 
 from agent.check_runners.alias import ALIAS
 from agent.check_runners.periodic import Periodic
 from agent.model.definitions import MAINTENANCE
+from agent.model.entries import Status
 from gossip.consul_events import has_service
 from gossip.wire.report import CriticalCheck
 
@@ -60,6 +62,7 @@ def _with_evidence(report: Report, question: Question, checks: list[Check]) -> R
     handler_ended_at = now - (report.idle_for or 0.0)
     period_ends_at = max(handler_ended_at, now - report.healthy_for) + question.healthy
     needed_from = period_ends_at if period_ends_at <= now else handler_ended_at
+    unchecked = []
     for check in checks:
         is_due = check.good_at < needed_from or check.critical_since is not None
         if is_due and question.runs_checks and isinstance(check.runner, Periodic):
@@ -71,8 +74,23 @@ def _with_evidence(report: Report, question: Question, checks: list[Check]) -> R
         if is_slow and not isinstance(check.runner, Periodic):
             report = report._replace(too_slow=_named(check.entry))
         else:
-            report = report._replace(unchecked=_named(check.entry))
-    return report
+            unchecked.append(check)
+    if not unchecked:
+        return report
+    # A check that can be run may be failing, so it comes first. Then the longest wait.
+    worst = max(reversed(unchecked), key=lambda check: _awaited_ttl(check) or inf)
+    return report._replace(
+        unchecked=_named(worst.entry),
+        awaited_ttl=_awaited_ttl(worst),
+        awaited_warns=worst.entry.status is Status.WARNING,
+    )
+
+
+def _awaited_ttl(check: Check) -> float:
+    """Return the TTL of a check that is good and cannot be run, or else 0."""
+    if isinstance(check.runner, Periodic) or check.critical_since is not None:
+        return 0.0
+    return float(check.definition.ttl)
 
 
 def _named(entry: CheckEntry) -> CriticalCheck:

@@ -204,6 +204,9 @@ class Report(NamedTuple):
         before_move: takes the place of `last` if that run was made in another pool.
         previous: of its successful runs before `last`, the one whose event was fired last. It is
             reported only with `wants_latest`.
+        awaited_ttl: the TTL of `unchecked`, if it only waits for an update. Otherwise 0, as in
+            releases up to 0.6.0.
+        awaited_warns: that check's status is ``warning`` rather than ``passing``.
     """
 
     now: float
@@ -226,6 +229,8 @@ class Report(NamedTuple):
     set_aside: str = ""
     before_move: Run | None = None
     previous: Run | None = None
+    awaited_ttl: float = 0.0
+    awaited_warns: bool = False
 
     def without_stderr(self) -> Report:
         """Return the report without what its handlers printed."""

@@ -235,6 +235,7 @@ class Batches:
         turn = self._turns[name]
         turn.see(sighting, self._clock.now)
         self._report.receipts[name] = turn.receipt
+        self._report.awaited_ttls[name] = turn.awaited_ttl
         if (
             self._options.healthy
             and sighting.doubt

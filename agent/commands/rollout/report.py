@@ -53,6 +53,7 @@ class Report:
         newer: the event that has overtaken it.
         timed_out: the seconds of ``-wait``, if they ran out in a batch.
         too_late: the members that came after the last round of turns.
+        awaited_ttls: by member, its `Turn.awaited_ttl`.
     """
 
     def __init__(
@@ -69,6 +70,7 @@ class Report:
         self.is_retained = False
         self.has_addressed_away = False
         self.too_late: list[str] = []
+        self.awaited_ttls: dict[str, float] = {}
         self._show = show
         self._ident = ident
         self._retired = set(plan.retired)
@@ -201,12 +203,24 @@ class Report:
         elif self._options.retains:
             yield "Not retained, so new machines still get what was retained before, if anything."
         if self._having(UNHEALTHY) and not (self.newer or self.error):
-            yield f"{ROLLBACK_ADVICE} If it only needs more time, resume with a longer -wait."
+            yield from self._about_health()
         elif self.timed_out and not self.newer:
             advice = "Give a batch more time with a longer -wait"
             if is_stopped:
                 advice += ", or continue without a member with a higher -max-failures"
             yield f"The time ran out after {format_duration(self.timed_out)}. {advice}."
+
+    def _about_health(self) -> Iterator[str]:
+        """Advise on the unhealthy members. A late update is no fault of the version."""
+        ttls = [self.awaited_ttls.get(name, 0.0) for name in self._having(UNHEALTHY)]
+        if not all(ttls):
+            yield f"{ROLLBACK_ADVICE} If it only needs more time, resume with a longer -wait."
+        if ttl := max(ttls):
+            wait = format_duration(self._options.healthy + ttl)
+            yield (
+                f"A TTL check cannot be run, and its next update may take {format_duration(ttl)}. "
+                f"Resume with a -wait of {wait} plus the time that the handler takes."
+            )
 
     def _having(self, *states: str) -> list[str]:
         return [name for name, receipt in self.receipts.items() if receipt["State"] in states]

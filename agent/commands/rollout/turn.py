@@ -43,6 +43,7 @@ class Turn:
         is_open: the batch waits for it.
         is_earlier: its state was final before this command, so that a failure is no news.
         awaits_check: it lacks nothing but a check's result from the end of ``-healthy``.
+        awaited_ttl: that check's TTL, if it is good and only waits for an update, or 0.
     """
 
     def __init__(self, options: RolloutOptions, *, was_absent: bool, is_earlier: bool) -> None:
@@ -50,6 +51,7 @@ class Turn:
         self.is_open = True
         self.is_earlier = is_earlier
         self.awaits_check = False
+        self.awaited_ttl = 0.0
         self._demand = Demand(any(options.selector), must_return=True, healthy=options.healthy)
         self._was_absent = was_absent
         self._has_begun = False
@@ -82,6 +84,7 @@ class Turn:
             self.receipt = sighting.receipt
         self.is_open = not (state in OUTCOMES or state == NO_HANDLER or self.was_dead)
         self.awaits_check = state == UNHEALTHY and sighting.healthy_for >= self._demand.healthy
+        self.awaited_ttl = sighting.awaited_ttl if self.awaits_check else 0.0
         if self.is_open and state != ReceiptState.SILENT:
             self.is_earlier = False
 

@@ -212,11 +212,29 @@ async def test_batches_follow_services_handlers_and_checks(pool):
     command = f"gossip event -service=shop -batch=1 -id={uuid4()} -healthy=1s"
     status, output = await pool.run(f"{command} -wait=8s deploy v2")
     assert (status, 'web-2 unhealthy: check "service:shop" is critical' in output) == (2, True)
+    assert "roll back" in output
     for name in ("web-2", "web-3"):
         await pool.agents[name].call("PUT", "/v1/agent/check/pass/service:shop")
     status, output = await pool.run(f"{command} -wait={WITHIN}s deploy v2")
     assert (status, ran(pool)) == (0, [longest, f"{longest} v2", f"{longest} v2"]), output
     assert "web-3 may have passed -healthy on an old result, because the TTL" in output
+
+
+async def test_a_passing_ttl_check_is_no_reason_to_roll_back(pool):
+    web = pool.agents["web-1"]
+    for name, ttl in (("job", "5m"), ("beat", "2m")):
+        check = json.dumps({"Name": name, "TTL": ttl, "Status": "passing"}).encode()
+        await web.call("PUT", "/v1/agent/check/register", check)
+
+    status, output = await pool.run(
+        "gossip event -member=web-1 -batch=1 -healthy=1s -wait=8s deploy v1"
+    )
+
+    assert status == 2, output
+    assert 'web-1 unhealthy: check "job" is passing, but has had no update' in output
+    assert "allow its TTL of 5m0s" in output
+    assert "Resume with a -wait of 5m1s plus" in output
+    assert "roll back" not in output
 
 
 async def test_a_rolling_reboot_includes_the_agent_that_the_command_uses(pool):

@@ -111,6 +111,8 @@ def _change(context: Context, operation: str, query: dict[str, object]) -> int:
         context.print(f"==> {text}")
     with explained("error"):
         ask(client, operation, key, query)
+    if operation == "remove":
+        load("agent.commands.rotation").warn_of_lockout(context, client, query)
     if context.json:
         context.print_json({"Operation": operation, "OK": True})
     return 0
@@ -160,7 +162,8 @@ COMMAND = Command(
     "Only the primary key encrypts; all installed keys decrypt. -list shows each key with its "
     "fingerprint and the number of members that have it. The command fails if a datacenter is "
     "unreachable, or if the request to it cannot be sealed with a WAN gossip key. The other "
-    "datacenters still apply the change.\n\n"
+    "datacenters still apply the change. -remove warns about members that are down or expected "
+    "back, because it may lock them out.\n\n"
     "-rotate installs a new key, makes it primary, verifies that all members use it, and "
     "removes the old keys. It stops with exit code 1 before any step that would lock a member "
     "out, and is safe to repeat. It prints the pools it covers, then fingerprints, never keys. "

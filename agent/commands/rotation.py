@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 from agent.commands.keyring import PATH, ask, explained, key_argument, pool_name
 from agent.commands.support.base import CommandError, printable
 from agent.commands.support.client import ApiError
+from agent.commands.support.receipts import listed
 from agent.commands.support.requests import with_next_step
 from gossip.api.keys import KeyResult, key_counts
 from gossip.api.rotation import RotationError, RotationStep
@@ -25,7 +26,7 @@ if TYPE_CHECKING:
     from agent.commands.support.client import Client
     from gossip.api.rotation import RotationAction
 
-__all__ = ["rotate"]
+__all__ = ["rotate", "warn_of_lockout"]
 
 FAILED = 4  # Serf's status code, as the API shows it
 KEY_BYTES = 32  # AES-256
@@ -41,6 +42,22 @@ def rotate(context: Context, query: dict[str, object]) -> int:
     keys = _HttpKeys(context.client(), query)
     with explained("Error rotating"):
         return asyncio.run(_rotate(context, keys, key))
+
+
+def warn_of_lockout(context: Context, client: Client, query: dict[str, object]) -> None:
+    """After ``-remove``, name the members for which a rotation would have stopped."""
+    try:
+        pools = client.request("GET", PATH, query).objects()
+        failed = _failed(client, pools)
+    except ApiError:  # its text may hold a key, and the removal itself has succeeded
+        context.note("Warning: the key is removed, but it is unknown whether a member was away.")
+        return
+    if names := sorted(failed | _names(pools, "ExpectedNodes")):
+        context.note(
+            "Warning: members that are down or expected back have missed this change: "
+            f"{printable(listed(names))}. "
+            "One that lacks the key now in use is locked out until you give it that key."
+        )
 
 
 async def _rotate(context: Context, keys: _HttpKeys, key: bytes) -> int:
@@ -103,12 +120,10 @@ class _HttpKeys:
             RotationError: the agent did not answer, or a member that has left is going to return.
         """
         try:
-            members = self._members()
             pools = self._list()
+            failed = _failed(self._client, pools)
         except ApiError as error:
             raise RotationError(with_next_step(error)) from None
-        failed = {str(one.get("Name")) for one in members if one.get("Status") == FAILED}
-        failed |= _names(pools, "FailedNodes")
         if not failed and (expected := _names(pools, "ExpectedNodes")):
             raise RotationError(
                 f"{', '.join(sorted(expected))} is expected back, and would lack the new key: "
@@ -141,11 +156,14 @@ class _HttpKeys:
         self._known.update(key for pool in pools for key in key_counts(pool.get("Keys")))
         return pools
 
-    def _members(self) -> list[dict[str, Any]]:
-        members = self._client.get("/v1/agent/members").objects()
-        if "WAN" in self.pools:
-            members += self._client.get("/v1/agent/members", {"wan": "1"}).objects()
-        return members
+
+def _failed(client: Client, pools: list[dict[str, Any]]) -> set[str]:
+    """Return the failed members that the agent knows, and those that the listed pools name."""
+    members = client.get("/v1/agent/members").objects()
+    if any(pool.get("WAN") for pool in pools):
+        members += client.get("/v1/agent/members", {"wan": "1"}).objects()
+    failed = {str(one.get("Name")) for one in members if one.get("Status") == FAILED}
+    return failed | _names(pools, "FailedNodes")
 
 
 def _names(pools: list[dict[str, Any]], key: str) -> set[str]:

@@ -119,6 +119,34 @@ def federated(keys: dict[str, int], *failed: str) -> list[dict[str, Any]]:
     return [pool(keys, WAN=True), pool(keys), other]
 
 
+@pytest.mark.parametrize(
+    ("fields", "names"),
+    [({}, ""), ({"FailedNodes": ["c"]}, "c"), ({"ExpectedNodes": ["d\x1b", "c"]}, "c, d\\x1b")],
+)
+def test_a_removal_names_the_members_that_it_may_lock_out(
+    fake: FakeAgent, gossip: Any, fields: dict[str, Any], names: str
+) -> None:
+    fake.answer(PATH, Answer(), Answer.of([pool({NEW: 2}, **fields)]))
+    fake.set_members(member("a"), member("b"))
+
+    code, out, err = gossip("keyring", "-remove", OLD, "-format=json")
+
+    assert (code, json.loads(out)) == (0, {"Operation": "remove", "OK": True})
+    assert f"missed this change: {names}. " in json.loads(err)["Warning"] if names else not err
+    assert OLD not in err
+
+
+def test_a_removal_succeeds_even_if_the_absent_members_are_unknown(
+    fake: FakeAgent, gossip: Any
+) -> None:
+    fake.answer(PATH, Answer(), Answer(status=500, body=NEW.encode()))
+
+    code, _, err = gossip("keyring", "-remove", OLD)
+
+    assert code == 0
+    assert err == "Warning: the key is removed, but it is unknown whether a member was away.\n"
+
+
 def test_a_rotation_covers_all_pools_and_says_so(fake: FakeAgent, gossip: Any) -> None:
     both = federated({OLD: 2, NEW: 2})
     # list, install, (failed elsewhere?) list, use, verify in another order, list, remove

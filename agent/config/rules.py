@@ -17,6 +17,7 @@ from agent.config.acl_rules import acl_problems, acl_warnings
 from agent.config.addresses import UNIX, bind_problem, decode_rpc_addr, ip_problem
 from agent.config.blocks import MAX_BODY
 from agent.config.dns_rules import dns_warnings
+from agent.config.handler_rules import identical_handlers
 from agent.config.pools import lan_config, member_tags, wan_config
 from agent.config.store_rules import store_problems
 from agent.config.tls_rules import https_warnings, tls_problems, token_warnings
@@ -485,6 +486,7 @@ def find_warnings(config: UncheckedConfig, encrypted: bool) -> Iterator[str]:  #
         if getattr(config.limits, key) > MAX_BODY:
             yield f"limits.{key} is lowered to {MAX_BODY} bytes, the largest request between agents"
     yield from _definition_warnings(config)
+    yield from identical_handlers(config)
 
 
 def _idle_warnings(config: UncheckedConfig) -> Iterator[str]:

@@ -16,6 +16,7 @@ import logging
 from dataclasses import fields, is_dataclass, replace
 from typing import TYPE_CHECKING, Any
 
+from agent.config.handler_rules import identical_handlers
 from agent.config.settings import DECLARED
 from agent.pools.seeds import SeedSettings
 from gossip.errors import GossipError
@@ -62,7 +63,8 @@ class Reloader:
         """
         async with self._lock:  # an older read must not overwrite a newer one
             config = await asyncio.to_thread(self._read)
-            news = [note for note in config.notes if note not in self._agent.config.notes]
+            known = _notes(self._agent.config)
+            news = [note for note in _notes(config) if note not in known]
             await self._agent.cluster.feed.stored()  # or a new handler would run earlier events
             restart = await take_over(self._agent, config)
             self._follow()
@@ -72,6 +74,11 @@ class Reloader:
         if restart:
             log.warning("settings that need a restart were changed keys=%s", ",".join(restart))
         return restart
+
+
+def _notes(config: AgentConfig) -> list[str]:
+    """Return the warnings that a reload logs if they are new."""
+    return [*config.notes, *identical_handlers(config)]
 
 
 async def take_over(agent: Agent, config: AgentConfig) -> list[str]:

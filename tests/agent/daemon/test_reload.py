@@ -382,6 +382,22 @@ def open_when_read(fifo: Path) -> int:
 
 
 @pytest.mark.slow
+def test_identical_handlers_are_named_at_the_start_and_at_a_reload(tmp_path: Path) -> None:
+    settings = tmp_path / "settings.json"
+    settings.write_text('{"event_handlers": ["user:a=true", "user:a=true", "user:b=true"]}')
+    flags = f"-config-file={settings}", f"-config-dir={tmp_path / 'more'}"
+    (tmp_path / "more").mkdir()
+    with started(*client(tmp_path, *flags)) as agent:
+        agent.until("2 identical handlers for 'user:a'")
+        (tmp_path / "more" / "copy.json").write_text('{"event_handlers": ["user:b=true"]}')
+        agent.process.send_signal(signal.SIGHUP)
+        agent.until("configuration read again")
+        _, out, _ = agent.end(signal.SIGTERM)
+    log = "\n".join([*agent.lines, out])
+    assert [log.count(f"identical handlers for 'user:{name}'") for name in "ab"] == [1, 1]
+
+
+@pytest.mark.slow
 def test_a_reload_logs_each_warning_once(tmp_path: Path) -> None:
     settings = tmp_path / "settings.json"
     settings.write_text('{"ui": false}')

@@ -1,8 +1,10 @@
-"""The guide's code and commands for uWSGI, Celery and Django run under the real servers."""
+"""The guide's recipes for gunicorn, uWSGI, Celery and Django run under the real servers."""
 
 import asyncio
 import importlib.util
 import os
+import re
+import signal
 import socket
 import sys
 import sysconfig
@@ -28,6 +30,9 @@ def join_pool(join=join_pool):
     while len(cluster.members()) < 3:
         time.sleep(0.02)
     print("knows all workers")
+"""
+LOG_FLAGS = """
+    worker.log.info("starts with %r", service.settings.get("flags"))
 """
 VIEWS = """
 from django.http import HttpResponse
@@ -74,7 +79,7 @@ class Project:
             name,
             [str(part).replace(":8000", f":{self.port}") for part in command],
             log=self.folder / f"{name}.log",
-            environment={"PYTHONPATH": path, "PYTHONUNBUFFERED": "1"},
+            environment={"HOME": str(self.folder), "PYTHONPATH": path, "PYTHONUNBUFFERED": "1"},
             enter=lambda: os.chdir(self.folder),
         )
 
@@ -111,6 +116,42 @@ def statuses(observer):
 
 async def until(condition, server):
     return await eventually(condition, within=WITHIN, what=lambda: server.tail(40), every=0.1)
+
+
+async def test_an_agent_keeps_the_retained_flags_over_reloads_of_gunicorn(project):
+    guide = section("workers", "Keep a retained event over a reload")
+    (service,) = blocks("python", guide)
+    _, hooks = blocks("python", section("workers", "A service under gunicorn"))
+    (project.folder / "service.py").write_text(service)
+    (project.folder / "gunicorn.conf.py").write_text(hooks + LOG_FLAGS)
+    (keep,), (serve,) = commands("gossip", guide), commands("gunicorn", guide)
+    flags = [flag.replace("17950", str(project.gossip_ports[0])) for flag in keep[1:]]
+    keeper = project.process(
+        "keeper", [sys.executable, "-m", "agent", *flags, "-http-port=-1", "-dns-port=-1"]
+    )
+    server = project.process("gunicorn", [sys.executable, "-m", *serve, "--bind=127.0.0.1:8000"])
+
+    def starts():
+        return re.findall(r"starts with (None|b'.*?')", server.log.read_text())
+
+    async def reload(total):
+        server.signal(signal.SIGHUP)
+        await until(lambda: len(starts()) == total, server)
+
+    async with keeper:
+        await until(lambda: "agent running" in keeper.log.read_text(), keeper)
+        async with server:
+            await until(lambda: len(starts()) == 2, server)
+            url = f"http://127.0.0.1:{project.port}/"
+            async with aiohttp.request("PUT", url, data=b"dark-mode") as response:
+                assert await response.text() == "dark-mode"
+            await reload(4)
+            await reload(6)
+            assert await project.get("") == "dark-mode"
+            await server.stop(WITHIN)
+
+    assert starts() == ["None"] * 2 + ["b'dark-mode'"] * 4
+    assert "Traceback" not in server.log.read_text()
 
 
 def uwsgi(project, *options, without=None):

@@ -86,6 +86,9 @@ class QueryError(GossipError):
 class AskError(GossipError):
     """A call of one member's handler brought no answer. Each subclass says whether the handler ran."""
 
+    observed = ""
+    """What happened to the TCP connection, with its address. Empty if that is not the cause."""
+
 
 class MemberUnavailableError(AskError):
     """The member is unknown, has failed or left, or cannot be reached. The handler did not run."""

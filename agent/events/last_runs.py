@@ -33,6 +33,7 @@ if TYPE_CHECKING:
     from agent.events.sightings import Observer
     from agent.events.verdict import Verdict
     from gossip.aio import Cluster
+    from gossip.api.reports import Reply
     from gossip.events import Member
     from gossip.wire.report import Rollout, Run
     from gossip.wire.retained import EventSelector
@@ -122,7 +123,7 @@ class Survey:
         self._records = records
         self._observer = observer
         self._question = question
-        self._answers: dict[str, Report | NoReport] = {}
+        self._answers: dict[str, Reply] = {}
         self._reports: dict[str, Report] = {}
         self._dissenters: set[str] = set()
         self._targets: set[Deployment] = set()
@@ -166,10 +167,10 @@ class Survey:
                     asked.append(member.name)
             elif gives_report and member.status is MemberStatus.ALIVE:
                 others.append(member.name)
-        self._answers = await cluster.internals.reports.ask_all(
+        self._answers = await cluster.internals.reports.inquire_all(
             asked + others[:MAX_ASKED], self._question
         )
-        reports = {name: one for name, one in self._answers.items() if isinstance(one, Report)}
+        reports = {name: one for name, (one, _) in self._answers.items() if isinstance(one, Report)}
         if self._question.service:
             lacking = {
                 name for name, report in reports.items() if self._is_without_service(name, report)
@@ -289,8 +290,10 @@ class Survey:
         clock = asyncio.get_running_loop().time
         deadline = clock() + CHECK_WAIT
         while True:
-            report = await self._cluster.internals.reports.ask(name, question)
-            sighting = self._observer.sighting(name, MemberStatus.ALIVE, receipt, report, question)
+            report, silence = await self._cluster.internals.reports.inquire(name, question)
+            sighting = self._observer.sighting(
+                name, MemberStatus.ALIVE, receipt, report, question, silence=silence
+            )
             awaits_check = sighting.unchecked and sighting.healthy_for >= question.healthy
             if not awaits_check or clock() >= deadline:
                 return sighting
@@ -314,12 +317,13 @@ class Survey:
     def _judge_without_report(self, standing: Standing) -> LastRun:
         member = standing.member
         receipt = None if self._has_handlers(member) else {"State": ReceiptState.UNSUPPORTED}
+        answer, silence = self._answers.get(member.name, (None, ""))
         sighting = self._observer.sighting(
-            member.name, member.status, receipt, NoReport.SILENT, self._question
+            member.name, member.status, receipt, NoReport.SILENT, self._question, silence=silence
         )
         remark = self._why_it_must_return(standing) if member.status in AWAY else ""
         verdict = judge(sighting, Demand(must_return=bool(remark)))
-        is_old = self._answers.get(member.name) is NoReport.UNSUPPORTED
+        is_old = answer is NoReport.UNSUPPORTED
         if verdict.state == MISSING:
             remark = "it was expected back, and is overdue"
         elif verdict.state == ReceiptState.SILENT and is_old:

@@ -33,13 +33,16 @@ class Observer(NamedTuple):
         receipt: dict[str, Any] | None,
         report: Report | NoReport | None,
         question: Question,
+        *,
+        silence: str = "",
     ) -> Sighting:
         """Return what is known of a member. `report` is None if it was not asked the `question`."""
-        sighting = Sighting(status, receipt, is_silent=report is NoReport.SILENT)
+        sighting = Sighting(status, receipt, is_silent=report is NoReport.SILENT, silence=silence)
         if status in AWAY:
             return sighting._replace(is_overdue=self.is_overdue(name))
         if isinstance(report, NoReport):
-            return sighting._replace(unhealthy=f"its checks are unknown, because {report.value}")
+            unknown = f"its checks are unknown, because {report.value}"
+            return sighting._replace(unhealthy=f"{unknown}: {silence}" if silence else unknown)
         if report is None:
             return sighting
         sighting = sighting._replace(in_maintenance=is_in_maintenance(report))

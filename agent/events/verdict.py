@@ -38,7 +38,7 @@ OUTCOMES = {state for state in ReceiptState if state.is_final} - {ReceiptState.D
 _GOOD = {*(state for state in ReceiptState if state.is_good), NEVER_RAN}
 _JSON_KEYS = (
     "Status", "Receipt", "Silent", "HealthyFor", "Unhealthy", "Recovered", "Unchecked", "Doubt",
-    "Maintenance", "Overdue",
+    "Maintenance", "Overdue", "Silence",
 )  # fmt: skip
 
 
@@ -54,6 +54,7 @@ class Sighting(NamedTuple):
         unchecked: names a check that has no good result from the end of the demanded period.
         doubt: why its health may rest on older results, or an empty string.
         is_overdue: it has left, and is not back at the time that it announced.
+        silence: what was observed when it gave no report, or an empty string.
     """
 
     status: int
@@ -66,6 +67,7 @@ class Sighting(NamedTuple):
     doubt: str = ""
     in_maintenance: bool = False
     is_overdue: bool = False
+    silence: str = ""
 
     def to_json(self) -> dict[str, Any]:
         """Return the JSON data for a rollout's command."""
@@ -73,7 +75,7 @@ class Sighting(NamedTuple):
 
     @classmethod
     def of_json(cls, data: dict[str, Any]) -> Sighting:
-        """Undo `to_json`. An agent of 0.5.0 sends fewer keys."""
+        """Undo `to_json`. An agent of an earlier release sends fewer keys."""
         pairs = zip(cls._fields, _JSON_KEYS, strict=True)
         return cls(**{field: data[key] for field, key in pairs if key in data})
 
@@ -114,9 +116,15 @@ def judge(sighting: Sighting, demand: Demand) -> Verdict:
         return Verdict(state, state in _GOOD)
     if absence := _absence(sighting, demand):
         problem = "its handler succeeded, but it has not come back" if is_success else ""
+        if absence == ReceiptState.SILENT and sighting.silence:
+            problem = sighting.silence
+            if is_success:
+                problem = f"its handler succeeded, but it gives no report: {problem}"
         return Verdict(absence, absence == IS_AWAY, problem)
     if must_stay_well and (problem := _health_problem(sighting, demand.healthy)):
         return Verdict(UNHEALTHY, is_right=False, problem=problem)
+    if state == ReceiptState.SILENT and sighting.silence:
+        return Verdict(state, is_right=False, problem=sighting.silence)
     return Verdict(state, state in _GOOD and not demand.shortfall, demand.shortfall)
 
 

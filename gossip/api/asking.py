@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import os
 from collections import defaultdict
 from contextlib import suppress
 from contextvars import copy_context
@@ -33,6 +34,7 @@ from gossip.errors import (
 from gossip.events import MemberStatus
 from gossip.system.dialing import PortClosedError
 from gossip.system.tasks import Tasks
+from gossip.wire.address import join_host_port
 from gossip.wire.ask import IS_CLOSING, IS_EXPIRED, AskAnswer, AskRequest, AskState
 from gossip.wire.frames import HEAD_SIZE, frame_size
 from gossip.wire.limits import ASK_PAYLOAD_MAX, NAME_MAX, RECORD_MAX, U32_MAX
@@ -78,6 +80,7 @@ class _Line:
 
     Attributes:
         error: why it could not be opened.
+        is_connected: the member has accepted its TCP connection.
         pinged_at: when the ping that opens it was sent.
         slots: limit the sent calls, by depth and thread depth. With the depth alone, calls that wait for
             a thread could take all slots from the handlers that hold those threads.
@@ -91,12 +94,20 @@ class _Line:
         self.channel: Channel | None = None
         self.error: GossipError | None = None
         self.settled = asyncio.Event()
+        self.is_connected = False
         self.pinged_at = 0.0
         self.slots = defaultdict[tuple[int, int | None], asyncio.Semaphore](
             lambda: asyncio.Semaphore(MAX_SENT)
         )
         self.calls = self.number = 0
         self.sent: dict[int, asyncio.Future[AskAnswer | GossipError | None]] = {}
+
+    def observation(self, outcome: str) -> str:
+        """Return `AskError.observed` for a call that ended with this `outcome`."""
+        address = join_host_port(*self.address)
+        if self.is_connected:
+            return f"connected to {address} over TCP, but got no answer ({outcome})"
+        return f"no TCP connection to {address} ({outcome})"
 
     def end(self, error: GossipError | None) -> None:
         """Close the channel and wake all calls. Those that were not sent try another line."""
@@ -151,14 +162,18 @@ class Asking:
             raise BusyError(f"this member already has {MAX_ASKING} open calls")
         self._calls += 1
         answer, deadline = None, asyncio.get_running_loop().time() + timeout
+        line, observed = None, ""
         try:
             async with asyncio.timeout_at(deadline):
                 while answer is None and not self._closed:
                     if name == self._config.name:
                         answer = await self._answering.answer_own(request)
                     else:
-                        answer = await self._call(self._line_to(name), request, deadline)
+                        line = self._line_to(name)
+                        answer = await self._call(line, request, deadline)
         except TimeoutError:
+            if line is not None:
+                observed = line.observation(f"timed out after {timeout:g} s")
             answer = AskAnswer(b"", 0, AskState.TIMED_OUT)
         finally:
             self._calls -= 1
@@ -169,7 +184,23 @@ class Asking:
         if answer.payload == IS_CLOSING:
             raise _gone(f"member {name!r} is closing")
         kind, text = _ERRORS[answer.state]
-        raise kind(f"member {name!r} {text.format(query=query, timeout=round(timeout, 3))}")
+        error = kind(f"member {name!r} {text.format(query=query, timeout=round(timeout, 3))}")
+        error.observed = observed
+        raise error
+
+    async def answers_at(self, name: str, address: Address, seconds: float) -> bool:
+        """Whether a node of that name, which need not be a member, answers a TCP ping in time."""
+        try:
+            async with asyncio.timeout(seconds):
+                reader, writer = await self._connect(address)
+                try:
+                    ping = Ping(0, name).encode()
+                    writer.write(self._codec.encode(ping, dialer=True, may_compress=False))
+                    return isinstance(await self._first_answer(reader), Ack)
+                finally:
+                    writer.transport.abort()
+        except (OSError, WireError):
+            return False
 
     def member_failed(self, name: str) -> None:
         """End the calls to a member, which would otherwise wait for their timeouts."""
@@ -310,16 +341,23 @@ class Asking:
         except AskError as error:
             self._end(line, error)
         except PortClosedError as error:
-            self._end(line, _gone(f"no connection to member {line.name!r}: {error}"))
+            closed = _gone(f"no connection to member {line.name!r}: {error}")
+            closed.observed = line.observation("refused")
+            self._end(line, closed)
         except (EOFError, OSError, WireError) as error:
             if isinstance(error, WireError):
                 self._stats[f"streams_refused_{error.layer}"] += 1
             reason = "it closed the connection" if isinstance(error, EOFError) else str(error)
             kind = MemberUnavailableError if line.channel is None else AnswerLostError
-            self._end(line, kind(f"no connection to member {line.name!r}: {reason or 'timed out'}"))
+            lost = kind(f"no connection to member {line.name!r}: {reason or 'timed out'}")
+            if isinstance(error, OSError) and error.errno:
+                reason = os.strerror(error.errno)  # asyncio's text has only the address
+            lost.observed = line.observation(reason or "timed out")
+            self._end(line, lost)
 
     async def _open(self, line: _Line) -> Channel:
         reader, writer = await self._connect(line.address)
+        line.is_connected = True
         try:
             nonce = self._nonce()
             ping = Ping(0, line.name, channel=nonce).encode()

@@ -11,7 +11,7 @@ import asyncio
 import json
 from enum import Enum
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from gossip.errors import AskError, AskUnsupportedError, NoHandlerError
 from gossip.system.records import from_data, to_data
@@ -27,9 +27,10 @@ if TYPE_CHECKING:
     from gossip.driver.streams import Streams
     from gossip.events import QueryReceived
     from gossip.system.machine import Machine
+    from gossip.wire.address import Address
     from gossip.wire.stream import StreamCodec
 
-__all__ = ["MAX_ASKED", "MAX_ASKERS", "NoReport", "Reports"]
+__all__ = ["MAX_ASKED", "MAX_ASKERS", "NoReport", "Reply", "Reports"]
 
 REPORT_QUERY = "_serf_report"
 MAX_ASKED = 32
@@ -40,6 +41,8 @@ MAX_QUESTION = 16 * 1024
 """Bytes."""
 TIMEOUT = 3.0
 """Seconds after which a member counts as silent."""
+MAX_SILENCE = 300
+"""Characters of the reason for a silence, part of which a peer may have written."""
 
 
 class NoReport(Enum):
@@ -47,6 +50,13 @@ class NoReport(Enum):
 
     SILENT = "it did not answer"
     UNSUPPORTED = "it is not a gossip-agent member of release 0.5.0 or later"
+
+
+class Reply(NamedTuple):
+    """The result of a question. With `NoReport.SILENT`, `silence` says what was observed."""
+
+    report: Report | NoReport
+    silence: str = ""
 
 
 class Reports:
@@ -75,6 +85,10 @@ class Reports:
         async with self._slots:
             return await self._asking.ask(member, query, payload, TIMEOUT)
 
+    async def answers_at(self, name: str, address: Address, seconds: float) -> bool:
+        """See `gossip.api.asking.Asking.answers_at`."""
+        return await self._asking.answers_at(name, address, seconds)
+
     def start(self, codec: StreamCodec, machine: Machine, streams: Streams) -> None:
         """Allow questions in both directions."""
         self._machine = machine
@@ -94,28 +108,41 @@ class Reports:
 
     async def ask(self, member: str, question: Question) -> Report | NoReport:
         """Return the report of a member, which may be this one."""
+        return (await self.inquire(member, question)).report
+
+    async def inquire(self, member: str, question: Question) -> Reply:
+        """Like `ask`, with the reason for a silence."""
         try:
             answer = await self.call(member, REPORT_QUERY, _encode(question))
             report = from_data(Report, json.loads(answer))
         except (AskUnsupportedError, NoHandlerError):
-            return NoReport.UNSUPPORTED
-        except (AskError, ValueError, RecursionError):
-            return NoReport.SILENT
-        return report if report.is_ready else NoReport.SILENT
+            return Reply(NoReport.UNSUPPORTED)
+        except AskError as error:
+            return Reply(NoReport.SILENT, (error.observed or str(error))[:MAX_SILENCE])
+        except (ValueError, RecursionError):
+            return Reply(NoReport.SILENT, "its answer cannot be read")
+        if not report.is_ready:
+            return Reply(NoReport.SILENT, "it answered that it is not ready yet")
+        return Reply(report)
 
     async def ask_all(
         self, members: Iterable[str], question: Question
     ) -> dict[str, Report | NoReport]:
         """Return the reports of many members. Other callers get their turns in between."""
-        reports: dict[str, Report | NoReport] = dict.fromkeys(members, NoReport.SILENT)
-        waiting = iter(reports)
+        replies = await self.inquire_all(members, question)
+        return {member: reply.report for member, reply in replies.items()}
+
+    async def inquire_all(self, members: Iterable[str], question: Question) -> dict[str, Reply]:
+        """Like `ask_all`, with the reason for each silence."""
+        replies = dict.fromkeys(members, Reply(NoReport.SILENT))
+        waiting = iter(replies)
 
         async def ask_next() -> None:
             for member in waiting:
-                reports[member] = await self.ask(member, question)
+                replies[member] = await self.inquire(member, question)
 
-        await asyncio.gather(*(ask_next() for _ in range(min(MAX_ASKED, len(reports)))))
-        return reports
+        await asyncio.gather(*(ask_next() for _ in range(min(MAX_ASKED, len(replies)))))
+        return replies
 
     async def _answer(self, query: QueryReceived) -> bytes | None:
         try:

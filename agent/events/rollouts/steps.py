@@ -52,11 +52,13 @@ class Look(NamedTuple):
     Attributes:
         receipt: None if nothing shows that the member was sent its event.
         report: None if it was not asked, because it is gone or its handler is still running.
+        silence: what was observed if it did not answer.
     """
 
     status: MemberStatus
     receipt: Receipt | None
     report: Report | NoReport | None
+    silence: str = ""
 
 
 async def recall(cluster: Cluster, records: RolloutRecords, name: str, ident: str) -> None:
@@ -212,11 +214,11 @@ class Steps:
         is_busy = receipt is not None and receipt.state is ReceiptState.RUNNING
         if is_busy or self._status(name) is not MemberStatus.ALIVE:
             return Look(self._status(name), receipt, None)
-        report = await self._cluster.internals.reports.ask(
+        report, silence = await self._cluster.internals.reports.inquire(
             name, self.question_for(name, question)._replace(event=ident)
         )
         if isinstance(report, NoReport):
-            return Look(self._status(name), receipt, report)
+            return Look(self._status(name), receipt, report, silence)
         status = MemberStatus.LEAVING if report.is_leaving else self._status(name)
         return Look(status, self._outcome(report, receipt), report)
 

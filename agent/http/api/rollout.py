@@ -315,10 +315,10 @@ async def _look(call: Call, steps: Steps, body: Body, question: Question) -> dic
     winner = await steps.winner(looks, after)
     observer = observer_for(call)
     members = {}
-    for name, (status, receipt, report) in looks.items():
+    for name, (status, receipt, report, silence) in looks.items():
         shown = render_receipt(receipt) if receipt else None
         sighting = observer.sighting(
-            name, status, shown, report, steps.question_for(name, question)
+            name, status, shown, report, steps.question_for(name, question), silence=silence
         )
         if stored:
             sighting = _held_back(sighting, healthy)

@@ -4,17 +4,23 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from agent.pools.phrases import shorten
 from agent.pools.servers import leader_of, raft_may_lead, server_of
 from gossip.events import MemberStatus
+from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
     from agent.decode import Body
-    from agent.pools.pool import Pool
+    from agent.pools.wan import WanPool
     from gossip.events import Member
 
 __all__ = ["Datacenter", "Federation", "federation_of"]
+
+MAX_NAMESAKES = 16
+MAX_NAMESAKE = 200
+"""Entries of `Federation.namesakes`, and the characters of one."""
 
 
 class Datacenter(NamedTuple):
@@ -39,15 +45,22 @@ class Datacenter(NamedTuple):
 
 
 class Federation(NamedTuple):
-    """The other datacenters. `is_cut_off` means that a server cannot find its WAN pool."""
+    """The other datacenters.
+
+    Attributes:
+        is_cut_off: a server cannot find its WAN pool.
+        namesakes: name and address of the servers of our datacenter's name outside our LAN pool.
+    """
 
     datacenters: tuple[Datacenter, ...] = ()
     is_cut_off: bool = False
+    namesakes: tuple[str, ...] = ()
 
     def render(self) -> dict[str, Any]:
         """Return the JSON that `decode` reads."""
         datacenters = [one.render() for one in self.datacenters]
-        return {"Datacenters": datacenters, "CutOff": self.is_cut_off}
+        data = {"Datacenters": datacenters, "CutOff": self.is_cut_off}
+        return data | {"Namesakes": list(self.namesakes)} if self.namesakes else data
 
     @classmethod
     def decode(cls, body: Body) -> Federation:
@@ -60,10 +73,10 @@ class Federation(NamedTuple):
             )
             for one in body.objects("Datacenters")
         )
-        return cls(datacenters, body.truth("CutOff"))
+        return cls(datacenters, body.truth("CutOff"), _bounded(body.texts("Namesakes")))
 
 
-def federation_of(wan: Pool, own: str, shows: Callable[[str], bool]) -> Federation:
+def federation_of(wan: WanPool, own: str, shows: Callable[[str], bool]) -> Federation:
     """Describe all datacenters but `own`. Their states are public, as in ``/v1/status/leader``."""
     members, flapping = wan.cluster.members(), wan.history.flapping()
     by_name: dict[str, list[Member]] = {}
@@ -78,7 +91,16 @@ def federation_of(wan: Pool, own: str, shows: Callable[[str], bool]) -> Federati
         datacenters.append(Datacenter(name, _state(servers), alive, failed, flaps))
     # After a restart, the pool has no record of the servers that failed before.
     is_cut_off = wan.seeds.isolated and not _count(members, MemberStatus.FAILED)
-    return Federation(tuple(datacenters), is_cut_off)
+    namesakes = [
+        f"{one.name} at {join_host_port(one.addr, one.port)}"
+        for one in wan.namesakes()
+        if shows(one.name)
+    ]
+    return Federation(tuple(datacenters), is_cut_off, _bounded(namesakes))
+
+
+def _bounded(namesakes: Iterable[str]) -> tuple[str, ...]:
+    return tuple(shorten(one, MAX_NAMESAKE) for one in sorted(namesakes)[:MAX_NAMESAKES])
 
 
 def _state(servers: list[Member]) -> str:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 from agent.monitoring.absentees import Absentees
 from agent.monitoring.conclusions import unseen_since_restart
 from agent.monitoring.critical import render_check
+from agent.monitoring.duplicates import copied_ids, second_site
 from agent.monitoring.outages import MAX_NAMED, Finding, Outages
 from agent.monitoring.reach import Reach, with_cause
 from agent.pools.phrases import counted, members_that, roughly, some_names
@@ -66,6 +67,7 @@ class Overview:
         self._agreement = comparison.render(shows) if comparison else None
         self._outages = Outages(agent, pool, report, observer)
         self._absentees = Absentees(pool.absences, shows)
+        self._federation = report.federation
         self._datacenters = report.federation.datacenters
         flapping = pool.history.flapping()
         self._flaps = {name: flapping[name] for name in sorted(filter(shows, flapping))}
@@ -114,6 +116,11 @@ class Overview:
             None
             if is_isolated and not self._cluster.internals.has_joined
             else self._absentees.missing(),
+            copied_ids(self._pool, self._shows),
+            # An agent that has not met its LAN pool yet lists none of its own servers.
+            None
+            if self._agent.seeds.is_joining
+            else second_site(self._federation, self._agent.config.datacenter),
             *self._outages.lesser(),
             self._flapping(),
             self._flapping_abroad(),

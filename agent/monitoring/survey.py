@@ -180,6 +180,7 @@ class Survey:
         await asyncio.gather(
             self._add_catalog(report, sent, deadline, is_own_token=is_own_token),
             self._add_federation(report, sent, deadline),
+            self._agent.lan.copies.ping(),
         )
         if began_at >= reader.last_at:  # a later report may have overtaken this one
             reader.last, reader.last_at = report, began_at

@@ -50,6 +50,7 @@ class Identities:
         node_id: this agent's ID; empty to disable the comparison of IDs.
         find: looks up a member by its exact name.
         is_free: returns whether the name of a failed member may be reused yet.
+        on_copy: called with a member that is refused for its node ID, and the name of the holder.
     """
 
     def __init__(
@@ -58,11 +59,13 @@ class Identities:
         node_id: str,
         find: Callable[[str], Member | None],
         is_free: Callable[[str], bool],
+        on_copy: Callable[[Member, str], None] = lambda _member, _holder: None,
     ) -> None:
         self._name = name
         self._node_id = folded(node_id)
         self._find = find
         self._is_free = is_free
+        self._on_copy = on_copy
         self._ids = _Index(find, _id_of)
         self._names = _Index(find, _name_of)
 
@@ -95,6 +98,7 @@ class Identities:
             return None
         problem = f"Member '{member.name}' has conflicting node ID '{member.tags['id']}'"
         if node_id == self._node_id and member.name != self._name:
+            self._on_copy(member, self._name)
             return f"{problem} with this agent's ID: {ID_ADVICE}"
         if not _has_own_id(member):
             return None
@@ -105,6 +109,7 @@ class Identities:
         ]
         for other in holders:
             if other != member.name:
+                self._on_copy(member, other)
                 return f"{problem} with member '{other}': {ID_ADVICE}"
         return None
 

@@ -16,6 +16,7 @@ from agent.pools import witnesses
 from agent.pools.absences import Absences
 from agent.pools.change_log import log_changes
 from agent.pools.coordinates import node_coordinates
+from agent.pools.copies import Copies
 from agent.pools.force_leave import force_leave
 from agent.pools.history import History
 from agent.pools.names import Identities
@@ -81,7 +82,10 @@ class Pool:
             feed=feed,
         )
         self.cluster.log_stalls = name == "lan"  # both pools share one event loop
-        self._identities = Identities(config.name, node_id, self.cluster.member, self._is_free)
+        self.copies = Copies(self.cluster, node_id)
+        self._identities = Identities(
+            config.name, node_id, self.cluster.member, self._is_free, self.copies.note_refusal
+        )
         self._give_up = give_up
         self.seeds = Seeds(self.cluster, seeds, log=self.log)
         # Indexes must grow across restarts, or a client with an old index would keep waiting.
@@ -110,6 +114,8 @@ class Pool:
             ConfigError: an address, a tag, the snapshot or the keyring file is not usable.
         """
         await self.cluster.start()
+        if self.name == "lan":
+            self.cluster.internals.directory.note_home()
         self._tasks.spawn(log_changes(self.cluster, self.history, self.log))
         self._tasks.spawn(self.history.follow_paths())
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import random
+import time
 from typing import TYPE_CHECKING
 
 from agent.logs.lines import Value
@@ -42,6 +43,8 @@ FLOOD_INTERVAL = 60.0
 """Seconds between checks for LAN servers that are missing from the WAN pool."""
 FLOOD_DELAY = (0.1, 0.3)
 """Seconds to wait after a server joins the LAN pool, because several often join together."""
+JOIN_GRACE = 60.0
+"""Seconds that a server of ours has for its LAN join. It may reach the WAN pool first."""
 
 
 class WanPool(Pool):
@@ -91,6 +94,20 @@ class WanPool(Pool):
             for member in self.cluster.members()
             if member.status is not MemberStatus.LEFT
         }
+
+    def namesakes(self) -> list[Member]:
+        """Return the live servers of our datacenter's name that our LAN pool does not list."""
+        changes = self.cluster.last_changes()
+        settled_at = time.monotonic() - JOIN_GRACE
+        found = []
+        for member in self.cluster.members():
+            if member.status is not MemberStatus.ALIVE or member.tags.get("dc") != self._datacenter:
+                continue
+            listed = self._lan.member(member.name.removesuffix(f".{self._datacenter}"))
+            change = changes.get(member.name)
+            if not (listed and server_of(listed)) and change and change.at <= settled_at:
+                found.append(member)
+        return found
 
     async def _follow_changes(self) -> None:
         async for event in self.cluster.subscribe():

@@ -23,7 +23,7 @@ _MARKS = {"alive": "●", "suspect": "?", "failed": "✕", "leaving": "→", "ev
 _STYLES = {"failed": RED, "suspect": YELLOW, "leaving": YELLOW, "left": DIM, "forgotten": DIM}
 _HEADLINES = {
     **dict.fromkeys(("well", "alone"), ("●", GREEN)),
-    **dict.fromkeys(("isolated", "partition", "failed", "missing"), ("✕", RED)),
+    **dict.fromkeys(("isolated", "partition", "failed", "missing", "refused"), ("✕", RED)),
     **dict.fromkeys(("leaderless", "disk", "datacenter", "critical", "deployment"), ("✕", RED)),
     **dict.fromkeys(("maintenance", "expected"), ("-", YELLOW)),
 }

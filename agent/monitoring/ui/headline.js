@@ -18,6 +18,7 @@ const LOOKS = { // state -> [tone, mark]; all others are warnings
   critical: ["failed", "✕"],
   deployment: ["failed", "✕"],
   missing: ["failed", "✕"],
+  refused: ["failed", "✕"],
   expected: ["leaving", "–"],
   maintenance: ["leaving", "–"],
   connecting: ["left", "·"],

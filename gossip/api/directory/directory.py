@@ -20,7 +20,9 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from gossip.api.directory.old_peers import dial_peers, read_snapshot
 from gossip.api.directory.owner import (
+    MAX_HOMES,
     Change,
+    Home,
     Owner,
     compare,
     has_new_seeds,
@@ -217,6 +219,16 @@ class Directory:
     def note_servers(self, names: Iterable[str]) -> None:
         """Replace `servers`."""
         self._update(self._owner._replace(servers=remembered((), tuple(names))))
+
+    @property
+    def former_homes(self) -> list[Home]:
+        """Where the `former_names` last ran, as far as that is known. The newest is last."""
+        return [home for home in self._owner.homes if home.name in self.former_names]
+
+    def note_home(self) -> None:
+        """Note the address of this start."""
+        home = Home(self._owner.name, self.node_id, *self._cluster.local_address)
+        self._update(self._owner._replace(homes=(*self.former_homes, home)[-MAX_HOMES:]))
 
     def note_join(self, name: str) -> None:
         """Note a member that has joined. If it has a former name of ours, that is a peer now."""

@@ -19,7 +19,9 @@ from __future__ import annotations
 from typing import NamedTuple
 
 __all__ = [
+    "MAX_HOMES",
     "Change",
+    "Home",
     "Owner",
     "compare",
     "has_new_seeds",
@@ -30,6 +32,17 @@ __all__ = [
 
 MAX_REMEMBERED = 256
 """Limit on the stored keys, on the seeds and on the former names. The oldest are dropped."""
+MAX_HOMES = 4
+"""The same for `Owner.homes`."""
+
+
+class Home(NamedTuple):
+    """Where a member ran under one name and node ID."""
+
+    name: str
+    node_id: str
+    host: str
+    port: int
 
 
 class Owner(NamedTuple):
@@ -44,6 +57,7 @@ class Owner(NamedTuple):
         seeds: the addresses and sources through which it has sought this pool.
         in_quarantine: its old datacenter may still take it for a member.
         servers: the pool's servers when this agent last left. The snapshot forgets them then.
+        homes: of an agent's name and its former names. A clone finds its original there.
     """
 
     name: str
@@ -57,6 +71,7 @@ class Owner(NamedTuple):
     former_names: tuple[str, ...] = ()
     in_quarantine: bool = False
     servers: tuple[str, ...] = ()
+    homes: tuple[Home, ...] = ()
 
 
 class Change(NamedTuple):
@@ -142,7 +157,7 @@ def successor(record: Owner, start: Owner, change: Change) -> Owner:
     if not change.is_copied:  # the original is a real peer of its copy
         names = remembered(record.former_names, (record.name,))
         owner = owner._replace(former_names=tuple(one for one in names if one != start.name))
-    return owner._replace(seeds=record.seeds, servers=record.servers)
+    return owner._replace(seeds=record.seeds, servers=record.servers, homes=record.homes)
 
 
 def remembered(stored: tuple[str, ...], current: tuple[str, ...]) -> tuple[str, ...]:

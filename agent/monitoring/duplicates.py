@@ -1,0 +1,68 @@
+"""Words two mistakes that leave the member list green: a copied node ID, and a shared datacenter name."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from agent.monitoring.outages import MAX_NAMED, Finding
+from agent.monitoring.reach import REFUSAL_SHOWN
+from agent.pools.phrases import shorten, some_names
+from gossip.events import MemberStatus
+from gossip.wire.address import join_host_port
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from agent.monitoring.datacenters import Federation
+    from agent.pools.pool import Pool
+
+__all__ = ["copied_ids", "second_site"]
+
+MAX_NAME = 128
+"""Characters of the name of a machine that is no member."""
+
+
+def copied_ids(pool: Pool, shows: Callable[[str], bool] | None) -> Finding | None:
+    """Return the finding about the machines that are kept out for their node IDs."""
+    refusal = pool.cluster.last_refusal()
+    if refusal and refusal.dialed and pool.cluster.count(MemberStatus.ALIVE) <= 1:
+        return None  # this agent is the one outside, and `with_cause` says why
+    found = [
+        one._replace(name=shorten(one.name, MAX_NAME))
+        for one in pool.copies.outsiders(pool.seeds.settings.retry_interval + REFUSAL_SHOWN)
+        if shows is None or (shows(one.name) and shows(one.holder))
+    ]
+    if not found:
+        return None
+    stories = [
+        f"{one.name} at {join_host_port(*one.address)} has the node ID of {one.holder}."
+        for one in found[:MAX_NAMED]
+    ]
+    reason = " ".join([*stories, "The pool refuses a second machine with one ID."])
+    step = (
+        "On the machine whose disk is the copy, stop the agent, delete node-id from its data"
+        " directory (or change -node-id), and start it."
+    )
+    if len(found) == 1:
+        headline = (
+            f"{found[0].name} is kept out of the pool: it has the node ID of {found[0].holder}"
+        )
+        return Finding("refused", headline, reason, step)
+    headline = f"{len(found)} machines are kept out of the pool for copied node IDs"
+    names = some_names([one.name for one in found], MAX_NAMED)
+    return Finding("refused", headline, reason, step, names)
+
+
+def second_site(federation: Federation, datacenter: str) -> Finding | None:
+    """Return the finding about the WAN servers of our datacenter that our LAN pool lacks."""
+    if not federation.namesakes:
+        return None
+    names = some_names(list(federation.namesakes), MAX_NAMED)
+    return Finding(
+        "namesake",
+        f"A server outside this LAN pool also calls its datacenter {datacenter}",
+        f"Alive in the WAN pool, but not listed in this LAN pool: {names}. Events and"
+        f" requests from other datacenters for {datacenter} may go to either side.",
+        "If that is a second site, give it another -datacenter. Otherwise, join it to this LAN pool.",
+        names,
+    )

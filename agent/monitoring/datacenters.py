@@ -13,10 +13,11 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
     from agent.decode import Body
+    from agent.pools.pool import Pool
     from agent.pools.wan import WanPool
     from gossip.events import Member
 
-__all__ = ["Datacenter", "Federation", "federation_of"]
+__all__ = ["Datacenter", "Federation", "federation_of", "namesakes_of"]
 
 MAX_NAMESAKES = 16
 MAX_NAMESAKE = 200
@@ -76,7 +77,7 @@ class Federation(NamedTuple):
         return cls(datacenters, body.truth("CutOff"), _bounded(body.texts("Namesakes")))
 
 
-def federation_of(wan: WanPool, own: str, shows: Callable[[str], bool]) -> Federation:
+def federation_of(wan: Pool, own: str, shows: Callable[[str], bool]) -> Federation:
     """Describe all datacenters but `own`. Their states are public, as in ``/v1/status/leader``."""
     members, flapping = wan.cluster.members(), wan.history.flapping()
     by_name: dict[str, list[Member]] = {}
@@ -91,12 +92,13 @@ def federation_of(wan: WanPool, own: str, shows: Callable[[str], bool]) -> Feder
         datacenters.append(Datacenter(name, _state(servers), alive, failed, flaps))
     # After a restart, the pool has no record of the servers that failed before.
     is_cut_off = wan.seeds.isolated and not _count(members, MemberStatus.FAILED)
-    namesakes = [
-        f"{one.name} at {join_host_port(one.addr, one.port)}"
-        for one in wan.namesakes()
-        if shows(one.name)
-    ]
-    return Federation(tuple(datacenters), is_cut_off, _bounded(namesakes))
+    return Federation(tuple(datacenters), is_cut_off)
+
+
+def namesakes_of(wan: WanPool, shows: Callable[[str], bool]) -> tuple[str, ...]:
+    """Return `Federation.namesakes`."""
+    shown = (one for one in wan.namesakes() if shows(one.name))
+    return _bounded(f"{one.name} at {join_host_port(one.addr, one.port)}" for one in shown)
 
 
 def _bounded(namesakes: Iterable[str]) -> tuple[str, ...]:

@@ -21,7 +21,7 @@ from agent.decode import Body
 from agent.forward.forwarder import is_leaderless
 from agent.model.entries import Status
 from agent.monitoring.critical import Critical, decode_check, summarize
-from agent.monitoring.datacenters import Datacenter, Federation, federation_of
+from agent.monitoring.datacenters import Datacenter, Federation, federation_of, namesakes_of
 from agent.pools.phrases import shorten
 from agent.secrets.credentials import can_be_sent, digest
 from agent.store.engine import NoLeaderError
@@ -156,10 +156,12 @@ class Survey:
         """Read this agent's WAN pool."""
         if self._agent.wan is None:
             return Federation()
-        own = self._servers.datacenter
-        return federation_of(
-            self._agent.wan, own, lambda name: not rights or rights.reads("node", name)
-        )
+
+        def shows(name: str) -> bool:
+            return not rights or rights.reads("node", name)
+
+        federation = federation_of(self._agent.wan, self._servers.datacenter, shows)
+        return federation._replace(namesakes=namesakes_of(self._agent.wan, shows))
 
     # Making a report
 

@@ -38,7 +38,7 @@ OUTCOMES = {state for state in ReceiptState if state.is_final} - {ReceiptState.D
 _GOOD = {*(state for state in ReceiptState if state.is_good), NEVER_RAN}
 _JSON_KEYS = (
     "Status", "Receipt", "Silent", "HealthyFor", "Unhealthy", "Recovered", "Unchecked", "Doubt",
-    "Maintenance", "Overdue", "AwaitedTTL", "AwaitedWarns",
+    "Maintenance", "Overdue", "AwaitedTTL", "AwaitedWarns", "Silence",
 )  # fmt: skip
 
 
@@ -56,6 +56,7 @@ class Sighting(NamedTuple):
         is_overdue: it has left, and is not back at the time that it announced.
         awaited_ttl: the TTL of `unchecked`, if that is good and only waits for an update, or 0.
         awaited_warns: that check's status is ``warning`` rather than ``passing``.
+        silence: what was observed when it gave no report, or an empty string.
     """
 
     status: int
@@ -70,6 +71,7 @@ class Sighting(NamedTuple):
     is_overdue: bool = False
     awaited_ttl: float = 0.0
     awaited_warns: bool = False
+    silence: str = ""
 
     def to_json(self) -> dict[str, Any]:
         """Return the JSON data for a rollout's command."""
@@ -118,9 +120,15 @@ def judge(sighting: Sighting, demand: Demand) -> Verdict:
         return Verdict(state, state in _GOOD)
     if absence := _absence(sighting, demand):
         problem = "its handler succeeded, but it has not come back" if is_success else ""
+        if absence == ReceiptState.SILENT and sighting.silence:
+            problem = sighting.silence
+            if is_success:
+                problem = f"its handler succeeded, but it gives no report: {problem}"
         return Verdict(absence, absence == IS_AWAY, problem)
     if must_stay_well and (problem := _health_problem(sighting, demand.healthy)):
         return Verdict(UNHEALTHY, is_right=False, problem=problem)
+    if state == ReceiptState.SILENT and sighting.silence:
+        return Verdict(state, is_right=False, problem=sighting.silence)
     return Verdict(state, state in _GOOD and not demand.shortfall, demand.shortfall)
 
 

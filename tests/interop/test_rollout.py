@@ -193,6 +193,20 @@ async def test_members_of_0_5_0_take_part_and_take_steps(tmp_path, ports, releas
         assert (status, "web-2 may have passed -healthy on an old" in output) == (0, True), output
 
 
+async def test_members_of_0_6_0_take_part_and_take_steps(tmp_path, ports, release_0_6_0):
+    async with contextlib.AsyncExitStack() as stack:
+        pool = Pool(tmp_path, ports, stack)
+        await asyncio.gather(pool.add("web-1"), pool.add("web-2", command=release_0_6_0))
+        await pool.join()
+        for at in pool.agents:
+            flags = f"-where=app=web -batch=1 -retain -healthy=1s -wait={WITHIN}s"
+            status, output = await pool.run(f"gossip event {flags} deploy {at}", at)
+            assert status == 0, output
+            assert (await pool.run("gossip receipts deploy", at))[0] == 0
+
+        assert pool.ran() == {name: ["web-1", "web-2"] for name in pool.agents}
+
+
 async def test_an_earlier_release_refuses_to_retain_and_gets_an_ordinary_event(pool):
     for flags in ("-retain", "-retain -serf", "-retain -batch=1", "-forget"):
         status, output = await pool.run(f"gossip event {flags} deploy", "db")

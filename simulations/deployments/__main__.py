@@ -22,7 +22,8 @@ SITUATIONS = (
     "ReuseId", "forgotten event", "Maintain", "Retag", "SetHandler", "Join", "join during a command",
     "Stop", "Kill", "left during a calm", "dead during a calm", "Partition", "FillDisk", "Truncate",
     "lost disk", "Incident", "successful run", "failed run", "status 0", "status 2",
-    "receipts must give 0", "receipts must give 2", "receipts must give 0 or 2",
+    "receipts must give 0", "receipts must give 2", "receipts must give 0 or 2", "Rotate",
+    "owed, but not run",
 )  # fmt: skip
 """What a search should have exercised. The names with a capital are steps."""
 

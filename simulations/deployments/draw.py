@@ -13,7 +13,7 @@ from random import Random
 from typing import TYPE_CHECKING, TypeAlias
 
 from simulations.deployments import machines, people
-from simulations.deployments.history import BROKEN, SICK, Handler
+from simulations.deployments.history import ANCHOR, BROKEN, SICK, Handler
 from simulations.deployments.story import Step, Story
 
 if TYPE_CHECKING:
@@ -45,6 +45,8 @@ _TRAITS = {
     "incident": 0.12,
 }
 """What the fleet and its deployments may be like, with the share of the seeds that have it."""
+_MISSED_ROTATION = "missed-rotation"
+"""A further round, which needs a calm pool with a key. Every fourth seed has it."""
 
 
 def draw(seed: int, wanted: Collection[str] = ()) -> Story:
@@ -52,6 +54,8 @@ def draw(seed: int, wanted: Collection[str] = ()) -> Story:
     rng = Random(f"deployments {seed}")
     features = {name for name, share in _TRAITS.items() if rng.random() < share}
     features.update(rng.sample(list(_ACTIONS), rng.randint(3, 6)), wanted)
+    if seed % 4 == 0:
+        features.add(_MISSED_ROTATION)
     apps = ["web"] * (5 if "incident" in features else rng.randint(3, 4))
     if "two-apps" in features:
         apps[rng.randrange(len(apps))] = "api"
@@ -61,6 +65,7 @@ def draw(seed: int, wanted: Collection[str] = ()) -> Story:
         check_interval=60.0 if "slow-checks" in features else 2.0,
         event_retention=15.0 if "short-retention" in features else 3600.0,
         expects_back="expect-back" in features,
+        is_encrypted=_MISSED_ROTATION in features,
         seed=seed,
     )
 
@@ -90,6 +95,13 @@ class _Author:
             for _ in range(rng.randint(1, 4)):
                 yield from self.deploy() if rng.random() < 0.25 else rng.choice(actions)(self)
                 yield self._pause()
+        if _MISSED_ROTATION in self._features:
+            yield from self._miss_rotation()
+
+    def _miss_rotation(self) -> _Steps:
+        name = self._rng.choice([one for one in self._names if one != ANCHOR])
+        yield from (machines.Calm(), machines.Stop(name), machines.Wait(6))
+        yield from (self._new_version(), people.AwaitCommands(), people.Rotate())
 
     def _name(self) -> str:
         return self._rng.choice(self._names)
@@ -273,4 +285,4 @@ _ACTIONS: dict[str, Callable[[_Author], _Steps]] = {
     "truncated-file": _Author.truncate,
     "lost-disk": _Author.lose_disk,
 }
-FEATURES = (*_TRAITS, *_ACTIONS)
+FEATURES = (*_TRAITS, *_ACTIONS, _MISSED_ROTATION)

@@ -117,7 +117,7 @@ class Command:
 
 @dataclass(slots=True)
 class Run:
-    """One run of a handler. `machine` is the state at its start."""
+    """One run of a handler. `machine` is the state at its start, and `missed` what it was told."""
 
     machine: Machine
     deployment: Deployment
@@ -125,6 +125,7 @@ class Run:
     began_at: float
     ended_at: float = inf
     has_succeeded: bool = False
+    missed: int = 0
 
 
 class History:

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import json
+import os
+from base64 import b64encode
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from simulations.deployments.history import ANCHOR, Flags, Handler
 from simulations.deployments.machines import AtAgent
 from simulations.deployments.story import Step
+from simulations.incidents.record import Status
 
 if TYPE_CHECKING:
     from simulations.deployments.history import Deployment
@@ -15,7 +19,7 @@ if TYPE_CHECKING:
 
 __all__ = [
     "AwaitCommands", "AwaitRun", "Deploy", "Forget", "KillCommands", "Maintain", "Resume", "Retag",
-    "ReuseId", "SetHandler",
+    "ReuseId", "Rotate", "SetHandler",
 ]  # fmt: skip
 
 
@@ -136,6 +140,32 @@ class Retag(AtAgent):
 
     async def take(self, stage: Stage) -> None:
         await stage.configure(self.name, app=self.app)
+
+
+class Rotate(Step):
+    """The key is rotated. Each machine that is away gets the new one, and loses its keyring."""
+
+    def is_possible(self, stage: Stage) -> bool:
+        history = stage.history
+        now = stage.fleet.now
+        steady = history.steady(history.horizon(now))
+        is_ready = sum(one.status is not Status.DEAD for one in steady) == len(history.machines)
+        is_sound = not (history.is_cut(now) or stage.fleet.disks.full)
+        has_key = "encrypt" in stage.fleet.settings
+        return has_key and is_ready and is_sound and ANCHOR in stage.fleet.running
+
+    async def take(self, stage: Stage) -> None:
+        fleet = stage.fleet
+        old = fleet.settings["encrypt"]
+        new = fleet.settings["encrypt"] = b64encode(os.urandom(32)).decode()
+        for method, key in (("POST", new), ("PUT", new), ("DELETE", old)):
+            body = json.dumps({"Key": key}).encode()
+            status, answer = await fleet.request(ANCHOR, method, "/v1/operator/keyring", body)
+            if status != 200:
+                stage.violations.append(f"D10 {method} of a key: {status} {answer!r}")
+        for name in sorted(stage.history.machines.keys() - fleet.running):
+            stage.retention.allow_loss(name)
+            (fleet.disks.folder(name) / "serf/local.keyring").unlink(missing_ok=True)
 
 
 @dataclass(frozen=True)

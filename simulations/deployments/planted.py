@@ -10,6 +10,7 @@ from agent.events import last_runs
 from agent.events.verdict import Verdict
 from agent.monitoring.notifications.notifier import Notifier
 from gossip.api.handlers.cursors import UNKNOWN
+from gossip.api.handlers.event_reader import EventReader
 from gossip.api.handlers.journal import RunJournal
 from gossip.api.handlers.record import RunRecord
 from gossip.api.handlers.run_table import RunTable
@@ -21,7 +22,7 @@ from simulations.campaign.planted import Planted
 from simulations.campaign.planted.experiments import CALM
 from simulations.campaign.planted.mistakes import nothing, replacing
 from simulations.deployments.machines import Incident, Join, Kill, Stop, Wait
-from simulations.deployments.people import AwaitCommands, Deploy, Forget, Retag
+from simulations.deployments.people import AwaitCommands, Deploy, Forget, Retag, Rotate
 from simulations.deployments.story import Step, Story, play
 
 if TYPE_CHECKING:
@@ -32,7 +33,10 @@ __all__ = ["BUGS"]
 
 
 def _bug(name: str, rule: str, plant: Callable[[ExitStack], None], *steps: Step) -> Planted:
-    return Planted(name, rule, plant, CALM, lambda seed: play(Story(steps, seed=seed)).violations)
+    def run(seed: int) -> list[str]:
+        return play(Story(steps, is_encrypted=Rotate() in steps, seed=seed)).violations
+
+    return Planted(name, rule, plant, CALM, run)
 
 
 _RETAIN = Deploy("v1", to="web", retain=True), AwaitCommands(), Wait(6)
@@ -62,6 +66,11 @@ BUGS = (
     _bug(
         "no notification is queued", "D5",
         replacing(Notifier, _add=nothing), Deploy("v1", batch=1), Incident("m1", "kill", 46),
+    ),
+    _bug(
+        "a handler is not told what it missed during a rotation", "D11",
+        replacing(EventReader, _lose=nothing),
+        Stop("m1"), Wait(6), Deploy("v1"), AwaitCommands(), Rotate(),
     ),
     _bug(
         "handlers are not told of retained events", "E9",

@@ -68,10 +68,13 @@ class Software:
             if env["GOSSIP_EVENT_ID"] in {one.id, part_id(one.id, name)}
         )
         run = Run(self._history.machines[name], deployment, stdin.decode().strip(), fleet.now)
+        run.missed = int(env["GOSSIP_EVENTS_MISSED"])
         self._history.runs.append(run)
         fails = run.version.endswith(BROKEN) or name in self.failing
         self.failing.discard(name)
         fleet.note(f"  {name} runs {deployment}")
+        if run.missed:
+            fleet.note(f"  {name} is told that it has missed {run.missed}")
         try:
             # The time does not depend on other runs, so that shrinking leaves it alone.
             await asyncio.sleep(Random(f"{fleet.loop.seed} {name} {run.version}").choice(RUN_TIMES))

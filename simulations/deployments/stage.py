@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING, Any
 
 from gossip.events import MemberStatus
 from simulations.deployments.commands import Commands, flag_for
-from simulations.deployments.history import ANCHOR, History
+from simulations.deployments.debts import Debt, debts_of, is_open
+from simulations.deployments.history import ANCHOR, Flags, History
 from simulations.deployments.retention import Retention
 from simulations.deployments.rules import judge_calm, judge_receipts
 from simulations.deployments.software import Software, settings_of
@@ -50,6 +51,7 @@ class Stage:
         self.commands = Commands(fleet, self.history, self.retention)
         self.violations: list[str] = []
         self.covered: Counter[str] = Counter()
+        self._debts: list[Debt] = []
         fleet.on_status = self._note_status
 
     async def add(self, machine: Machine) -> None:
@@ -104,7 +106,17 @@ class Stage:
         apps = sorted({one.app for one in self.history.machines.values()})
         for selector in ("", *apps, *fleet.running):
             await self._check_receipts(selector)
+        self._debts += debts_of(self.history)
         self.history.calms.append(fleet.now)
+
+    async def judge_debts(self) -> None:
+        """After the last calm, give each handler a run in which it can be told of its losses."""
+        self.covered["owed, but not run"] += bool(self._debts)
+        if any(is_open(self.history, debt) for debt in self._debts):
+            await self.commands.deploy(Flags("last"), ANCHOR)
+            await self.until(lambda: not self.commands.are_running, "the commands end")
+        unpaid = (str(debt) for debt in self._debts if is_open(self.history, debt))
+        self.violations += dict.fromkeys(unpaid)
 
     async def _check_receipts(self, selector: str) -> None:
         fleet = self.fleet

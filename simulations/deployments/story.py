@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from abc import ABC, abstractmethod
+from base64 import b64encode
 from contextlib import contextmanager
 from dataclasses import dataclass, fields, replace
 from pathlib import Path
@@ -58,6 +59,7 @@ class Story:
         check_interval: that of their checks.
         event_retention: seconds for which events stay in the log.
         expects_back: every agent has the setting ``expect_back``.
+        is_encrypted: the pool has a gossip key.
         seed: decides IDs, latencies, and how long handlers take.
     """
 
@@ -66,6 +68,7 @@ class Story:
     check_interval: float = 2.0
     event_retention: float = 3600.0
     expects_back: bool = False
+    is_encrypted: bool = False
     seed: int = 1
 
     def __str__(self) -> str:
@@ -97,6 +100,8 @@ def play(story: Story) -> Stage:
     is_thrifty = not any(step.needs_default_timings for step in story.steps)
     with new_fleet(record, is_thrifty=is_thrifty) as fleet:
         fleet.settings["event_retention"] = story.event_retention
+        if story.is_encrypted:
+            fleet.settings["encrypt"] = b64encode(b"k" * 32).decode()
         stage = Stage(fleet)
         with stage.software.simulated(), asyncio.Runner(loop_factory=lambda: fleet.loop) as runner:
             runner.run(_play(stage, story))
@@ -121,6 +126,7 @@ async def _play(stage: Stage, story: Story) -> None:
             if stage.violations:
                 return
         await stage.calm()
+        await stage.judge_debts()
     finally:
         await stage.commands.kill()
         await fleet.close()

@@ -22,6 +22,7 @@ from simulations.deployments.people import (
     Resume,
     Retag,
     ReuseId,
+    Rotate,
     SetHandler,
 )
 from simulations.deployments.story import Story, play
@@ -98,6 +99,9 @@ STORIES = {
         seed=283,
     ),
     "the ID of a canary is used for all": Story([*deployed("v1", to="m0", retain=True), ReuseId()]),
+    "a machine misses a deployment and a rotation": Story(
+        [Stop("m1"), Wait(6), *deployed("v1"), Rotate()], is_encrypted=True
+    ),
 }
 
 

@@ -44,7 +44,7 @@ def test_a_story_breaks_its_rule_only_with_the_planted_bug(bug):
 def test_every_rule_has_a_planted_bug():
     rules = {f"D{number}" for number in range(1, 6)} | {f"E{number}" for number in range(9, 14)}
 
-    assert {bug.caught_by for bug in BUGS} == rules
+    assert {bug.caught_by for bug in BUGS} == rules | {"D11"}
 
 
 @pytest.mark.slow

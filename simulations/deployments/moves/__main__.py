@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 SITUATIONS = (
     "Copy", "Rename", "Move", "Wipe", "Retire", "ChangeKey", "RenameDatacenter", "Rotate",
     "PowerCut", "Isolate", "success before all have met", "set aside", "adopted", "discarded",
-    "receipts gives 0", "receipts gives 2",
+    "receipts gives 0", "receipts gives 2", "NewId", "owed, but not run",
 )  # fmt: skip
 """What a search should have exercised. The names with a capital are steps."""
 

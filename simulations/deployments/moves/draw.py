@@ -18,6 +18,8 @@ FALSE_START = 1
 """A machine with this lead starts twice, and must remember what its first start has noticed."""
 LEADS = (0, 0, 0, FALSE_START, 6, 6, 50)
 """Seconds between two starts. After 45 s, a lone member stops waiting for its pool."""
+BACKLOG = 12
+"""So many events keep a handler busy beyond the next stop."""
 
 
 class _Author:
@@ -80,6 +82,18 @@ class _Author:
         self.steps += map(step, running)
         self._stopped += running
 
+    def _fall_behind(self, names: Sequence[str]) -> None:
+        """Fire events that some of these machines cannot run before they stop."""
+        away = self._rng.choice(names)
+        pool = next(hosts for hosts in self._hosts.values() if away in hosts)
+        others = [name for name in pool if name != away and name not in self._stopped]
+        if not others:
+            return
+        size = self._rng.choice((1, BACKLOG))
+        if size != BACKLOG:
+            self._stop(away)
+        self.steps.append(steps.Fire(others[0], f"job{next(self._numbers)}", size))
+
     def _some(self, names: Sequence[str]) -> list[str]:
         return self._rng.sample(names, min(len(names), self._rng.choice((1, 1, 2))))
 
@@ -106,6 +120,7 @@ class _Author:
         names = self._some([name for name in self._hosts[source] if name not in self._twins])
         while len(self._hosts[source]) < len(names) + 2:
             self._start(self._add(source))
+        self._fall_behind(names)
         self._stop(*names)
         for name in names:
             self.steps.append(steps.Move(name))
@@ -115,6 +130,7 @@ class _Author:
     # Changes
 
     def restart(self) -> None:
+        self._fall_behind(self._own)
         self._stop(*self._own)
         if self._rng.random() < 0.5:
             self._add(self._pool)
@@ -123,6 +139,16 @@ class _Author:
         names = self._some(self._own)
         self._stop(*names)
         self.steps += map(steps.Rename, names)
+
+    def new_id(self) -> None:
+        """Only the ID is new. With another name or key as well, the disk would be a copy."""
+        if self._stopped:
+            self._settle()
+        name = self._rng.choice(self._own)
+        self._fall_behind([name])
+        self._stop(name)
+        self.steps.append(steps.NewId(name))
+        self._start(name)
 
     def copy(self) -> None:
         source = self._rng.choice(self._own)
@@ -196,6 +222,7 @@ CHANGES: dict[str, Callable[[_Author], None]] = {
     "rotate": _Author.rotate,
     "replace": _Author.replace,
     "stand-in": _Author.stand_in,
+    "new-id": _Author.new_id,
 }
 
 

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from agent.events import last_runs
 from gossip.api.directory import directory
 from gossip.api.directory.owner import Change
+from gossip.api.handlers.event_reader import EventReader
 from gossip.api.retained import keeper
 from gossip.api.retained.aside import Aside
 from simulations.campaign.planted import Planted
@@ -22,6 +23,7 @@ from simulations.deployments.moves.steps import (
     PowerCut,
     Start,
     Step,
+    Stop,
     Wipe,
 )  # fmt: skip
 from simulations.deployments.moves.story import Story, play
@@ -67,5 +69,9 @@ MOVE_BUGS = (
         "every restart counts as a move", "D10",
         replacing(directory, compare=lambda *_: Change(move="planted")),
         Deploy("p0", "v1"), PowerCut("p0"), PowerCut("p1"),
+    ),
+    _bug(
+        "a handler is not told that its log was set aside", "D11",
+        replacing(EventReader, _lose=nothing), Stop("p1"), Fire("p0", "job"), ChangeKey("prod"),
     ),
 )  # fmt: skip

@@ -1,15 +1,16 @@
-"""One rule for each promise about data directories: D6 to D10 in tests/RULES.md. Pure."""
+"""One rule for each promise about data directories: D6 to D11 in tests/RULES.md. Pure."""
 
 from __future__ import annotations
 
+from math import inf
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
-    from simulations.deployments.moves.truth import Event, Host, Pool, View
+    from simulations.deployments.moves.truth import Disk, Event, Host, Pool, View
 
-__all__ = ["judge_pool", "judge_run", "last_made"]
+__all__ = ["judge_pool", "judge_run", "last_made", "not_run", "untold"]
 
 
 def last_made(events: Iterable[Event | None]) -> Event | None:
@@ -37,6 +38,19 @@ def judge_pool(pool: Pool, views: Sequence[View]) -> Iterator[str]:
         yield from _unpredicted(view, stored)
     yield from _undone_in_silence(views, stored)
     yield from _needless_alarm(pool, views)
+
+
+def not_run(disk: Disk) -> list[Event]:
+    """Return the owed events that have had no run. A later deployment stands for earlier ones."""
+    newest = last_made(one for one in disk.runs if one.is_deployment)
+    lacking = (one for one in disk.owed if one not in disk.runs)
+    return [one for one in lacking if not one.is_deployment or _is_older(newest, one)]
+
+
+def untold(disk: Disk) -> list[Event]:
+    """Return the overdue events whose handler has had neither them nor a notice of a loss."""
+    lacking = (one for one in disk.overdue if one not in disk.runs)
+    return [one for one in lacking if disk.told_at.get(one.is_deployment, -inf) < one.made_at]
 
 
 def _is_older(event: Event | None, other: Event) -> bool:

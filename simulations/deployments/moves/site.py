@@ -10,19 +10,19 @@ from typing import TYPE_CHECKING, Any
 
 from gossip.events import MemberStatus
 from simulations.deployments.commands import Commands
-from simulations.deployments.history import EVENT, History
-from simulations.deployments.moves.rules import judge_pool, judge_run, last_made
+from simulations.deployments.history import EVENT, NEWS_TIME, History
+from simulations.deployments.moves.rules import judge_pool, judge_run, last_made, not_run, untold
 from simulations.deployments.moves.truth import Disk, Event, Host, View
 from simulations.deployments.retention import Retention
 from simulations.deployments.stage import CALM, PATIENCE
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
 
     from simulations.deployments.moves.truth import Pool
     from simulations.incidents.fleet import Fleet
 
-__all__ = ["PLAIN_EVENT", "Site"]
+__all__ = ["Site"]
 
 PLAIN_EVENT = "migrate"
 """Its handler runs every event, not only the latest."""
@@ -66,12 +66,32 @@ class Site:
         self.is_calm = False
         return self.hosts[name]
 
-    def new_event(self, version: str, pool: Pool) -> Event:
-        """Record an event that is about to be fired."""
-        event = Event(version, pool.name, self.fleet.now)
+    def new_event(self, version: str, origin: Host, *, is_deployment: bool) -> Event:
+        """Record an event that is about to be fired, and who is owed it."""
+        pool = origin.pool
+        event = Event(version, pool.name, self.fleet.now, is_deployment)
         self.events[version] = event
         pool.events.add(event)
+        # A stranger's deployment may count as older than the pool's. D8 and D9 judge that.
+        if origin.disk.has_joined or not is_deployment:
+            for host in self.hosts_of(pool):
+                if host.disk.has_joined:
+                    host.disk.owed.append(event)
         return event
+
+    def write_off(self, leaving: Host) -> None:
+        """Record that a disk leaves its pool. Nobody can report the events that only it knew."""
+        disks = [host.disk for host in self.hosts_of(leaving.pool) if host is not leaving]
+        unknown = set(leaving.disk.runs).difference(*(disk.runs for disk in disks))
+        for disk in disks:
+            disk.owed = [event for event in disk.owed if event not in unknown]
+        leaving.disk.has_joined = False
+
+    async def fire(self, host: Host, version: str, *, is_deployment: bool = False) -> None:
+        """Fire an event without waiting for its receipts."""
+        self.new_event(version, host, is_deployment=is_deployment)
+        name = EVENT if is_deployment else PLAIN_EVENT
+        await self.request(host, "PUT", f"/v1/event/fire/{name}", version.encode())
 
     def replace_key(self, host: Host) -> None:
         """Configure the key of a machine's pool, and delete the keyring that would override it."""
@@ -109,13 +129,16 @@ class Site:
         host.disk.retained = last_made([host.disk.retained, await self.retained(host)])
         await asyncio.sleep(5 * RUN_TIME)
 
-    async def handle(self, *_: object, stdin: bytes, **__: object) -> int:
+    async def handle(self, *_: object, stdin: bytes, env: Mapping[str, str], **__: object) -> int:
         """Stand in for the program of every handler."""
         host = self.hosts[self.fleet.loop.here().name]
         event = self.events[stdin.decode().strip()]
         self.fleet.note(f"  {host.name} runs {event}")
         self.violations += judge_run(host, event)
         host.disk.runs.append(event)
+        if missed := int(env["GOSSIP_EVENTS_MISSED"]):
+            self.fleet.note(f"  {host.name} is told that it has missed {missed}")
+            host.disk.told_at[event.is_deployment] = self.fleet.now
         await asyncio.sleep(RUN_TIME)
         return 0
 
@@ -169,7 +192,21 @@ class Site:
         await asyncio.sleep(CALM)
         for pool in self.pools.values():
             await self._judge(pool)
+        for host in self.hosts.values():
+            host.disk.overdue += not_run(host.disk)
+            host.disk.owed.clear()
+            host.disk.has_joined = True
         self.is_calm = True
+
+    async def judge_debts(self) -> None:
+        """After the last calm, give each handler a run in which it can be told of its losses."""
+        self.covered["owed, but not run"] += any(one.disk.overdue for one in self.hosts.values())
+        for host in self.hosts.values():
+            for is_deployment in sorted({event.is_deployment for event in untold(host.disk)}):
+                await self.fire(host, f"last{len(self.events)}", is_deployment=is_deployment)
+                await asyncio.sleep(NEWS_TIME)
+            if lost := untold(host.disk):
+                self.violations.append(f"D11 {host.name} has not run {lost}, and was not told")
 
     async def _join_strays(self, pool: Pool) -> None:
         """People run ``gossip join`` at a stray member whose seeds they have all taken away."""

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING
 
 from simulations.deployments.history import NEWS_TIME, Flags
 from simulations.deployments.moves.rules import last_made
-from simulations.deployments.moves.site import PLAIN_EVENT
 
 if TYPE_CHECKING:
     from simulations.deployments.moves.site import Site
@@ -20,7 +19,8 @@ if TYPE_CHECKING:
 
 __all__ = [
     "Add", "Adopt", "Calm", "ChangeKey", "Copy", "Deploy", "Discard", "Fire", "Isolate", "Move",
-    "PowerCut", "Rename", "RenameDatacenter", "Retire", "Rotate", "Start", "Step", "Stop", "Wipe",
+    "NewId", "PowerCut", "Rename", "RenameDatacenter", "Retire", "Rotate", "Start", "Step", "Stop",
+    "Wipe",
 ]  # fmt: skip
 
 
@@ -110,12 +110,21 @@ class Rename(_AtHost):
         host.node_name += "x"
 
 
+class NewId(_AtHost):
+    """A machine gets another node ID, as from a script that generates one at each start."""
+
+    async def take(self, site: Site) -> None:
+        await site.stop(site.hosts[self.name])
+        (site.fleet.disks.folder(self.name) / "node-id").unlink(missing_ok=True)
+
+
 class Wipe(_AtHost):
     """A machine is rebuilt with an empty disk."""
 
     async def take(self, site: Site) -> None:
         host = site.hosts[self.name]
         await site.stop(host)
+        site.write_off(host)
         site.add(self.name, host.pool)
 
 
@@ -128,6 +137,7 @@ class Retire(_AtHost):
     async def take(self, site: Site) -> None:
         host = site.hosts[self.name]
         await site.stop(host)
+        site.write_off(host)
         host.pool.departed.add(host.node_name)
         del site.hosts[self.name]
 
@@ -196,9 +206,7 @@ class Fire(_Firing):
     async def take(self, site: Site) -> None:
         host = site.hosts[self.name]
         for number in range(self.count):
-            event = site.new_event(f"{self.version}.{number}", host.pool)
-            event.is_deployment = False
-            await site.request(host, "PUT", f"/v1/event/fire/{PLAIN_EVENT}", event.version.encode())
+            await site.fire(host, f"{self.version}.{number}")
 
 
 @dataclass(frozen=True)
@@ -211,7 +219,7 @@ class Deploy(_Firing):
     async def take(self, site: Site) -> None:
         host = site.hosts[self.name]
         newest = last_made(one for one in host.pool.events if one.is_retained)
-        event = site.new_event(self.version, host.pool)
+        event = site.new_event(self.version, host, is_deployment=True)
         event.is_concurrent = not site.is_calm and await site.retained(host) not in {None, newest}
         flags = Flags(self.version, retain=self.retain, batch=self.batch)
         await site.commands.deploy(flags, self.name)

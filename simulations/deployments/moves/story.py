@@ -77,6 +77,8 @@ async def _play(site: Site, story: Story) -> None:
                 await site.start(host)
                 await asyncio.sleep(0.1)
         await asyncio.sleep(NEWS_TIME)
+        for host in site.hosts.values():
+            host.disk.has_joined = True
         site.is_calm = True
         for step in story.steps:
             if step.is_possible(site):
@@ -86,6 +88,8 @@ async def _play(site: Site, story: Story) -> None:
             if site.violations:
                 return
         await site.calm()
+        if not site.violations:
+            await site.judge_debts()
     finally:
         await site.commands.kill()
         await site.fleet.close()

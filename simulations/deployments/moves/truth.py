@@ -64,6 +64,10 @@ class Disk:
         brought: retained events that it held at a move, and on which nobody has decided.
         may_ask: it has a reason to ask for a decision.
         inherited: the events that had run on the original of a copy.
+        has_joined: it has been in a calm of its pool, and is therefore owed the pool's events.
+        owed: the events that it was owed since the last calm. A copy begins with none.
+        overdue: those that had not run in a calm.
+        told_at: when each handler was last told of a loss, by `Event.is_deployment`.
     """
 
     runs: list[Event] = field(default_factory=list)
@@ -71,6 +75,10 @@ class Disk:
     brought: list[Event] = field(default_factory=list)
     may_ask: bool = False
     inherited: frozenset[Event] = frozenset()
+    has_joined: bool = False
+    owed: list[Event] = field(default_factory=list)
+    overdue: list[Event] = field(default_factory=list)
+    told_at: dict[bool, float] = field(default_factory=dict)
 
     def note_move(self) -> None:
         """Record that it is configured for another datacenter or an unrelated key."""

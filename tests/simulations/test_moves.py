@@ -139,7 +139,9 @@ def test_d11_a_member_is_told_of_its_loss_when(steps):
 
 @pytest.mark.slow
 def test_d11_a_copy_is_not_owed_the_backlog_of_its_original():
-    site = play(Story([Stop("p1"), Fire("p0", "job"), Copy("p1", "new", "prod")]))
+    backlog = Fire("s0", "job", BACKLOG), PowerCut("s2"), Deploy("s0", "v1", retain=False)
+
+    site = play(Story([*backlog, Copy("s2", "new", "staging")]))
 
     disk = site.hosts["new"].disk
     assert (site.violations, disk.runs, disk.told_at) == ([], [], {})

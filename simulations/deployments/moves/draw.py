@@ -84,14 +84,16 @@ class _Author:
 
     def _fall_behind(self, names: Sequence[str]) -> None:
         """Fire events that some of these machines cannot run before they stop."""
-        away = self._rng.choice(names)
+        rng = Random(f"behind {self.steps}")  # so that the rest of the story does not depend on it
+        away = rng.choice(names)
         pool = next(hosts for hosts in self._hosts.values() if away in hosts)
         others = [name for name in pool if name != away and name not in self._stopped]
         if not others:
             return
-        size = self._rng.choice((1, BACKLOG))
-        if size != BACKLOG:
-            self._stop(away)
+        size = rng.choice((1, BACKLOG))
+        if size != BACKLOG and away not in self._stopped:
+            self.steps.append(rng.choice((steps.Stop, steps.PowerCut))(away))
+            self._stopped.append(away)
         self.steps.append(steps.Fire(others[0], f"job{next(self._numbers)}", size))
 
     def _some(self, names: Sequence[str]) -> list[str]:

@@ -29,7 +29,7 @@ class Debt(NamedTuple):
 
 
 def debts_of(history: History) -> Iterator[Debt]:
-    """Yield the debts of a calm fleet. A `latest` handler may pass over an event for a newer one."""
+    """Yield the debts of a calm fleet. A `latest` handler may skip an event for a newer one."""
     for machine in history.machines.values():
         runs = history.runs_on(machine)
         for event in history.deployments:

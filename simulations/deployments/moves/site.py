@@ -109,6 +109,7 @@ class Site:
         if not host.key and seeds and host.seeds and host.seeds.isdisjoint(seeds):
             host.disk.note_move()  # without a key, nothing else would show one
         host.seeds = frozenset(seeds) or host.seeds
+        host.disk.started_in = host.pool
         fleet.own_settings[host.name] = {
             "node_name": host.node_name,
             "datacenter": host.pool.datacenter,

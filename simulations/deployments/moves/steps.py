@@ -180,9 +180,10 @@ class Copy(_AtHost):
             clone.disk.note_move()
             if clone.key in source.pool.former_keys:
                 site.replace_key(clone)  # a key that is merely outdated overrides no keyring
+        home = source.disk.started_in or source.pool
         if clone.pool is source.pool or not self.keeps_id:
             (site.fleet.disks.folder(self.to) / "node-id").unlink(missing_ok=True)
-        elif clone.key in {source.pool.key, *source.pool.former_keys}:
+        elif clone.key in {home.key, *home.former_keys}:
             clone.disk.runs += source.disk.runs  # nothing tells it from its renamed, moved original
 
 

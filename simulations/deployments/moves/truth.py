@@ -64,6 +64,7 @@ class Disk:
         brought: retained events that it held at a move, and on which nobody has decided.
         may_ask: it has a reason to ask for a decision.
         inherited: the events that had run on the original of a copy.
+        started_in: the pool of its last start. Its files show no move before the next one.
         has_joined: it has been in a calm of its pool, and is therefore owed the pool's events.
         owed: the events that it was owed since the last calm. A copy begins with none.
         overdue: those that had not run in a calm.
@@ -75,6 +76,7 @@ class Disk:
     brought: list[Event] = field(default_factory=list)
     may_ask: bool = False
     inherited: frozenset[Event] = frozenset()
+    started_in: Pool | None = None
     has_joined: bool = False
     owed: list[Event] = field(default_factory=list)
     overdue: list[Event] = field(default_factory=list)

@@ -20,6 +20,10 @@ __all__ = ["copied_ids", "second_site"]
 
 MAX_NAME = 128
 """Characters of the name of a machine that is no member."""
+NEW_ID = (
+    "On the machine whose disk is the copy, stop the agent, delete node-id from its data"
+    " directory (or change -node-id), and start it."
+)
 
 
 def copied_ids(pool: Pool, shows: Callable[[str], bool] | None) -> Finding | None:
@@ -33,24 +37,29 @@ def copied_ids(pool: Pool, shows: Callable[[str], bool] | None) -> Finding | Non
         if shows is None or (shows(one.name) and shows(one.holder))
     ]
     if not found:
-        return None
+        return _twins(pool, shows)
     stories = [
         f"{one.name} at {join_host_port(*one.address)} has the node ID of {one.holder}."
         for one in found[:MAX_NAMED]
     ]
     reason = " ".join([*stories, "The pool refuses a second machine with one ID."])
-    step = (
-        "On the machine whose disk is the copy, stop the agent, delete node-id from its data"
-        " directory (or change -node-id), and start it."
-    )
     if len(found) == 1:
         headline = (
             f"{found[0].name} is kept out of the pool: it has the node ID of {found[0].holder}"
         )
-        return Finding("refused", headline, reason, step)
+        return Finding("refused", headline, reason, NEW_ID)
     headline = f"{len(found)} machines are kept out of the pool for copied node IDs"
     names = some_names([one.name for one in found], MAX_NAMED)
-    return Finding("refused", headline, reason, step, names)
+    return Finding("refused", headline, reason, NEW_ID, names)
+
+
+def _twins(pool: Pool, shows: Callable[[str], bool] | None) -> Finding | None:
+    for group in pool.copies.twins():
+        if shows is None or all(map(shows, group)):
+            names = some_names(group, MAX_NAMED)
+            reason = "This agent lists all of them as alive, but they refuse each other."
+            return Finding("refused", f"{names} have the same node ID", reason, NEW_ID, names)
+    return None
 
 
 def second_site(federation: Federation, datacenter: str) -> Finding | None:

@@ -18,6 +18,7 @@ from math import inf
 from typing import TYPE_CHECKING, NamedTuple
 
 from agent.model.entries import folded
+from agent.pools.names import has_own_id
 from gossip.events import MemberStatus
 from gossip.swim.claims import ID_TAG
 
@@ -73,6 +74,18 @@ class Copies:
         found = {one.name: one for one in self._answering}
         found |= {name: one for name, (one, at) in self._refused.items() if at >= oldest}
         return sorted(filter(self._is_kept_out, found.values()))
+
+    def twins(self) -> list[list[str]]:
+        """Return the groups of live members that share a node ID.
+
+        This agent has admitted both, as when one of them returns, but they refuse each other.
+        """
+        addresses: dict[str, dict[Address, str]] = {}
+        for member in self._cluster.members() if self._node_id else ():
+            if member.status is MemberStatus.ALIVE and _id_of(member) and has_own_id(member):
+                # A renamed agent may be listed twice for a moment, at one address.
+                addresses.setdefault(_id_of(member), {})[member.addr, member.port] = member.name
+        return sorted(sorted(names.values()) for names in addresses.values() if len(names) > 1)
 
     async def ping(self) -> None:
         """Find out which of the possible outsiders run, unless that is known from a recent round."""

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
     from gossip.events import Member
 
-__all__ = ["MIN_PURGE", "Identities"]
+__all__ = ["MIN_PURGE", "Identities", "has_own_id"]
 
 FIRST_UNIQUE = (0, 8, 5)
 """Older Consul versions derive the node ID from the host, so agents on one host share it."""
@@ -84,7 +84,7 @@ class Identities:
                 return problem
             if (namesakes or key == own_key) and (problem := self._name_problem(member)):
                 return problem
-            if self._node_id and node_id and _has_own_id(member):
+            if self._node_id and node_id and has_own_id(member):
                 ids[node_id] = [member.name]
             if _has_node_name(member) and member.name not in namesakes:
                 names.setdefault(key, []).append(member.name)
@@ -100,7 +100,7 @@ class Identities:
         if node_id == self._node_id and member.name != self._name:
             self._on_copy(member, self._name)
             return f"{problem} with this agent's ID: {ID_ADVICE}"
-        if not _has_own_id(member):
+        if not has_own_id(member):
             return None
         holders = fresh.get(node_id) or [
             holder.name
@@ -200,7 +200,7 @@ def _has_node_name(member: Member) -> bool:
     return member.status is MemberStatus.ALIVE and member.tags.get("role") in {"consul", "node"}
 
 
-def _has_own_id(member: Member) -> bool:
+def has_own_id(member: Member) -> bool:
     """Whether a member runs a version that gives each agent its own node ID."""
     return not _is_gone(member) and _has_unique_ids(member.tags.get("build", ""))
 

@@ -111,3 +111,15 @@ async def test_a_second_site_is_named_after_the_time_for_a_join(start):
     await join(theirs, ours)
     for agent in (ours, client, theirs):
         await until(agent, "namesake", is_shown=False)
+
+
+async def test_a_member_that_has_admitted_both_names_both(start, monkeypatch):
+    monkeypatch.setattr("agent.pools.names.Identities.admit", lambda *_: None)
+    seed = await start("web-1")
+    for name in ("web-2", "web-3"):
+        await join(await start(name, node_id=ID), seed)
+
+    found = await until(seed, "refused")
+
+    assert "web-2 and web-3 have the same node ID" in str(found)
+    assert "delete node-id" in found["Next"]

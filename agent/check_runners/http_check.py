@@ -36,9 +36,6 @@ MAX_REDIRECTS = 10
 _REDIRECTS = {301, 302, 303, 307, 308}
 _SCHEMES = {"http", "https"}
 _HEADERS = {"User-Agent": "Consul Health Check", "Accept": "text/plain, text/*, */*"}
-_RESERVED = {HEADER.lower(), "connection"}
-"""Headers that a registrant cannot set. ``Connection`` can make a proxy drop the other one, or keep
-the connection open, so that a body passes for a second request."""
 
 
 async def ask(check: CheckDefinition, within: float, dialer: Dialer) -> Result:
@@ -105,8 +102,15 @@ def _request(check: CheckDefinition) -> Request:
 def _marked(request: Request, registrant: Registrant | None) -> Request:
     if registrant is None:
         return request
-    kept = [(name, value) for name, value in request.headers if name.lower() not in _RESERVED]
+    kept = [pair for pair in request.headers if not _may_evade_mark(*pair, request)]
     return replace(request, headers=[(HEADER, registrant.text), *kept])
+
+
+def _may_evade_mark(name: str, value: str, request: Request) -> bool:
+    if name.lower() != "connection":
+        return name.lower() == HEADER.lower()
+    # A proxy drops the headers named here. On a kept connection, a body passes for a second request.
+    return HEADER.lower() in value.lower() or bool(request.body)
 
 
 def _redirect(request: Request, response: Response) -> Request | None:

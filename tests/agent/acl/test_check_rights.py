@@ -195,6 +195,12 @@ async def test_an_application_sees_no_proxy_header_and_no_secret():
         assert WEB.secret not in seen[0]
 
 
+async def test_a_check_without_a_body_keeps_its_connection_header():
+    async with running(**WITH_TOKENS) as one, application(lambda: "200 OK") as (address, seen):
+        await result(one, {"HTTP": address, "Header": {"Connection": ["Upgrade"]}})
+        assert "Connection: Upgrade" in seen[0]
+
+
 async def test_a_check_of_a_trusted_local_client_keeps_all_rights():
     async with running(**WITH_TOKENS) as one:
         found = await result(one, {"HTTP": url(one, KEYRING)}, secret="", source="127.0.0.1")

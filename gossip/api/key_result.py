@@ -1,4 +1,4 @@
-"""The result of a key operation. Pickles of 0.5.0 and 0.6.0 look for it in `gossip.api.keys`."""
+"""The result of a key operation."""
 
 from __future__ import annotations
 
@@ -56,3 +56,6 @@ class KeyResult:
         if self.missing:
             parts.append(f"no answer from {', '.join(sorted(self.missing))}")
         return "; ".join(parts)
+
+
+KeyResult.__module__ = "gossip.api.keys"  # where 0.5.0 and 0.6.0 look for it in a pickle

@@ -2,7 +2,7 @@
 
 __all__ = ["join_advice"]
 
-_KEY = "give both agents the same gossip key (-encrypt)"
+_KEY = "give both agents the same gossip key (-encrypt); after a missed rotation, see encryption.md"
 _CLOSED = "check that a member has this gossip port, with the same label and key, and read its log"
 _STEPS = {
     "is an HTTP port": "use the gossip port, by default 8301, or 8302 for the WAN",

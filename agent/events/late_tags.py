@@ -7,7 +7,8 @@ wait for tags, such an event is logged as visible:
     held --> selected    the tags have come; it is an ordinary event from now on
         `--> skipped     the event list and the HTTP feed leave it out
 
-Handlers wait in their own backlogs, as those of the library do.
+Handlers wait in their own backlogs, as those of the library do. A configured tag that no client has
+ever changed is not waited for: a machine that returns with another value has a new purpose.
 """
 
 from __future__ import annotations
@@ -39,9 +40,9 @@ class LateTags:
         self._skipped: set[str | None] = set()
         self._decisions: Waiters[None] = Waiters()
 
-    def hold_next(self) -> bool:
+    def hold_next(self, event: FiredEvent) -> bool:
         """Hold the event that is about to be logged, and return True, if tags may still come."""
-        if not self._feed.expects_tags:
+        if not self._feed.expects_tags_for(event):
             return False
         self._held.add(self._feed.cursor(self._feed.logged + 1))
         return True

@@ -100,7 +100,7 @@ class Screening:
                 asyncio.get_running_loop().call_soon(self._on_rollout, fired, event.fired_at)
             if not self._is_for_us(event):
                 return _FILTERED
-            is_visible = self.feed.has_tags_for(fired) or self.late_tags.hold_next()
+            is_visible = self.feed.has_tags_for(fired) or self.late_tags.hold_next(fired)
             return "" if is_visible else _OTHER_TAGS
         except (WireError, EventError) as error:
             return str(error)

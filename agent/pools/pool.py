@@ -115,7 +115,9 @@ class Pool:
         """
         await self.cluster.start()
         if self.name == "lan":
-            self.cluster.internals.directory.note_home()
+            directory = self.cluster.internals.directory
+            directory.note_home()
+            self.cluster.feed.settle_tags(but=directory.late_tags)
         self._tasks.spawn(log_changes(self.cluster, self.history, self.log))
         self._tasks.spawn(self.history.follow_paths())
 

@@ -129,6 +129,7 @@ async def tags(session: Session, request: Request) -> Body:
         raise RpcError(f"tag 'role': {problem}")
     kept = {k: v for k, v in agent.cluster.local_member().tags.items() if k not in deleted}
     await agent.cluster.set_tags(kept | wanted)
+    agent.cluster.internals.directory.note_late_tags((*wanted, *deleted))
     log.info("tags changed set=%s deleted=%s", Value(_list(wanted)), Value(_list(deleted)))
     return None
 

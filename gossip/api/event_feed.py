@@ -18,7 +18,7 @@ from gossip.system.waiters import Waiters
 from gossip.wire.receipt import Receipt, ReceiptState
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Mapping
+    from collections.abc import AsyncGenerator, Callable, Container, Iterable, Iterator, Mapping
 
     from gossip.config import Config
     from gossip.consul_events import FiredEvent
@@ -168,10 +168,15 @@ class EventFeed:
         former = next((tags for until, tags in self._former_tags if until >= position), None)
         return former is not None and selector.selects(former)
 
-    @property
-    def expects_tags(self) -> bool:
-        """Whether `wait_for_tags` still waits."""
-        return asyncio.get_running_loop().time() < self._tags_due_at
+    def expects_tags_for(self, event: FiredEvent) -> bool:
+        """Whether `wait_for_tags` would wait for an event whose tags this member lacks."""
+        if event.tag_selector is None or asyncio.get_running_loop().time() >= self._tags_due_at:
+            return False
+        return event.tag_selector.may_select(self._settled_tags)
+
+    def settle_tags(self, *, but: Container[str]) -> None:
+        """Let no event wait for other values of the present tags, except for some keys."""
+        self._settled_tags = {key: value for key, value in self._tags.items() if key not in but}
 
     async def wait_for_tags(
         self,

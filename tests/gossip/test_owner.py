@@ -34,7 +34,7 @@ def after(*starts, record=WEB):
         ({"node_id": "new"}, Change()),
         ({"node_id": "new", "keys": ("k2",), "configured": ("k2",)}, Change()),
         ({"node_id": "new", "keys": (), "configured": ("k2",)}, Change(move=KEY)),
-        ({"node_id": "new", "configured": ("k2",)}, CLONE),
+        ({"node_id": "new", "configured": ("k2",)}, Change(move=KEY, replaces_keyring=True)),
         ({"name": "new", "configured": ("k2",)}, CLONE),
         ({"name": "new", "keys": (), "configured": ("k2",)}, Change(is_renamed=True, move=KEY)),
         ({"keys": ("k2",), "seeds": ("other",)}, Change(move=KEY)),
@@ -54,6 +54,13 @@ def test_one_start(start, change):
 def test_a_clone_may_get_its_key_first_and_its_name_later():
     changes, _ = after({"configured": ("k2",)}, {"configured": ("k2",), "name": "new"})
     assert changes == [Change(), CLONE]
+
+
+@pytest.mark.parametrize("first", [{"name": "new"}, {"node_id": "new"}])
+def test_a_copy_may_get_its_name_and_its_node_id_in_two_starts(first):
+    both = {"name": "new", "node_id": "new"}
+    changes, _ = after(first, first, both, both)
+    assert [change.is_copied for change in changes] == [False, False, True, False]
 
 
 def test_a_key_that_was_outdated_before_the_first_record_is_not_new():

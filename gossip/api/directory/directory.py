@@ -112,6 +112,11 @@ class Directory:
         return self._change.is_copied
 
     @property
+    def late_tags(self) -> tuple[str, ...]:
+        """See `Owner`."""
+        return self._owner.late_tags
+
+    @property
     def servers(self) -> tuple[str, ...]:
         """See `Owner`."""
         return self._owner.servers
@@ -227,6 +232,10 @@ class Directory:
     def note_servers(self, names: Iterable[str]) -> None:
         """Replace `servers`."""
         self._update(self._owner._replace(servers=remembered((), tuple(names))))
+
+    def note_late_tags(self, keys: Iterable[str]) -> None:
+        """Add to `late_tags`."""
+        self._update(self._owner._replace(late_tags=remembered(self.late_tags, tuple(keys))))
 
     @property
     def former_homes(self) -> list[Home]:

@@ -4,15 +4,15 @@ People copy disks, rename containers and move machines. Only settings count as e
 the result depends neither on time nor on the members that this one meets. Several rows can apply.
 
     renamed      another name                          its former names are no peers
-    copied       two of: another name, another         a new member, without the original's past
-                 node ID, a new key
+    copied       another name, together with           a new member, without the original's past
+                 another node ID or a new key
     moved        another datacenter or label,          nothing of the old pool may reach the new one,
                  or no key in common                   and its handlers are told of a loss
     redirected   no key, and only new seeds            it may have moved; see `is_redirected`
 
 A stored keyring overrides the configured key, which is outdated after every rotation. The exception
-is a *new key*, one that the files have never known, on a member that was also copied or moved.
-With the stored keyring, a staging clone would join production.
+is a *new key*, one that the files have never known, on a member that has moved, or has a new name
+or node ID too. With the stored keyring, a staging clone would join production.
 """
 
 from __future__ import annotations
@@ -58,6 +58,8 @@ class Owner(NamedTuple):
         seeds: the addresses and sources through which it has sought this pool.
         in_quarantine: its old datacenter may still take it for a member.
         servers: the pool's servers when this agent last left. The snapshot forgets them then.
+        has_changed_id: it has had another node ID under this name.
+        late_tags: the keys of the tags that clients of an agent's RPC have ever changed.
         homes: of an agent's name and its former names. A clone finds its original there.
     """
 
@@ -73,6 +75,8 @@ class Owner(NamedTuple):
     in_quarantine: bool = False
     servers: tuple[str, ...] = ()
     homes: tuple[Home, ...] = ()
+    has_changed_id: bool = False
+    late_tags: tuple[str, ...] = ()
 
 
 class Change(NamedTuple):
@@ -94,17 +98,20 @@ def compare(record: Owner, start: Owner) -> Change:
     known = {*record.keys, *record.configured, *start.keys}
     has_new_key = bool(start.keys and start.configured) and known.isdisjoint(start.configured)
     has_new_name = start.name != record.name
-    has_new_id = bool(record.node_id and start.node_id) and start.node_id != record.node_id
-    # One difference is not enough. Some start scripts generate the node ID, and the clone of a
-    # whole disk still has the original's.
-    is_copied = [has_new_name, has_new_id, has_new_key].count(True) >= 2
+    has_new_id = _has_new_id(record, start)
+    # A new ID alone is no copy, because some start scripts generate it. But a copy may get its name
+    # and its ID in two starts, as when the pool refuses it and somebody then deletes the ID.
+    has_other_name = has_new_name or bool(record.former_names)
+    has_other_id = has_new_id or record.has_changed_id
+    # The clone of a whole disk still has the original's node ID.
+    is_copied = (has_other_name and has_other_id) or (has_new_name and has_new_key)
 
     move = ""
     if start.datacenter != record.datacenter:
         move = f'its datacenter has changed from "{record.datacenter}" to "{start.datacenter}"'
     elif start.label != record.label:
         move = "its label has changed"
-    elif (is_copied and has_new_key) or not _shares_a_key(record, start):
+    elif (has_new_key and (has_new_name or has_new_id)) or not _shares_a_key(record, start):
         move = "its gossip key has changed"
     return Change(
         is_renamed=has_new_name and not is_copied,
@@ -112,6 +119,10 @@ def compare(record: Owner, start: Owner) -> Change:
         move=move,
         replaces_keyring=has_new_key and bool(move),
     )
+
+
+def _has_new_id(record: Owner, start: Owner) -> bool:
+    return bool(record.node_id and start.node_id) and start.node_id != record.node_id
 
 
 def _shares_a_key(record: Owner, start: Owner) -> bool:
@@ -148,7 +159,7 @@ def successor(record: Owner, start: Owner, change: Change) -> Owner:
     """Return the record that replaces the old one once the change has been dealt with."""
     keys = start.configured if change.replaces_keyring else start.keys or start.configured
     in_quarantine = record.in_quarantine or record.datacenter != start.datacenter
-    owner = start._replace(keys=keys, in_quarantine=in_quarantine)
+    owner = start._replace(keys=keys, in_quarantine=in_quarantine, late_tags=record.late_tags)
     if change.move:
         return owner
     if keys:
@@ -158,7 +169,10 @@ def successor(record: Owner, start: Owner, change: Change) -> Owner:
         owner = owner._replace(configured=record.configured)
     if not change.is_copied:  # the original is a real peer of its copy
         names = remembered(record.former_names, (record.name,))
-        owner = owner._replace(former_names=tuple(one for one in names if one != start.name))
+        owner = owner._replace(
+            former_names=tuple(one for one in names if one != start.name),
+            has_changed_id=record.has_changed_id or _has_new_id(record, start),
+        )
     return owner._replace(seeds=record.seeds, servers=record.servers, homes=record.homes)
 
 

@@ -23,6 +23,17 @@ async def fire_for_web_and_for_all(one):
     await fire(one, "deploy", b"all")
 
 
+async def set_tags(one, tags):
+    rpc = RpcServer(one.agent)
+    await rpc.start()
+    try:
+        host, _, port = rpc.address.rpartition(":")
+        async with SerfRpc((host, int(port))) as client:
+            await client.tags(tags)
+    finally:
+        await rpc.close()
+
+
 def receipt(one):
     feed = one.agent.cluster.feed
     *_, oldest = feed.events()
@@ -40,16 +51,9 @@ async def test_a_handler_runs_the_event_once_the_rpc_has_set_its_tag_in_two_step
     ran.touch()
     async with running(**RPC) as one, handling(one, f"user:deploy=echo $(cat) >>{ran}"):
         await fire_for_web_and_for_all(one)
-        rpc = RpcServer(one.agent)
-        await rpc.start()
-        try:
-            host, _, port = rpc.address.rpartition(":")
-            async with SerfRpc((host, int(port))) as client:
-                await client.tags({"app": "warming"})
-                assert await shown(one) == [[], []]
-                await client.tags({"app": "web"})
-        finally:
-            await rpc.close()
+        await set_tags(one, {"app": "warming"})
+        assert await shown(one) == [[], []]
+        await set_tags(one, {"app": "web"})
 
         await eventually(lambda: ran.read_text().split() == ["web", "all"])
         assert await shown(one) == [["d2Vi", "YWxs"]] * 2
@@ -82,3 +86,18 @@ async def test_nothing_is_held_without_the_rpc_or_after_the_wait(settings, uptim
 
         assert await shown(one) == [["YWxs"]] * 2
         assert receipt(one) is ReceiptState.FILTERED
+
+
+async def test_a_configured_tag_is_waited_for_only_once_a_client_has_changed_it(tmp_path):
+    settings = RPC | {"tags": {"app": "db"}, "data_dir": str(tmp_path)}
+    async with running(**settings) as one:
+        await fire_for_web_and_for_all(one)
+        assert await shown(one) == [["YWxs"]] * 2
+        await set_tags(one, {"app": "other"})
+    (tmp_path / "events/log").unlink()
+
+    async with running(**settings) as one:
+        await fire_for_web_and_for_all(one)
+        await set_tags(one, {"app": "web"})
+
+        assert await shown(one) == [["d2Vi", "YWxs"]] * 2

@@ -18,7 +18,7 @@ from agent.events.deployments import dissenters
 from agent.events.known_events import KnownEvents
 from agent.events.selectors import Selector
 from agent.events.undone import undone_run
-from agent.events.verdict import MISSING, NEVER_RAN, NO_HANDLER, Demand, Sighting, judge
+from agent.events.verdict import MISSING, NEVER_RAN, NO_HANDLER, DesiredState, ObservedState, judge
 from gossip.api.reports import MAX_ASKED, NoReport
 from gossip.events import MemberStatus
 from gossip.swim.evidence import State
@@ -29,8 +29,8 @@ if TYPE_CHECKING:
     from collections.abc import Collection
 
     from agent.events.deployments import Deployment, Standing
+    from agent.events.observer import Observer
     from agent.events.rollouts.records import RolloutRecords
-    from agent.events.sightings import Observer
     from agent.events.verdict import Verdict
     from gossip.aio import Cluster
     from gossip.api.reports import Reply
@@ -215,20 +215,20 @@ class Survey:
             return self._judge_without_handler(standing)
         wanted = standing.missed() or standing.lacked()
         undone = undone_run(report, self._reports, self._alive_for)
-        shortfall = ""
+        mismatch = ""
         if undone is not None:
-            shortfall = f"it has replaced {undone.rank[1]}, which was made later; deploy again"
+            mismatch = f"it has replaced {undone.rank[1]}, which was made later; deploy again"
         elif wanted is not None and self._has_passed(report, wanted):
-            shortfall = OUTRANKED
+            mismatch = OUTRANKED
         elif wanted is not None:
-            shortfall = _shortfall(wanted, standing)
+            mismatch = _mismatch(wanted, standing)
         elif report.is_behind:  # it may know a retained event that this agent does not
-            shortfall = "a handler has yet to finish the retained event"
+            mismatch = "a handler has yet to finish the retained event"
         elif member.name in self._dissenters:
-            shortfall = DISSENTS
-        sighting, healthy = await self._sight(standing, run.state if run else NEVER_RAN)
-        verdict = judge(sighting, Demand(healthy=healthy, shortfall=shortfall))
-        is_behind = report.is_behind or (_is_behind(standing) and shortfall != OUTRANKED)
+            mismatch = DISSENTS
+        observed, healthy = await self._sight(standing, run.state if run else NEVER_RAN)
+        verdict = judge(observed, DesiredState(healthy=healthy, mismatch=mismatch))
+        is_behind = report.is_behind or (_is_behind(standing) and mismatch != OUTRANKED)
         return LastRun(
             verdict,
             run,
@@ -254,8 +254,8 @@ class Survey:
         change = self._cluster.last_changes().get(name)
         return time.monotonic() - change.at if change and change.after is State.ALIVE else 0.0
 
-    async def _sight(self, standing: Standing, state: str) -> tuple[Sighting, float]:
-        """Return the sighting of a member that has reported, and how long it must have been healthy.
+    async def _sight(self, standing: Standing, state: str) -> tuple[ObservedState, float]:
+        """Return the observed state of a member that has reported, and how long it must have been healthy.
 
         Its health counts while it runs the payload of a rollout that has not confirmed its turn.
         """
@@ -281,48 +281,50 @@ class Survey:
                 excuses_maintenance=turn.in_maintenance or record.options is None,
             )
             return await self._ask_for_health(name, receipt, question), options.healthy
-        return Sighting(MemberStatus.ALIVE, receipt), 0.0
+        return ObservedState(MemberStatus.ALIVE, receipt), 0.0
 
     async def _ask_for_health(
         self, name: str, receipt: dict[str, str], question: Question
-    ) -> Sighting:
+    ) -> ObservedState:
         """Have a check run if only its last result is lacking, as after a killed command."""
         clock = asyncio.get_running_loop().time
         deadline = clock() + CHECK_WAIT
         while True:
             report, silence = await self._cluster.internals.reports.inquire(name, question)
-            sighting = self._observer.sighting(
+            observed = self._observer.observe(
                 name, MemberStatus.ALIVE, receipt, report, question, silence=silence
             )
-            awaits_check = sighting.unchecked and sighting.healthy_for >= question.healthy
+            awaits_check = observed.unchecked and observed.healthy_for >= question.healthy
             if not awaits_check or clock() >= deadline:
-                return sighting
+                return observed
             if question.runs_checks:
                 await asyncio.sleep(CHECK_PAUSE)
             question = question._replace(runs_checks=True)
 
     def _judge_without_handler(self, standing: Standing) -> LastRun:
         """Servers often have no handler, so only a selector that is still in force demands one."""
-        demand = Demand()
+        desired = DesiredState()
         for one in standing.selecting:
             if one.has_selector and (
                 one.is_retained or (one.rollout and one not in self._replaced)
             ):
-                demand = Demand(needs_handler=True, shortfall=_shortfall(one, standing))
+                desired = DesiredState(needs_handler=True, mismatch=_mismatch(one, standing))
                 break
-        verdict = judge(Sighting(MemberStatus.ALIVE, {"State": ReceiptState.RECEIVED}), demand)
-        is_behind = demand.needs_handler and standing.retained is not None
+        verdict = judge(
+            ObservedState(MemberStatus.ALIVE, {"State": ReceiptState.RECEIVED}), desired
+        )
+        is_behind = desired.needs_handler and standing.retained is not None
         return LastRun(verdict._replace(state=NO_HANDLER), is_behind=is_behind)
 
     def _judge_without_report(self, standing: Standing) -> LastRun:
         member = standing.member
         receipt = None if self._has_handlers(member) else {"State": ReceiptState.UNSUPPORTED}
         answer, silence = self._answers.get(member.name, (None, ""))
-        sighting = self._observer.sighting(
+        observed = self._observer.observe(
             member.name, member.status, receipt, NoReport.SILENT, self._question, silence=silence
         )
         remark = self._why_it_must_return(standing) if member.status in AWAY else ""
-        verdict = judge(sighting, Demand(must_return=bool(remark)))
+        verdict = judge(observed, DesiredState(must_return=bool(remark)))
         is_old = answer is NoReport.UNSUPPORTED
         if verdict.state == MISSING:
             remark = "it was expected back, and is overdue"
@@ -342,7 +344,7 @@ class Survey:
 
     def _unlisted(self, rollouts: Collection[Deployment], selector: Selector) -> dict[str, LastRun]:
         """Judge the members that these rollouts have lost, and this agent knows only by name."""
-        verdict = judge(Sighting(MemberStatus.LEFT, None), Demand(must_return=True))
+        verdict = judge(ObservedState(MemberStatus.LEFT, None), DesiredState(must_return=True))
         return {
             name: LastRun(verdict, remark=LEFT_IN_ROLLOUT)
             for rollout in rollouts
@@ -382,7 +384,7 @@ def _is_ahead(standing: Standing) -> bool:
     return not last.has_payload_of(retained.version)
 
 
-def _shortfall(wanted: Deployment, standing: Standing) -> str:
+def _mismatch(wanted: Deployment, standing: Standing) -> str:
     text = " ".join(_decoded(wanted)[:MAX_SHOWN].decode("utf-8", "replace").split())
     if wanted.is_vague and standing.member.name not in wanted.turns:
         return f"{text or wanted.version.id} may have been meant for it; its selectors are unknown"

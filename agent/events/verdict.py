@@ -1,7 +1,7 @@
 """Judges one member of a deployment. The rollout, ``gossip receipts`` and the web UI all use this.
 
 A member is right if it has handled the event that it should have, and is still there and healthy as
-far as that is demanded. The callers differ only in what they demand: see
+far as that is demanded. The callers differ only in what they desired: see
 `agent.commands.rollout.turn` and `agent.events.deployments`. This file does no I/O.
 """
 
@@ -20,8 +20,8 @@ __all__ = [
     "NO_HANDLER",
     "OUTCOMES",
     "UNHEALTHY",
-    "Demand",
-    "Sighting",
+    "DesiredState",
+    "ObservedState",
     "Verdict",
     "judge",
 ]
@@ -42,7 +42,7 @@ _JSON_KEYS = (
 )  # fmt: skip
 
 
-class Sighting(NamedTuple):
+class ObservedState(NamedTuple):
     """What an agent sees of one member.
 
     Attributes:
@@ -78,26 +78,26 @@ class Sighting(NamedTuple):
         return dict(zip(_JSON_KEYS, self, strict=True))
 
     @classmethod
-    def of_json(cls, data: dict[str, Any]) -> Sighting:
+    def of_json(cls, data: dict[str, Any]) -> ObservedState:
         """Undo `to_json`. An agent of an earlier release sends fewer keys."""
         pairs = zip(cls._fields, _JSON_KEYS, strict=True)
         return cls(**{field: data[key] for field, key in pairs if key in data})
 
 
-class Demand(NamedTuple):
+class DesiredState(NamedTuple):
     """What is expected of a member.
 
     Attributes:
         needs_handler: a selector has chosen it, so it is a mistake if nothing runs there.
         must_return: the event may be what stopped it, so having left is no excuse.
         healthy: the seconds for which it must be healthy after its run, or 0.
-        shortfall: why its receipt is not for the event that it should have, or an empty string.
+        mismatch: why its receipt is not for the event that it should have, or an empty string.
     """
 
     needs_handler: bool = False
     must_return: bool = False
     healthy: float = 0.0
-    shortfall: str = ""
+    mismatch: str = ""
 
 
 class Verdict(NamedTuple):
@@ -108,57 +108,57 @@ class Verdict(NamedTuple):
     problem: str = ""
 
 
-def judge(sighting: Sighting, demand: Demand) -> Verdict:
+def judge(observed: ObservedState, desired: DesiredState) -> Verdict:
     """Return the verdict on a member."""
-    state = sighting.receipt["State"] if sighting.receipt else ReceiptState.PENDING
-    if state == ReceiptState.RECEIVED and demand.needs_handler:
-        return Verdict(NO_HANDLER, is_right=False, problem=demand.shortfall)
+    state = observed.receipt["State"] if observed.receipt else ReceiptState.PENDING
+    if state == ReceiptState.RECEIVED and desired.needs_handler:
+        return Verdict(NO_HANDLER, is_right=False, problem=desired.mismatch)
     # A success holds only while the member stays well. Any other outcome is final.
     is_success = state == ReceiptState.HANDLED
-    must_stay_well = is_success or (state == ReceiptState.UNSUPPORTED and demand.healthy)
+    must_stay_well = is_success or (state == ReceiptState.UNSUPPORTED and desired.healthy)
     if state in OUTCOMES and not must_stay_well:
         return Verdict(state, state in _GOOD)
-    if absence := _absence(sighting, demand):
+    if absence := _absence(observed, desired):
         problem = "its handler succeeded, but it has not come back" if is_success else ""
-        if absence == ReceiptState.SILENT and sighting.silence:
-            problem = sighting.silence
+        if absence == ReceiptState.SILENT and observed.silence:
+            problem = observed.silence
             if is_success:
                 problem = f"its handler succeeded, but it gives no report: {problem}"
         return Verdict(absence, absence == IS_AWAY, problem)
-    if must_stay_well and (problem := _health_problem(sighting, demand.healthy)):
+    if must_stay_well and (problem := _health_problem(observed, desired.healthy)):
         return Verdict(UNHEALTHY, is_right=False, problem=problem)
-    if state == ReceiptState.SILENT and sighting.silence:
-        return Verdict(state, is_right=False, problem=sighting.silence)
-    return Verdict(state, state in _GOOD and not demand.shortfall, demand.shortfall)
+    if state == ReceiptState.SILENT and observed.silence:
+        return Verdict(state, is_right=False, problem=observed.silence)
+    return Verdict(state, state in _GOOD and not desired.mismatch, desired.mismatch)
 
 
-def _absence(sighting: Sighting, demand: Demand) -> str:
-    if sighting.status == MemberStatus.ALIVE:
-        return ReceiptState.SILENT if sighting.is_silent else ""
-    if sighting.status == MemberStatus.FAILED:
+def _absence(observed: ObservedState, desired: DesiredState) -> str:
+    if observed.status == MemberStatus.ALIVE:
+        return ReceiptState.SILENT if observed.is_silent else ""
+    if observed.status == MemberStatus.FAILED:
         return ReceiptState.DOWN
-    if demand.must_return:
+    if desired.must_return:
         return ReceiptState.LEFT
-    return MISSING if sighting.is_overdue else IS_AWAY
+    return MISSING if observed.is_overdue else IS_AWAY
 
 
-def _health_problem(sighting: Sighting, needed: float) -> str:
+def _health_problem(observed: ObservedState, needed: float) -> str:
     if not needed:
         return ""
-    if sighting.unhealthy:
-        return sighting.unhealthy
-    if sighting.healthy_for < needed:
-        problem = f"healthy for only {int(sighting.healthy_for)}s of {format_duration(needed)}"
-        if sighting.recovered:
-            problem += f", after {sighting.recovered} was critical"
+    if observed.unhealthy:
+        return observed.unhealthy
+    if observed.healthy_for < needed:
+        problem = f"healthy for only {int(observed.healthy_for)}s of {format_duration(needed)}"
+        if observed.recovered:
+            problem += f", after {observed.recovered} was critical"
         return problem
     period = format_duration(needed)
-    if sighting.unchecked and sighting.awaited_ttl:
-        status = "has only a warning" if sighting.awaited_warns else "is passing"
+    if observed.unchecked and observed.awaited_ttl:
+        status = "has only a warning" if observed.awaited_warns else "is passing"
         return (
-            f"{sighting.unchecked} {status}, but has had no update since the end of the {period}; "
-            f"allow its TTL of {format_duration(sighting.awaited_ttl)}"
+            f"{observed.unchecked} {status}, but has had no update since the end of the {period}; "
+            f"allow its TTL of {format_duration(observed.awaited_ttl)}"
         )
-    if sighting.unchecked:
-        return f"{sighting.unchecked} has no good result from the end of the {period}"
+    if observed.unchecked:
+        return f"{observed.unchecked} has no good result from the end of the {period}"
     return ""

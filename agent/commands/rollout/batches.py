@@ -19,7 +19,7 @@ from agent.commands.rollout.options import batch_seconds
 from agent.commands.rollout.plan import in_groups, make_plan
 from agent.commands.rollout.remote import SHORT_WAIT, AgentLostError
 from agent.commands.rollout.turn import BAD, NOT_STARTED, Turn
-from agent.events.verdict import IS_AWAY, Demand, judge
+from agent.events.verdict import IS_AWAY, DesiredState, judge
 from gossip.events import MemberStatus
 from gossip.wire.receipt import ReceiptState
 
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from agent.commands.rollout.plan import Plan
     from agent.commands.rollout.remote import Remote
     from agent.commands.rollout.report import Report
-    from agent.events.verdict import Sighting
+    from agent.events.verdict import ObservedState
     from gossip.wire.report import RolloutOptions
 
 __all__ = ["Batches"]
@@ -127,12 +127,12 @@ class Batches:
             return
         self._begin_wait()
         before = yield from self._remote.look(names)
-        sightings = yield from self._look(names, SHORT_WAIT)
-        for name, sighting in sightings.items():
+        observations = yield from self._look(names, SHORT_WAIT)
+        for name, observed in observations.items():
             # A member that answers and knows nothing of its event gets it again, in its batch.
-            if sighting.receipt or not _answers(sighting):
+            if observed.receipt or not _answers(observed):
                 self._begin_turn(name, before[name], was_absent=False)
-                self._see(name, sighting)
+                self._see(name, observed)
         names = [name for name in names if name in self._turns]
         self._stop_if_overtaken()
         yield from self._await_again(names)
@@ -143,17 +143,17 @@ class Batches:
             self._report.print_states("earlier batches", failures)
             self._stop_if_too_many()
 
-    def _look_ahead(self, names: list[str]) -> Waiting[dict[str, Sighting]]:
+    def _look_ahead(self, names: list[str]) -> Waiting[dict[str, ObservedState]]:
         """Look at the next members, after waiting for any that went down soon after their batch."""
         self._begin_wait()
-        sightings = yield from self._look(names)
+        observations = yield from self._look(names)
         recent = self._clock.now - AFTERMATH
         lost = [name for name in self._remote.gone if self._handled_at.pop(name, recent) > recent]
         if not lost:
-            return sightings
-        sightings = yield from self._look(lost)
-        for name, sighting in sightings.items():
-            self._see(name, sighting)
+            return observations
+        observations = yield from self._look(lost)
+        for name, observed in observations.items():
+            self._see(name, observed)
         yield from self._await_again(lost)
         return (yield from self._look_ahead(names))
 
@@ -172,18 +172,18 @@ class Batches:
     def _send(self, batch: list[str]) -> Waiting[list[str]]:
         """Begin the turns of a batch, and return its members without those that are away now."""
         present, absent = [], []
-        sightings = yield from self._look_ahead(batch)
-        for name, sighting in sightings.items():
-            if self._members[name].is_away(sighting.status):
+        observations = yield from self._look_ahead(batch)
+        for name, observed in observations.items():
+            if self._members[name].is_away(observed.status):
                 self._away.append(name)
-                self._report.receipts[name] = {"State": _state_when_away(sighting)}
+                self._report.receipts[name] = {"State": _state_when_away(observed)}
                 continue
-            self._begin_turn(name, sighting, was_absent=not _answers(sighting))
-            if not _answers(sighting):
+            self._begin_turn(name, observed, was_absent=not _answers(observed))
+            if not _answers(observed):
                 absent.append(name)
-            elif sighting.receipt is None:
+            elif observed.receipt is None:
                 present.append(name)
-        in_maintenance = [name for name in present if sightings[name].in_maintenance]
+        in_maintenance = [name for name in present if observations[name].in_maintenance]
         self._report.name_maintenance(in_maintenance)
         repeats = yield from self._remote.send(present, absent=False, in_maintenance=in_maintenance)
         repeats += yield from self._remote.send(absent, absent=True)
@@ -191,12 +191,12 @@ class Batches:
             self._turns[name].is_earlier = True
         return [name for name in batch if name in self._turns]
 
-    def _begin_turn(self, name: str, sighting: Sighting, *, was_absent: bool) -> None:
-        is_earlier = self._members[name].was_sent or sighting.receipt is not None
+    def _begin_turn(self, name: str, observed: ObservedState, *, was_absent: bool) -> None:
+        is_earlier = self._members[name].was_sent or observed.receipt is not None
         turn = self._turns[name] = Turn(self._options, was_absent=was_absent, is_earlier=is_earlier)
         self._report.receipts[name] = turn.receipt
-        if sighting.receipt:
-            self._see(name, sighting)
+        if observed.receipt:
+            self._see(name, observed)
 
     def _settle(self, title: str, names: list[str]) -> Waiting[None]:
         """Wait until no turn is open, or until the batch's time is up."""
@@ -206,15 +206,15 @@ class Batches:
         while waiting:
             began = self._clock.now
             wait = min(max(self._remote.deadline - began, SHORT_WAIT), longest)
-            sightings = yield from self._look(waiting, wait)
-            for name, sighting in sightings.items():
-                self._see(name, sighting)
+            observations = yield from self._look(waiting, wait)
+            for name, observed in observations.items():
+                self._see(name, observed)
             self._stop_if_overtaken()
             if len(waiting) < len(names) and not any(self._turns[one].is_open for one in waiting):
                 # The first to end may have gone down or turned critical while the others ran.
-                sightings = yield from self._look(names)
-                for name, sighting in sightings.items():
-                    self._see(name, sighting)
+                observations = yield from self._look(names)
+                for name, observed in observations.items():
+                    self._see(name, observed)
             self._report.progress(title, names)
             waiting = [name for name in names if self._turns[name].is_open]
             longest = LONG_WAIT
@@ -231,17 +231,17 @@ class Batches:
             return 0.0
         return options.healthy + options.patience - batch_seconds(options)
 
-    def _see(self, name: str, sighting: Sighting) -> None:
+    def _see(self, name: str, observed: ObservedState) -> None:
         turn = self._turns[name]
-        turn.see(sighting, self._clock.now)
+        turn.see(observed, self._clock.now)
         self._report.receipts[name] = turn.receipt
         self._report.awaited_ttls[name] = turn.awaited_ttl
         if (
             self._options.healthy
-            and sighting.doubt
+            and observed.doubt
             and turn.receipt["State"] == ReceiptState.HANDLED
         ):
-            self._report.name_doubt(name, sighting.doubt)
+            self._report.name_doubt(name, observed.doubt)
         if turn.receipt["State"] == ReceiptState.SUPERSEDED and not self._remote.newer:
             self._remote.newer = {"ID": turn.receipt.get("Newer", ""), "Payload": None}
 
@@ -253,11 +253,13 @@ class Batches:
         joined = [name for batch in plan.batches for name in batch if name not in self._members]
         self._away += (name for name in plan.away if name not in self._members)
         self._members = plan.members | self._members
-        sightings = yield from self._look(self._away)
-        back = [name for name in self._away if sightings[name].status == MemberStatus.ALIVE]
-        self._away = [name for name in self._away if sightings[name].status != MemberStatus.ALIVE]
+        observations = yield from self._look(self._away)
+        back = [name for name in self._away if observations[name].status == MemberStatus.ALIVE]
+        self._away = [
+            name for name in self._away if observations[name].status != MemberStatus.ALIVE
+        ]
         for name in self._away:
-            self._report.receipts[name] = {"State": _state_when_away(sightings[name])}
+            self._report.receipts[name] = {"State": _state_when_away(observations[name])}
         self._report.receipts |= {name: {"State": NOT_STARTED} for name in back + joined}
         return back + joined
 
@@ -271,12 +273,12 @@ class Batches:
     def _begin_wait(self) -> None:
         self._remote.deadline = self._clock.now + batch_seconds(self._options)
 
-    def _look(self, names: list[str], wait: float = 0.0) -> Waiting[dict[str, Sighting]]:
+    def _look(self, names: list[str], wait: float = 0.0) -> Waiting[dict[str, ObservedState]]:
         """Look at members. Without `wait`, this precedes a step, which a newer event forbids."""
-        sightings = yield from self._remote.look(names, wait)
+        observations = yield from self._remote.look(names, wait)
         if not wait:
             self._stop_if_overtaken()
-        return sightings
+        return observations
 
     def _new_failures(self, names: list[str]) -> list[str]:
         """Count the failures among some turns, and return those that no earlier command knew."""
@@ -302,11 +304,11 @@ class Batches:
             raise _StopError
 
 
-def _state_when_away(sighting: Sighting) -> str:
-    if sighting.status == MemberStatus.FAILED:  # it may not have the service
+def _state_when_away(observed: ObservedState) -> str:
+    if observed.status == MemberStatus.FAILED:  # it may not have the service
         return IS_AWAY
-    return judge(sighting._replace(receipt=None), Demand()).state
+    return judge(observed._replace(receipt=None), DesiredState()).state
 
 
-def _answers(sighting: Sighting) -> bool:
-    return sighting.status == MemberStatus.ALIVE and not sighting.is_silent
+def _answers(observed: ObservedState) -> bool:
+    return observed.status == MemberStatus.ALIVE and not observed.is_silent

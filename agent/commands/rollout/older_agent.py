@@ -12,7 +12,7 @@ from agent.commands.rollout.remote import MAX_MEMBERS, SHORT_WAIT, Remote
 from agent.commands.support.client import ApiError, segment
 from agent.events.parts import filter_for, part_id
 from agent.events.selectors import Selector
-from agent.events.verdict import Sighting
+from agent.events.verdict import ObservedState
 from agent.version import is_ours, release_of
 from gossip.events import MemberStatus
 from gossip.wire.receipt import ReceiptState
@@ -64,7 +64,7 @@ class OlderAgent(Remote):
         yield from ()
         return {}
 
-    def look(self, names: list[str], wait: float = 0.0) -> Waiting[dict[str, Sighting]]:
+    def look(self, names: list[str], wait: float = 0.0) -> Waiting[dict[str, ObservedState]]:
         """With `wait`, ask for receipts. That would fire the events of members before their turn."""
         receipts = {}
         if wait:
@@ -74,7 +74,7 @@ class OlderAgent(Remote):
         members = yield from self._members({})
         statuses = {name: status for name, (status, _) in members.items()}
         return {
-            name: Sighting(statuses.get(name, MemberStatus.NONE), receipts.get(name))
+            name: ObservedState(statuses.get(name, MemberStatus.NONE), receipts.get(name))
             for name in names
         }
 

@@ -11,7 +11,7 @@ from agent.commands.rollout.options import batch_seconds, query_for
 from agent.commands.rollout.plan import in_groups
 from agent.commands.support.client import ApiError, segment
 from agent.commands.support.proxies import LOST_QUERY, needed_parameters
-from agent.events.verdict import Sighting
+from agent.events.verdict import ObservedState
 from gossip.consul_events import FiredEvent
 from gossip.system.records import to_data
 
@@ -95,20 +95,20 @@ class Remote:
         self._state["Age"] = answer["Age"]
         return str(answer.get("Warning", ""))
 
-    def look(self, names: list[str], wait: float = 0.0) -> Waiting[dict[str, Sighting]]:
+    def look(self, names: list[str], wait: float = 0.0) -> Waiting[dict[str, ObservedState]]:
         """Look at some members, and for a newer event. With `wait`, their handlers get time to end."""
         if len(names) > MAX_MEMBERS:  # the groups of a large batch take turns
             wait = min(wait, SHORT_WAIT)
         gate = {"Healthy": self.options.healthy, "Patience": self.options.patience}
-        sightings = {}
+        observations = {}
         for group in in_groups(names, MAX_MEMBERS) or [[]]:
             answer = yield from self._step("look", Members=group, Wait=wait, **gate)
             self._state |= answer["Place"]
             self.newer = self.newer or answer["Newer"]
             self.gone = answer["Gone"]
             for name, seen in answer["Members"].items():
-                sightings[name] = Sighting.of_json(seen)
-        return sightings
+                observations[name] = ObservedState.of_json(seen)
+        return observations
 
     def send(
         self, names: list[str], *, absent: bool, in_maintenance: Container[str] = ()

@@ -14,12 +14,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from agent.events.verdict import MISSING, NO_HANDLER, OUTCOMES, UNHEALTHY, Demand, judge
+from agent.events.verdict import MISSING, NO_HANDLER, OUTCOMES, UNHEALTHY, DesiredState, judge
 from gossip.events import MemberStatus
 from gossip.wire.receipt import ReceiptState
 
 if TYPE_CHECKING:
-    from agent.events.verdict import Sighting
+    from agent.events.verdict import ObservedState
     from gossip.wire.report import RolloutOptions
 
 __all__ = ["BAD", "LASTING", "NOT_STARTED", "Turn"]
@@ -52,7 +52,9 @@ class Turn:
         self.is_earlier = is_earlier
         self.awaits_check = False
         self.awaited_ttl = 0.0
-        self._demand = Demand(any(options.selector), must_return=True, healthy=options.healthy)
+        self._desired = DesiredState(
+            any(options.selector), must_return=True, healthy=options.healthy
+        )
         self._was_absent = was_absent
         self._has_begun = False
         self._outcome: dict[str, Any] | None = None
@@ -64,39 +66,39 @@ class Turn:
         is_untouched = self._was_absent and not (self._has_begun or self._outcome)
         return is_untouched and self.receipt["State"] == ReceiptState.DOWN
 
-    def see(self, sighting: Sighting, now: float) -> None:
+    def see(self, observed: ObservedState, now: float) -> None:
         """Update the state."""
         # The first outcome counts, because a member of an earlier release forgets it at a restart.
-        if not self._outcome and sighting.receipt and sighting.receipt["State"] in OUTCOMES:
-            self._outcome = sighting.receipt
-        if sighting.status != MemberStatus.ALIVE or sighting.unhealthy or not self._outcome:
+        if not self._outcome and observed.receipt and observed.receipt["State"] in OUTCOMES:
+            self._outcome = observed.receipt
+        if observed.status != MemberStatus.ALIVE or observed.unhealthy or not self._outcome:
             self._well_since = None
         elif self._well_since is None:
             self._well_since = now
-        if sighting.receipt and sighting.receipt["State"] == ReceiptState.RUNNING:
+        if observed.receipt and observed.receipt["State"] == ReceiptState.RUNNING:
             self._has_begun = True
-        sighting = self._with_memory(sighting, now)
-        state, _, problem = judge(sighting, self._demand)
+        observed = self._with_memory(observed, now)
+        state, _, problem = judge(observed, self._desired)
         self.receipt = {"State": state}
         if problem:
             self.receipt["Problem"] = problem
-        elif sighting.receipt and sighting.receipt["State"] == state:
-            self.receipt = sighting.receipt
+        elif observed.receipt and observed.receipt["State"] == state:
+            self.receipt = observed.receipt
         self.is_open = not (state in OUTCOMES or state == NO_HANDLER or self.was_dead)
-        self.awaits_check = state == UNHEALTHY and sighting.healthy_for >= self._demand.healthy
-        self.awaited_ttl = sighting.awaited_ttl if self.awaits_check else 0.0
+        self.awaits_check = state == UNHEALTHY and observed.healthy_for >= self._desired.healthy
+        self.awaited_ttl = observed.awaited_ttl if self.awaits_check else 0.0
         if self.is_open and state != ReceiptState.SILENT:
             self.is_earlier = False
 
-    def _with_memory(self, sighting: Sighting, now: float) -> Sighting:
+    def _with_memory(self, observed: ObservedState, now: float) -> ObservedState:
         """Add what earlier looks have shown."""
         # Only the member knows of a break between two looks, and only we that it was unreachable.
         well_for = 0.0 if self._well_since is None else now - self._well_since
         # One that gave no report before its turn either may only have its TCP port blocked.
-        may_be_silent = self._was_absent if self._outcome else bool(sighting.receipt)
-        return sighting._replace(
-            receipt=self._outcome or sighting.receipt,
-            is_silent=sighting.is_silent and not may_be_silent,
-            healthy_for=min(well_for, sighting.healthy_for),
-            recovered=sighting.recovered if sighting.healthy_for < self._demand.healthy else "",
+        may_be_silent = self._was_absent if self._outcome else bool(observed.receipt)
+        return observed._replace(
+            receipt=self._outcome or observed.receipt,
+            is_silent=observed.is_silent and not may_be_silent,
+            healthy_for=min(well_for, observed.healthy_for),
+            recovered=observed.recovered if observed.healthy_for < self._desired.healthy else "",
         )

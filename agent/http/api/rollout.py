@@ -11,6 +11,7 @@ from uuid import UUID
 from agent.decode import Body, DecodeError
 from agent.events.absence import AWAY, status_of
 from agent.events.firing import not_joined
+from agent.events.observer import Observer, is_in_maintenance
 from agent.events.parts import name_order
 from agent.events.recent import SIZE_LIMIT, new_event
 from agent.events.rendering import render_receipt
@@ -18,8 +19,7 @@ from agent.events.retained import retain, unretained_warning
 from agent.events.rollouts.records import can_store
 from agent.events.rollouts.steps import Steps, UsedIdError, recall
 from agent.events.selectors import FILTERS, MEMBER_SELECTORS, Selector, SelectorError
-from agent.events.sightings import Observer, is_in_maintenance
-from agent.events.verdict import UNHEALTHY, Demand, Sighting, judge
+from agent.events.verdict import UNHEALTHY, DesiredState, ObservedState, judge
 from agent.http.access import in_path, lists, writes
 from agent.http.admission import record_firing
 from agent.http.api.fire_options import event_selector, read_selection, tag_selector_of
@@ -291,12 +291,12 @@ def _unknown_gate(call: Call, body: Body) -> RolloutOptions | None:
     return known.options if known else None
 
 
-def _held_back(sighting: Sighting, healthy: float) -> Sighting:
+def _held_back(observed: ObservedState, healthy: float) -> ObservedState:
     """Keep such a command waiting until the member has passed the stored health gate."""
-    verdict = judge(sighting, Demand(healthy=healthy))
+    verdict = judge(observed, DesiredState(healthy=healthy))
     if verdict.state != UNHEALTHY:
-        return sighting
-    return sighting._replace(receipt={"State": "running", "Stderr": verdict.problem})
+        return observed
+    return observed._replace(receipt={"State": "running", "Stderr": verdict.problem})
 
 
 async def _look(call: Call, steps: Steps, body: Body, question: Question) -> dict[str, Any]:
@@ -318,12 +318,12 @@ async def _look(call: Call, steps: Steps, body: Body, question: Question) -> dic
     members = {}
     for name, (status, receipt, report, silence) in looks.items():
         shown = render_receipt(receipt) if receipt else None
-        sighting = observer.sighting(
+        observed = observer.observe(
             name, status, shown, report, steps.question_for(name, question), silence=silence
         )
         if stored:
-            sighting = _held_back(sighting, healthy)
-        members[name] = sighting.to_json()
+            observed = _held_back(observed, healthy)
+        members[name] = observed.to_json()
     return {
         "Members": members,
         "Newer": winner and {"ID": winner.id, "Payload": winner.payload},

@@ -3,27 +3,27 @@
 import pytest
 
 from agent.commands.rollout.turn import Turn
-from agent.events.verdict import Sighting
+from agent.events.verdict import ObservedState
 from gossip.events import MemberStatus
 from gossip.wire.report import RolloutOptions
 
 OPTIONS = RolloutOptions(1, wait=600, healthy=30)
-WELL = Sighting(MemberStatus.ALIVE, {"State": "handled"}, healthy_for=9999)
+WELL = ObservedState(MemberStatus.ALIVE, {"State": "handled"}, healthy_for=9999)
 
 
-def after(*sightings):
-    """Return a turn that had these sightings, 20 s apart."""
+def after(*observations):
+    """Return a turn that had these observations, 20 s apart."""
     turn = Turn(OPTIONS, was_absent=False, is_earlier=False)
-    for number, sighting in enumerate(sightings):
-        turn.see(sighting, 20 * number)
+    for number, observed in enumerate(observations):
+        turn.see(observed, 20 * number)
     return turn
 
 
 @pytest.mark.parametrize(
     "gap",
     [
-        Sighting(MemberStatus.LEFT, None),
-        Sighting(MemberStatus.FAILED, {"State": "down"}),
+        ObservedState(MemberStatus.LEFT, None),
+        ObservedState(MemberStatus.FAILED, {"State": "down"}),
         WELL._replace(unhealthy="a check is critical"),
     ],
 )

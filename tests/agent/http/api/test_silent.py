@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from agent.commands.rollout.turn import Turn
-from agent.events.verdict import Sighting
+from agent.events.verdict import ObservedState
 from gossip.system.dialing import PortClosedError
 from gossip.wire.report import RolloutOptions
 from tests.agent.http.api.test_last_runs import last_runs, step
@@ -45,7 +45,7 @@ async def test_a_blocked_port_is_named_in_receipts_and_in_a_rollout(
 
     assert (last["State"], last["Right"], last.get("Problem")) == ("silent", False, reason)
     turn = Turn(RolloutOptions(size=1), was_absent=False, is_earlier=False)
-    turn.see(Sighting.of_json(seen["Members"]["two"]), 0)
+    turn.see(ObservedState.of_json(seen["Members"]["two"]), 0)
     assert turn.receipt == {"State": "silent", "Problem": reason}
 
 

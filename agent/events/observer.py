@@ -1,11 +1,11 @@
-"""Turns a member's status and report into the `Sighting` that `agent.events.verdict` judges."""
+"""Turns a member's status and report into the `ObservedState` that `agent.events.verdict` judges."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from agent.events.absence import AWAY
-from agent.events.verdict import Sighting
+from agent.events.verdict import ObservedState
 from agent.model.definitions import is_maintenance
 from gossip.api.reports import NoReport
 
@@ -26,7 +26,7 @@ class Observer(NamedTuple):
     is_overdue: Callable[[str], bool]
     reads: Callable[[str], bool]
 
-    def sighting(
+    def observe(
         self,
         name: str,
         status: MemberStatus,
@@ -35,27 +35,29 @@ class Observer(NamedTuple):
         question: Question,
         *,
         silence: str = "",
-    ) -> Sighting:
+    ) -> ObservedState:
         """Return what is known of a member. `report` is None if it was not asked the `question`."""
-        sighting = Sighting(status, receipt, is_silent=report is NoReport.SILENT, silence=silence)
+        observed = ObservedState(
+            status, receipt, is_silent=report is NoReport.SILENT, silence=silence
+        )
         if status in AWAY:
-            return sighting._replace(is_overdue=self.is_overdue(name))
+            return observed._replace(is_overdue=self.is_overdue(name))
         if isinstance(report, NoReport):
             unknown = f"its checks are unknown, because {report.value}"
-            return sighting._replace(unhealthy=f"{unknown}: {silence}" if silence else unknown)
+            return observed._replace(unhealthy=f"{unknown}: {silence}" if silence else unknown)
         if report is None:
-            return sighting
-        sighting = sighting._replace(in_maintenance=is_in_maintenance(report))
+            return observed
+        observed = observed._replace(in_maintenance=is_in_maintenance(report))
         if (
-            question.excuses_maintenance and sighting.in_maintenance
+            question.excuses_maintenance and observed.in_maintenance
         ):  # 0.5.0 does not leave it out itself
             others = tuple(check for check in report.critical if not is_maintenance(check.id))
             report = report._replace(critical=others, healthy_for=report.uptime)
         if question.service and not report.has_service:  # its checks have gone with it
-            return sighting._replace(unhealthy="it no longer has the service")
-        return self._with_health(sighting, report)
+            return observed._replace(unhealthy="it no longer has the service")
+        return self._with_health(observed, report)
 
-    def _with_health(self, sighting: Sighting, report: Report) -> Sighting:
+    def _with_health(self, observed: ObservedState, report: Report) -> ObservedState:
         idle_for = report.idle_for
         doubt = ""
         if idle_for is None:
@@ -63,7 +65,7 @@ class Observer(NamedTuple):
             doubt = OLD_MEMBER
         elif report.too_slow:
             doubt = f"the TTL of {self._named(report.too_slow)} does not fit within -wait"
-        return sighting._replace(
+        return observed._replace(
             healthy_for=min(report.healthy_for, idle_for),
             unhealthy=", ".join(f"{self._named(check)} is critical" for check in report.critical),
             recovered=self._named(report.recovered) if report.healthy_for <= idle_for else "",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from base64 import b64encode
 from collections import Counter
 
 from agent.commands.support.base import HTTP_FLAGS, Command, CommandError, columns, printable
@@ -31,6 +32,12 @@ INCOMPLETE = 2
 NAMES_WIDTH = 60
 """Characters of names in one line. More continue on the next."""
 _UNKNOWN_TIME = "1970-01-01T00:00:00"
+_REFUSAL_OF_GUARD = "expect needs gossip-agent"
+"""See `agent.events.selectors.EXPECT_GUARD`. Importing that module would slow the command."""
+_TOO_OLD = (
+    "the agent that answered does not know -expect; ask a gossip-agent from 0.7.0 on. "
+    "The other members may be older"
+)
 
 
 def run(context: Context) -> int:
@@ -41,15 +48,13 @@ def run(context: Context) -> int:
     query = selector_query(context.flags)
     if datacenter := context.flags.text("datacenter"):
         query["dc"] = datacenter
+    if "expect" in context.flags.values:
+        query["expect"] = context.flags.text("expect")
+        if not query["expect"]:
+            raise UsageError(["flag -expect= has an empty value; is a shell variable unset?"])
     warn_of_partial_matches(context, query)
     with heading("Error reading the receipts"):
-        try:
-            path = f"/v1/event/receipts/{segment(context.args[0])}"
-            answer = context.client().get(path, query).json()
-        except ApiError as error:
-            if error.status != 404:
-                raise
-            raise CommandError("only a gossip-agent from 0.5.0 on can list receipts") from None
+        answer = _ask(context, query)
     try:
         rows = list(_rows(answer["Members"]))
         lines = [printable(line) for line in _conclusion(answer)]
@@ -62,6 +67,25 @@ def run(context: Context) -> int:
     else:
         context.print("\n".join(lines))
     return 0 if answer["Complete"] else INCOMPLETE
+
+
+def _ask(context: Context, query: Mapping[str, Any]) -> Any:
+    """Return the agent's answer. One that does not echo the expectation has ignored it."""
+    try:
+        answer = (
+            context.client().get(f"/v1/event/receipts/{segment(context.args[0])}", query).json()
+        )
+    except ApiError as error:
+        if error.status == 404:
+            raise CommandError("only a gossip-agent from 0.5.0 on can list receipts") from None
+        if "expect" in query and _REFUSAL_OF_GUARD in str(error):
+            raise CommandError(_TOO_OLD) from None
+        raise
+    if "expect" in query:
+        echo = b64encode(query["expect"].encode("utf-8", "surrogateescape")).decode()
+        if not isinstance(answer, dict) or answer.get("Expect") != echo:
+            raise CommandError(_TOO_OLD)
+    return answer
 
 
 def _rows(members: Mapping[str, Any]) -> Iterator[tuple[str, str, str, str]]:
@@ -97,7 +121,9 @@ def _labels(members: Mapping[str, Any]) -> dict[str, str]:
 def _cause(last: Mapping[str, Any]) -> str:
     ending = ending_of(last).removeprefix(", ") if last["State"] != "unhealthy" else ""
     parts = ending, last_line(last), last.get("Remark"), last.get("Problem")
-    return ": ".join(filter(None, parts))
+    cause = ": ".join(filter(None, parts))
+    critical = last.get("Critical", "")
+    return cause if critical in cause else "; ".join(filter(None, (cause, critical)))
 
 
 def _wrapped(names: list[str]) -> list[str]:
@@ -123,16 +149,33 @@ def _conclusion(answer: Mapping[str, Any]) -> Iterator[str]:
     yield from answer.get("Warnings", ())
     if answer["Behind"]:
         yield f"Behind the retained event: {listed(answer['Behind'])}"
-    if rollout := answer["Unfinished"]:
+    if answer.get("Mixed") and "Expect" not in answer:
+        yield "The selected members last ran different payloads. To require one, use -expect."
+    rollout = answer["Unfinished"]
+    if rollout and not rollout.get("Settled"):
         payload = short_payload(rollout["Payload"])
-        subject = f"The rollout of {payload}" if payload else "The last rollout"
+        subject = f'The rollout of "{payload}"' if payload else "The last rollout"
         yield f"{subject} did not finish. Its ID is {rollout['ID']}"
         if reason := rollout.get("Reason"):
             yield f"It ended with {reason}."
         if flags := rollout.get("Flags"):
             yield f"Its options: {flags}"
     elif not (answer["Complete"] or answer["Unknown"] or answer["Behind"]):
-        yield f"{answer['Reason'].capitalize()}."
+        yield f"{answer['Reason'][:1].upper()}{answer['Reason'][1:]}."
+    yield from _beyond_the_table(answer)
+
+
+def _beyond_the_table(answer: Mapping[str, Any]) -> Iterator[str]:
+    """Name the critical checks last, and say if the cause is at members that are not listed."""
+    members = answer["Members"]
+    are_right = all(last.get("Right") for last in members.values())
+    if "Expect" in answer and are_right and answer["Reason"].startswith("some members"):
+        yield "The cause is at members that the token may not read."
+    if answer.get("HasCritical"):
+        names = [name for name, last in members.items() if last.get("Critical")]
+        where = listed(names) if names else "a member that the token may not read"
+        status = " With -expect, the status would be 2." if answer["Complete"] else ""
+        yield f"Warning: a check is critical at {where}.{status}"
 
 
 def _is_ahead(answer: Mapping[str, Any]) -> bool:
@@ -148,18 +191,24 @@ COMMAND = Command(
     "[options] name",
     "Asks each member which event of this name it ran last, and how that ended. Members keep this "
     "in their data directories, so it works at any agent, days later and after restarts.\n\n"
-    "Exits with 0 if at least one member has run such an event, each has handled the newest one "
+    "With -expect, it exits with 0 only if a member is selected, and every selected member "
+    "answers, last ran exactly that payload with success, and has no critical check. Retired "
+    "members never count.\n\n"
+    "Without -expect, it shows critical checks, but infers the right version from recent events. "
+    "It exits with 0 if at least one member has run such an event, each has handled the newest one "
     "that selects it, members under one selector have the same payload, and none is down, silent, "
     "missing, or unhealthy in a rollout. Otherwise it exits with 2, and with 1 on an error. "
     "It also exits with 2 while a member has set retained events aside, and if a successful "
     "deployment was replaced by one that was made before it.",
     flags=(
+        Flag("expect", "The payload that each member must have, byte for byte.", value="payload"),
         *SELECTOR_FLAGS,
         Flag("datacenter", "Ask the members of this datacenter.", value="name", aliases=("dc",)),
         *HTTP_FLAGS,
     ),
     examples=(
         ("gossip receipts deploy", "See which version each member has installed."),
+        ("gossip receipts -where=app=web -expect=v2 deploy", "Fail unless they all run v2."),
         ("gossip receipts -where=app=web -format=json deploy", "The web servers, for a script."),
     ),
     run=run,

@@ -13,6 +13,7 @@ now, and has *addressed* those that it was sent to. The two differ for a new or 
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import TYPE_CHECKING, NamedTuple
@@ -27,23 +28,35 @@ if TYPE_CHECKING:
     from gossip.events import Member
     from gossip.wire.report import Report, Rollout, Run, Turn
 
-__all__ = ["MAX_COMPARED", "Deployment", "Standing", "Version", "dissenters", "version_of"]
+__all__ = [
+    "MAX_COMPARED",
+    "Deployment",
+    "MemberDeployments",
+    "Version",
+    "drifted_members",
+    "version_of",
+]
 
 MAX_COMPARED = 512
 """Bytes. Members keep no more of a payload, so longer ones never count as equal."""
+_LITERAL = r"(?:[^\\.+*?()|\[\]{}^$]|\\\W)*"
+_CHOICE = rf"\((?:\?:)?{_LITERAL}(?:\|{_LITERAL})*\)"
+_NAMES = rf"\^{_LITERAL}(?:{_CHOICE}{_LITERAL})*\$"
+_ONLY_NAMES = re.compile(rf"{_NAMES}(?:\|{_NAMES})*")
+"""Matches a node filter that spells out whole names, as `agent.events.parts.filter_for` does."""
 
 
 class Version(NamedTuple):
     """The Lamport time and ID of an event or rollout, and its whole payload in base64, if known."""
 
-    age: int
+    start_ltime: int
     id: str
     payload: str | None
 
     @property
     def rank(self) -> tuple[int, str]:
         """As `gossip.serf.event_log.latest.rank_of`."""
-        return self.age, self.id
+        return self.start_ltime, self.id
 
     def is_same(self, other: Version) -> bool:
         """Whether both are one event. A retry may give it two times, and an expired ID may be reused."""
@@ -69,7 +82,7 @@ class Deployment:
     """One event or rollout, as one source knows it.
 
     Attributes:
-        is_vague: the true selector may be narrower, because release 0.5.0 did not store it.
+        has_unknown_selector: the true selector may be narrower. Release 0.5.0 did not store it.
         node_filter: that of a single event, which was fired `seconds_ago`. Otherwise None.
         rollout: its record, if it is one, with the `turns`.
         without_service: the members that say that they fail its service filter.
@@ -77,7 +90,7 @@ class Deployment:
 
     version: Version
     selector: EventSelector
-    is_vague: bool = False
+    has_unknown_selector: bool = False
     is_retained: bool = False
     node_filter: str | None = None
     seconds_ago: float = 0.0
@@ -136,7 +149,7 @@ def _compiled(selector: EventSelector) -> Selector | None:
 
 
 @dataclass
-class Standing:
+class MemberDeployments:
     """One member among the deployments.
 
     Attributes:
@@ -171,8 +184,9 @@ class Standing:
     def missed(self) -> Deployment | None:
         """Return the newest deployment for which it breaks rule 1."""
         last = self.last
-        if last and self.retained and last.is_same(self.retained.version):  # it may be lifted
-            last = last._replace(age=max(last.age, self.retained.version.age))
+        if last and self.retained and last.is_same(self.retained.version):  # perhaps renumbered
+            ltime = max(last.start_ltime, self.retained.version.start_ltime)
+            last = last._replace(start_ltime=ltime)
         newer = (one for one in self.selecting if not last or last.is_before(one.version))
         return next(filter(self._owes, newer), None)
 
@@ -184,26 +198,26 @@ class Standing:
         if self.last:
             return None if self.last.has_payload_of(target.version) else target
         # Only a `latest` handler keeps a state. A new machine owes no earlier ``reboot``.
-        return target if self.report.wants_latest and not target.is_vague else None
+        return target if self.report.wants_latest and not target.has_unknown_selector else None
 
     def _owes(self, deployment: Deployment) -> bool:
         name = self.member.name
         if deployment.is_retained or deployment.is_unfinished or name in deployment.turns:
             return True
         # Unless the filter lists names, a member without any run may have joined since.
-        lists_names = (deployment.node_filter or "").endswith("$")
+        lists_names = _ONLY_NAMES.fullmatch(deployment.node_filter or "")
         return bool(self.last or lists_names) and deployment.was_fired_at(name)
 
 
-def dissenters(standings: Iterable[Standing], asked: EventSelector) -> set[str]:
+def drifted_members(members: Iterable[MemberDeployments], asked: EventSelector) -> set[str]:
     """Return the members that break rule 3, by differing from the deployment of such a group."""
     groups: dict[Deployment, dict[str, Version]] = {}
     current: set[Deployment] = set()
-    for standing in standings:
-        if standing.last is not None:
-            current.update(standing.targets, filter(None, [standing.retained]))
-            for deployment in standing.selecting:
-                groups.setdefault(deployment, {})[standing.member.name] = standing.last
+    for one in members:
+        if one.last is not None:
+            current.update(one.targets, filter(None, [one.retained]))
+            for deployment in one.selecting:
+                groups.setdefault(deployment, {})[one.member.name] = one.last
     current.update(one for one in groups if one.has_selector and one.selector == asked)
     names = set()
     for deployment in current:

@@ -13,7 +13,13 @@ from math import inf
 from typing import TYPE_CHECKING
 
 from agent.events.absence import known_members
-from agent.events.deployments import MAX_COMPARED, Deployment, Standing, Version, version_of
+from agent.events.deployments import (
+    MAX_COMPARED,
+    Deployment,
+    MemberDeployments,
+    Version,
+    version_of,
+)
 from agent.events.parts import part_id
 from agent.events.rollouts.records import MAX_REPORTED
 from gossip.consul_events import EVENT_PREFIX, fired_event, meant_for
@@ -22,7 +28,7 @@ from gossip.wire.report import Question, Report
 from gossip.wire.retained import EventSelector
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Callable, Iterator, Mapping
 
     from agent.events.rollouts.records import RolloutRecords
     from gossip.aio import Cluster
@@ -44,7 +50,7 @@ class KnownEvents:
     `reports` may also have those of other members.
 
     Attributes:
-        deployments: newest first, after `standings`.
+        deployments: newest first, after `by_member`.
     """
 
     def __init__(
@@ -54,21 +60,24 @@ class KnownEvents:
         name: str,
         selected: list[Member],
         reports: Mapping[str, Report],
+        *,
+        is_retired: Callable[[str], bool],
     ) -> None:
         self.deployments: list[Deployment] = []
         self._cluster = cluster
         self._records = records
         self._name = name
+        self._is_retired = is_retired
         self._selected = {member.name: member for member in selected}
         self._reports = dict(reports)
         self._runs = {member: report.last for member, report in reports.items() if report.last}
 
-    async def standings(self) -> dict[str, Standing]:
+    async def by_member(self) -> dict[str, MemberDeployments]:
         """Gather the deployments, and return the place of each selected member among them."""
         await self._complete_records()
         self._place_unknown_runs()
         found = [*self._rollouts(), *self._retained(), *await self._logged(), *self._last_runs()]
-        found += self._vague_runs({one.version.id for one in found})
+        found += self._unexplained_runs({one.version.id for one in found})
         self._count_runs_before_moves({one.version.id for one in found})
         turns = dict(self._last_turns())
         await self._apply_service_filters([*found, *turns.values()])
@@ -76,13 +85,13 @@ class KnownEvents:
         for deployment in _newest_first(found):
             if not (deployment.is_unfinished and self._is_withdrawn(deployment, members)):
                 self.deployments.append(deployment)
-        standings = {}
+        by_member = {}
         for name, member in self._selected.items():
             candidates = [*self.deployments, *filter(None, [turns.get(name)])]
             selecting = _newest_first([one for one in candidates if one.selects(member)])
-            standings[name] = Standing(member, self._reports.get(name), selecting)
+            by_member[name] = MemberDeployments(member, self._reports.get(name), selecting)
             await asyncio.sleep(0)
-        return standings
+        return by_member
 
     # The sources
 
@@ -131,7 +140,7 @@ class KnownEvents:
                 yield Deployment(
                     Version(*rollout.rank, rollout.payload),
                     selector or EventSelector(),
-                    is_vague=selector is None,
+                    has_unknown_selector=selector is None,
                     rollout=rollout,
                     turns=turns,
                 )
@@ -184,7 +193,7 @@ class KnownEvents:
             [member for member, run in self._runs.items() if run.selector and not run.rollout]
         )
 
-    def _vague_runs(self, known: set[str]) -> list[Deployment]:
+    def _unexplained_runs(self, known: set[str]) -> list[Deployment]:
         """Return the last runs of the selected members about which nothing else is known."""
         unexplained = (member for member, run in self._runs.items() if run.rank[1] not in known)
         return self._of_runs([member for member in unexplained if member in self._selected])
@@ -198,7 +207,7 @@ class KnownEvents:
             deployment = Deployment(
                 version_of(run),
                 selector or EventSelector(node=node_filter),
-                is_vague=selector is None,
+                has_unknown_selector=selector is None,
                 node_filter=node_filter,
             )
             deployment = found.setdefault((run.rank, selector, node_filter), deployment)
@@ -237,7 +246,8 @@ class KnownEvents:
             for name in rollout.turns
             if name in members and not self._lacks_handler(name)
         ]
-        for member in reached:
+        remaining = [member for member in reached if not self._is_retired(member.name)]
+        for member in remaining or reached:
             newer = next((one for one in self.deployments if one.selects(member)), None)
             if newer is None or newer.version.has_payload_of(rollout.version):
                 return False

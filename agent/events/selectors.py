@@ -14,6 +14,7 @@ if TYPE_CHECKING:
 
 __all__ = [
     "EXACT_GUARD",
+    "EXPECT_GUARD",
     "FILTERS",
     "MEMBER_SELECTORS",
     "RETAIN_GUARD",
@@ -32,6 +33,7 @@ MEMBER_SELECTORS = ("member-tag", "where", "member")
 TAG_GUARD = "(member-tag needs gossip-agent 0.4.0"
 EXACT_GUARD = "(where and member need gossip-agent 0.5.0"
 RETAIN_GUARD = "(retain needs gossip-agent 0.5.0"
+EXPECT_GUARD = "(expect needs gossip-agent 0.7.0"
 MAX_SHOWN = 10
 """Values that one warning names."""
 _PLAIN_WORD = re.compile(r"(?!\.)[^\\+*?()|\[\]{}^$]+")  # it may have inner dots, as host names do

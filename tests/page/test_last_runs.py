@@ -45,7 +45,7 @@ async def test_a_failed_rollout_is_shown_without_typing_and_asked_for_once(page)
         assert await deploy(agent, "v1") == 0
         assert await deploy(agent, f"-id={ROLLOUT}", "v2") == 2
         await page.goto(url_of(agent))
-        gist = "Incomplete: 1 failed, 1 handled with a problem. The rollout of v2 has not finished."
+        gist = 'Incomplete: 1 failed, 1 not reached. The rollout of "v2" has not finished.'
         await shows(page, "#runs-gist", gist)
         await expect(page.locator("#runs-gist")).to_be_in_viewport()
         await shows(page, "#runs-time", re.compile(r"asked .*\d:\d\d"))
@@ -53,7 +53,7 @@ async def test_a_failed_rollout_is_shown_without_typing_and_asked_for_once(page)
         await shows(page, "#runs code", [ROLLOUT, "-batch=1"])
         cards = (
             r"v2.*1 failed .*:\d\dweb-2 exit 3<b>no</b> space left.*1 handled.*web-1",
-            "v1.*1 handled.*web-3It should have v2",
+            'v1.*1 handled.*web-3Not reached by the rollout of "v2"',
             "No known run.*1 no handler.*one",
         )
         await shows(page, CARDS, [re.compile(card) for card in cards])
@@ -61,7 +61,8 @@ async def test_a_failed_rollout_is_shown_without_typing_and_asked_for_once(page)
         for _ in range(2):
             await page.keyboard.press("Tab")
         await page.keyboard.type("zone=b\n")
-        await shows(page, "#runs-gist", "Incomplete: 1 handled with a problem.")
+        await shows(page, "#runs-gist", "Incomplete: 1 not reached.")
+        await counts(page, "#runs .cards .failed", 0)
         await counts(page, CARDS, 1)
         await agent.put("/v1/event/fire/deploy?retain&receipts=handled", b"v1")
         await shows(page, "#runs-gist", "Fired again since.")
@@ -73,6 +74,32 @@ async def test_a_failed_rollout_is_shown_without_typing_and_asked_for_once(page)
         await shows(page, "#runs-gist", "No runs. No member has run this event.")
         await enter(page, "#runs-tags", "zone")
         await shows(page, "#runs-result", "The agent refused: ")
+
+
+async def test_critical_checks_at_other_members_reach_the_headline(page):
+    async with (
+        handling("web-1", "true") as first,
+        handling("web-2", "true") as second,
+        handling("web-3", "true") as third,
+    ):
+        await join(third, first, second)
+        assert await deploy(third, "v1") == 0
+        for dead in first, second:
+            await dead.put("/v1/agent/check/register", b'{"Name": "web", "TTL": "10m"}')
+        await page.goto(url_of(third))
+        await shows(
+            page, "#runs-gist", "Handled, but not healthy. 2 members have a critical check."
+        )
+        await shows(page, "#headline", "2 members have a critical check")
+        await counts(page, "#verdict.alive, #runs-gist .alive", 0)
+        await page.keyboard.press("r")
+        await shows(page, "#runs .problem", ['Check "web" is critical.'] * 2)
+
+        for dead in first, second:
+            await dead.put("/v1/agent/check/pass/web")
+        await enter(page, "#runs-name", "deploy")
+        await shows(page, "#runs-gist", "Complete.")
+        await shows(page, "#headline", "All 3 members are alive")
 
 
 async def test_a_token_sees_the_verdict_but_only_its_own_members_and_names(page):

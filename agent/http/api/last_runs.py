@@ -2,22 +2,29 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from base64 import b64encode
+from typing import TYPE_CHECKING, Any, NamedTuple
+from urllib.parse import urlencode
 
 from agent.events.absence import status_of
-from agent.events.answers import UNKNOWN_MEMBER
-from agent.events.last_runs import Survey
+from agent.events.answers import NOT_JOINED, UNKNOWN_MEMBER
+from agent.events.deployments import MAX_COMPARED
+from agent.events.expectation import judge_expectation
+from agent.events.last_runs import judge_last_runs
 from agent.events.parts import name_order
 from agent.events.rendering import render_receipt
 from agent.events.rollouts.options import flags_for
-from agent.events.selectors import FILTERS, MEMBER_SELECTORS
+from agent.events.selectors import EXPECT_GUARD, FILTERS, MEMBER_SELECTORS
+from agent.events.survey import Survey
 from agent.http.access import in_path, reads
 from agent.http.api.event import moment
 from agent.http.api.fire_options import event_selector, read_selection
 from agent.http.api.fire_selection import may_read, require_node_read
-from agent.http.api.retained import doubt_about_pool, render_retained, retained_warnings
+from agent.http.api.retained import JOIN_WAIT, doubt_about_pool, render_retained, retained_warnings
 from agent.http.api.rollout import observer_for
 from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
+from agent.http.error_responses import HttpError
+from agent.http.query import parse_parameters
 from gossip.wire.user_event import MILLISECONDS_MAX
 
 if TYPE_CHECKING:
@@ -36,6 +43,7 @@ def routes() -> tuple[Route, ...]:
             last_runs,
             reads("event", in_path),
             forwards=Forwards.DATACENTER,
+            check=_add_guard,
             combines=(*FILTERS, *MEMBER_SELECTORS),
         ),
     )
@@ -44,41 +52,106 @@ def routes() -> tuple[Route, ...]:
 async def last_runs(call: Call) -> Reply:
     """Ask each member which event of this name it ran last, and how that ended.
 
-    It takes the selectors of ``fire``. Members that the token may not read are omitted, but count
+    It takes the selectors of ``fire``. With ``?expect=``, each member must have handled that
+    payload, and have no critical check. Members that the token may not read are omitted, but count
     for ``Complete``.
     """
     agent = call.agent
+    expected = _expected(call)
+    _remove_guard(call)
     selector, question = read_selection(call)
     require_node_read(call, selector.members)
-    doubt = await doubt_about_pool(call)
-    with agent.asking():
-        survey = Survey(agent.cluster, agent.rollouts, observer_for(call), question)
-        found = await survey.run(event_selector(call))
-    unlisted = selector.members - found.members.keys()
-    unknown = sorted(name for name in unlisted if not status_of(agent.cluster, name))
-    reason = doubt or (UNKNOWN_MEMBER if unknown else found.reason)
-    names = sorted((name for name in found.members if may_read(call, name)), key=name_order)
+    survey = Survey(agent.cluster, agent.lan.absences, observer_for(call), question)
+    judging = _by_expectation(call, survey, expected) if expected else _by_deployments(call, survey)
+    doubt, reason, members, details = await judging
+    unknown = sorted(
+        name
+        for name in selector.members - members.keys()
+        if not (status_of(agent.cluster, name) or survey.is_retired(name))
+    )
+    reason = doubt or (UNKNOWN_MEMBER if unknown else reason)
+    names = sorted((name for name in members if may_read(call, name)), key=name_order)
+    runs = (last.run for last in members.values() if last.run)
+    payloads = {(run.size, run.payload) for run in runs if run.payload is not None}
     return Reply(
         {
             "Name": call.rest,
             "Complete": not reason,
             "Reason": reason,
-            "Members": {name: _render(found.members[name]) for name in names},
+            "Members": {name: _render(members[name]) for name in names},
             "Unknown": unknown,
-            "Unfinished": found.unfinished and _render_rollout(found.unfinished),
+            "Unfinished": None,
             "Retained": list(
                 map(render_retained, agent.cluster.internals.keeper.table.events(call.rest))
             ),
-            "Behind": [name for name in names if found.members[name].is_behind],
-            "Ahead": [name for name in names if found.members[name].is_ahead],
-            **retained_warnings(call, call.rest, found.aside),
+            "Behind": [name for name in names if members[name].is_behind],
+            "Ahead": [name for name in names if members[name].is_ahead],
+            "HasCritical": any(last.critical for last in members.values()),
+            "Mixed": len(payloads) > 1,
+            **details,
         }
     )
 
 
-def _render_rollout(rollout: Rollout) -> dict[str, Any]:
-    details = {"Flags": flags_for(rollout.options), "Reason": rollout.stopped_by}
-    known = {key: text for key, text in details.items() if text}
+class _Judged(NamedTuple):
+    """Why this agent cannot confirm, why the members do not, and the fields of one kind of answer."""
+
+    doubt: str
+    reason: str
+    members: dict[str, LastRun]
+    details: dict[str, Any]
+
+
+async def _by_deployments(call: Call, survey: Survey) -> _Judged:
+    doubt = await doubt_about_pool(call)
+    with call.agent.asking():
+        found = judge_last_runs(await survey.findings(event_selector(call), call.agent.rollouts))
+    details: dict[str, Any] = {**retained_warnings(call, call.rest, found.aside)}
+    if found.unfinished:
+        details["Unfinished"] = _render_rollout(found.unfinished, is_settled=found.is_settled)
+    return _Judged(doubt, found.reason, found.members, details)
+
+
+async def _by_expectation(call: Call, survey: Survey, expected: bytes) -> _Judged:
+    doubt = "" if await call.agent.seeds.joined(JOIN_WAIT) else NOT_JOINED
+    with call.agent.asking():
+        members, reason = judge_expectation(await survey.answers(event_selector(call)), expected)
+    return _Judged(doubt, reason, members, {"Expect": b64encode(expected).decode()})
+
+
+def _expected(call: Call) -> bytes | None:
+    """Return the payload of ``?expect=``, if that is given. Raise `HttpError`."""
+    if not call.has("expect"):
+        return None
+    if len(set(call.all("expect"))) > 1:
+        raise HttpError(400, "Invalid expect: give one payload")
+    payload = call.get("expect").encode("utf-8", "surrogateescape")
+    if not payload:
+        raise HttpError(400, "Invalid expect: it is empty")
+    if len(payload) > MAX_COMPARED:
+        cause = f"it has {len(payload)} bytes, and members keep only {MAX_COMPARED} of a payload"
+        raise HttpError(400, f"Invalid expect: {cause}")
+    return payload
+
+
+def _add_guard(call: Call) -> None:
+    """Make an older server reject a forwarded ``?expect=``, which it would otherwise ignore."""
+    if _expected(call) and EXPECT_GUARD not in call.all("node"):
+        call.target = call.target.replace("?", f"?{urlencode({'node': EXPECT_GUARD})}&", 1)
+
+
+def _remove_guard(call: Call) -> None:
+    if call.has("expect"):
+        path, _, query = call.target.partition("?")
+        pairs = [one for one in query.split("&") if parse_parameters(one) != {"node": EXPECT_GUARD}]
+        call.target = f"{path}?{'&'.join(pairs)}"
+        call.parameters = parse_parameters("&".join(pairs))
+
+
+def _render_rollout(rollout: Rollout, *, is_settled: bool) -> dict[str, Any]:
+    flags = flags_for(rollout.options)
+    details = {"Flags": flags, "Reason": rollout.stopped_by, "Settled": is_settled}
+    known = {key: value for key, value in details.items() if value}
     return {"ID": rollout.id, "Payload": rollout.payload} | known
 
 
@@ -86,6 +159,10 @@ def _render(last: LastRun) -> dict[str, Any]:
     verdict = {"State": str(last.verdict.state), "Right": last.verdict.is_right}
     if last.verdict.problem:
         verdict["Problem"] = last.verdict.problem
+    if last.critical:
+        verdict["Critical"] = last.critical
+    if last.is_not_reached:
+        verdict["NotReached"] = True
     run = last.run
     if run is None:
         return verdict | {"Remark": last.remark}

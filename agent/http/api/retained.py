@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
     from gossip.wire.retained import RetainedEvent
 
-__all__ = ["doubt_about_pool", "render_retained", "retained_warnings", "routes"]
+__all__ = ["JOIN_WAIT", "doubt_about_pool", "render_retained", "retained_warnings", "routes"]
 
 log = logging.getLogger(__name__)
 

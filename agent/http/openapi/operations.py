@@ -76,6 +76,12 @@ _SELECTORS = (
     parameter("service", TEXT, "A regular expression for service names."),
     parameter("tag", TEXT, "A regular expression for the tags of that service."),
 )
+_EXPECT = parameter(
+    "expect",
+    TEXT | {"minLength": 1},
+    "The payload, of up to 512 bytes, that each member must have handled. Check that the response "
+    "has `Expect`, because releases before 0.7.0 ignore this parameter.",
+)
 _FIRE = (
     parameter("id", TEXT | {"format": "uuid"}, "The event's ID. A retry with it fires nothing."),
     parameter("request-id", TEXT | {"format": "uuid"}, "Like `id`, but a Serf event ignores it."),
@@ -125,7 +131,9 @@ OPERATIONS: dict[str, list[Operation]] = {
         )
     ],
     "/v1/event/receipts/": [
-        Operation("listLastRuns", (_EVENT, *_SELECTORS), {JSON: ref("LastRuns")}, rest="{name}")
+        Operation(
+            "listLastRuns", (_EVENT, *_SELECTORS, _EXPECT), {JSON: ref("LastRuns")}, rest="{name}"
+        )
     ],
     "/v1/event/retained": [Operation("listRetained", (_NAME,), {JSON: ref("RetainedEvents")})],
     "/v1/event/retained/": [

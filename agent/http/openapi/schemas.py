@@ -57,6 +57,7 @@ _RECEIPT = {
     "State": TEXT | {"examples": ["received", "handled", "failed", "filtered", "down"]},
     "Exit": _nullable({"type": "integer"}),
 }
+_LAST_RUN_DETAILS = {"Problem": TEXT, "Critical": TEXT, "NotReached": BOOLEAN}
 _RECEIPT_DETAILS = {"Stderr": TEXT, "Newer": TEXT}
 _FIRE_DETAILS = {
     "Selection": ref("Selection"),
@@ -113,12 +114,15 @@ SCHEMAS: dict[str, Schema] = {
             "Members": _by_name({"oneOf": [ref("LastRun"), ref("NoRun")]}),
             "Unknown": TEXTS,
             "Unfinished": _nullable(
-                _object({"ID": TEXT, "Payload": TEXT}, Flags=TEXT, Reason=TEXT)
+                _object({"ID": TEXT, "Payload": TEXT}, Flags=TEXT, Reason=TEXT, Settled=BOOLEAN)
             ),
             "Retained": array(ref("RetainedEvent")),
             "Behind": TEXTS,
             "Ahead": TEXTS,
         },
+        Expect=TEXT | {"contentEncoding": "base64", "description": "Echoes `expect`."},
+        HasCritical=BOOLEAN | {"description": "A selected member has a critical check."},
+        Mixed=BOOLEAN | {"description": "The selected members last ran different payloads."},
         Warnings=TEXTS,
     ),
     "RetainedEvents": _object(
@@ -150,10 +154,10 @@ SCHEMAS: dict[str, Schema] = {
             "State": TEXT,
             "Right": BOOLEAN,
         },
-        Problem=TEXT,
+        **_LAST_RUN_DETAILS,
         **_RECEIPT_DETAILS,
     ),
-    "NoRun": _object({"State": TEXT, "Right": BOOLEAN, "Remark": TEXT}, Problem=TEXT),
+    "NoRun": _object({"State": TEXT, "Right": BOOLEAN, "Remark": TEXT}, **_LAST_RUN_DETAILS),
     "FeedPage": _object({"Entries": array(ref("Entry")), "Cursor": TEXT}),
     "Entry": {"oneOf": [ref("EventEntry"), ref("MissedEntry"), ref("GapEntry")]},
     "EventEntry": _object(

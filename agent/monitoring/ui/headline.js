@@ -25,7 +25,14 @@ const LOOKS = { // state -> [tone, mark]; all others are warnings
   locked: ["event", "!"],
 };
 
-function verdict({ overview, outage }) {
+const CALM = new Set(["well", "alone", "expected"]); // states that an alarm of "Last runs" replaces
+
+function verdict({ overview, outage, runsAlarm }) {
+  if (!outage && runsAlarm && CALM.has(overview?.State)) {
+    const { text, name, at } = runsAlarm;
+    const source = `From the last runs of "${short(name)}" at ${clock(at)}. Ask again below to update it.`;
+    return { Headline: text, Reason: `${source} ${overview.Headline}.` };
+  }
   if (!outage) return overview ?? { State: "connecting", Headline: "Connecting" };
   if (outage.status === 403) {
     return {

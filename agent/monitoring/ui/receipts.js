@@ -36,14 +36,16 @@ const LARGE = "Large event: it is not in the list of events, and unsupported mem
 const JOINING = " This agent has not joined its pool yet.";
 const waiting = new Set(); // the AbortControllers of open requests, oldest first
 
-function member([name, { State, Exit, Stderr, Remark, Newer, Problem }]) {
+function member([name, { State, Exit, Stderr, Remark, Newer, Problem, Critical, NotReached }]) {
   const ending = Exit > 0 ? `exit ${Exit}` : Exit < 0 ? `signal ${-Exit}` : "no exit status";
   const label = view.wan ? bdi(short(name)) : memberButton(name); // receipts are from the LAN
   const lines = Stderr?.replaceAll("\t", "    ").split("\n").map((line) => html("div", {}, line || " "));
   const output = lines && html("div", { class: "output" }, lines);
   const remark = State === "failed" ? ending : Remark || (Newer && `by ${Newer}`);
-  const problem = Problem && Problem !== remark && html("div", { class: "problem" }, sentence(Problem));
-  return html("li", {}, label, remark && muted(` ${remark}`), output, problem);
+  const note = (text, look) => html("div", { class: look }, sentence(text));
+  const problem = Problem && Problem !== remark && note(Problem, NotReached ? "muted" : "problem");
+  const critical = Critical && Critical !== Problem && note(Critical, "problem");
+  return html("li", {}, label, remark && muted(` ${remark}`), output, problem, critical);
 }
 
 /** Group [name, receipt] pairs into [state, pairs], the worst state first. */

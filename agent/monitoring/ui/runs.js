@@ -6,9 +6,9 @@
 
 import { request } from "./api.js";
 import { $, bdi, fill, html, list, muted, status, wordsIn } from "./dom.js";
-import { clock, number, payload, sentence, short } from "./format.js";
+import { clock, number, payload, plural, sentence, short } from "./format.js";
 import { byState, group, isBad, tally } from "./receipts.js";
-import { state } from "./state.js";
+import { changed, state } from "./state.js";
 import { routineNames } from "./timeline.js";
 
 const TIMEOUT = 120_000; // milliseconds; 1,000 silent members take the agent 96 s
@@ -21,13 +21,17 @@ const BLAMES_MEMBERS = /^(some members|the members last|the last rollout) /;
 const NEVER_RAN = "no member has run this event";
 
 const NOT_RETAINED = "The newest event is not retained, so new machines will get an older one.";
+const MIXED = "The members last ran different payloads. To require one, use gossip receipts -expect.";
 
 let asked = null; // the latest request: {name, tags, at, controller, gist}
 let drawn = []; // what the summary and the suggestions were last drawn from
 
 const version = (event) => short(payload(event).trim(), PAYLOAD_LIMIT);
 const isWrong = ([, { Right }]) => !Right;
-const hasBad = (members) => members.some(isWrong);
+const isNotReached = ([, { NotReached }]) => Boolean(NotReached);
+const isCritical = ([, { Critical }]) => Boolean(Critical);
+const isAtFault = (one) => isWrong(one) && !isNotReached(one);
+const hasBad = (members) => members.some((one) => isAtFault(one) || isCritical(one));
 
 function period(members) {
   const times = members.map(([, { At }]) => Date.parse(At)).filter(Boolean).sort((a, b) => a - b);
@@ -43,10 +47,14 @@ function card(members) {
   const id = run.ID && muted(run.Rollout ? " rollout " : " event ", run.ID);
   const groups = (chosen, tone) =>
     byState(chosen).map(([word, same]) => group(word, same, run.ID && period(same), tone));
-  const wrong = groups(members.filter(isWrong), "failed");
-  const right = groups(members.filter((one) => !isWrong(one)));
+  const others = members.filter((one) => !isAtFault(one));
+  const well = others.filter((one) => !isCritical(one));
+  const wrong = groups(members.filter(isAtFault), "failed");
+  const critical = groups(others.filter(isCritical), "suspect");
+  const notReached = groups(well.filter(isNotReached), "left");
+  const right = groups(well.filter((one) => !isNotReached(one)));
   const title = html("p", {}, html("b", {}, bdi(name)), id);
-  return html("li", { tabindex: -1 }, title, wrong, right);
+  return html("li", { tabindex: -1 }, title, wrong, critical, notReached, right);
 }
 
 /** Events with a wrong member come first, so that the limit hides them last. Then the newest. */
@@ -67,14 +75,31 @@ function cards(members) {
 /** The agent's verdict covers all members, including those that the token may not read. */
 function explanation({ Complete, Reason }, members) {
   if (Complete) return "Each member has handled the newest event that selects it.";
-  const isHidden = BLAMES_MEMBERS.test(Reason) && !hasBad(members);
+  const isHidden = BLAMES_MEMBERS.test(Reason) && !members.some(isWrong);
   return sentence(Reason) + (isHidden ? " The token may not read all members." : "");
 }
 
 /** Count the wrong members by state. A good state would explain nothing, as in "Incomplete: 1 handled". */
 function problems(members) {
-  return byState(members.filter(isWrong)).map(([word, same]) =>
+  const faults = byState(members.filter(isAtFault)).map(([word, same]) =>
     `${number(same.length)} ${word}${isBad(word) ? "" : " with a problem"}`);
+  const notReached = members.filter(isNotReached).length;
+  return notReached ? [...faults, `${number(notReached)} not reached`] : faults;
+}
+
+/** Say how many members have a critical check. Those that the token may not read are not listed. */
+function criticalChecks({ HasCritical }, members) {
+  if (!HasCritical) return "";
+  const count = members.filter(isCritical).length;
+  if (count > 1) return `${number(count)} members have a critical check`;
+  return `${count ? "1 member" : "A member that the token may not read"} has a critical check`;
+}
+
+/** What the headline must say instead of "all is well". The agent alone cannot see it. */
+function alarm(answer, members) {
+  const failed = members.filter(([, { State }]) => ["failed", "unhealthy"].includes(State)).length;
+  const failure = failed > 0 && `The last run went wrong at ${plural(failed, "member")}`;
+  return criticalChecks(answer, members) || failure;
 }
 
 function retained(event) {
@@ -95,20 +120,24 @@ function result(answer) {
   const members = Object.entries(Members);
   const counts = byState(members).map(([word, same]) => [word, same.length]);
   const reason = explanation(answer, members);
-  const rollout = Unfinished;
-  const subject = rollout?.Payload ? `The rollout of ${version(rollout)}` : "The last rollout";
+  const rollout = Unfinished?.Settled ? null : Unfinished;
+  const critical = criticalChecks(answer, members);
+  const subject = rollout?.Payload ? `The rollout of "${version(rollout)}"` : "The last rollout";
   const unfinished = rollout && `${subject} has not finished.`;
   const bad = problems(members);
 
   let verdict = ["failed", bad.length ? `Incomplete: ${bad.join(", ")}.` : "Incomplete."];
-  if (Complete) verdict = ["alive", "Complete."];
+  if (Complete) verdict = critical ? ["suspect", "Handled, but not healthy."] : ["alive", "Complete."];
   else if (Reason === NEVER_RAN && !rollout) verdict = ["left", "No runs."]; // many have no handler
+  const notes = [critical && `${critical}.`, unfinished].filter(Boolean).join(" ");
   return {
-    gist: [...verdict, unfinished || (Complete && Warnings[0]) || reason],
+    gist: [...verdict, notes || (Complete && Warnings[0]) || reason],
+    alarm: alarm(answer, members),
     content: [
       html("p", {}, reason),
       rollout && html("p", {}, unfinished, rolloutDetails(rollout)),
       ...Warnings.map((text) => html("p", {}, status("suspect", "Warning."), " ", text)),
+      answer.Mixed && Complete && html("p", {}, MIXED),
       ...Retained.map(retained),
       Ahead.length > 0 && html("p", {}, NOT_RETAINED),
       members.length > 0 && tally("In all:", Object.fromEntries(counts)),
@@ -134,14 +163,16 @@ async function ask(name, tags) {
   const query = new URLSearchParams(tags.map((tag) => ["where", tag]));
   const timer = setTimeout(() => controller.abort(), TIMEOUT);
   const path = `event/receipts/${encodeURIComponent(name)}?${query}`;
-  const { gist, content } = await request(path, { signal: controller.signal })
+  const { gist, content, alarm: text } = await request(path, { signal: controller.signal })
     .then(async (response) => result(await response.json()))
     .catch(obstacle);
   clearTimeout(timer);
   if (own !== asked) return;
   own.gist = gist;
+  state.runsAlarm = text ? { text, name, at: own.at } : null;
   fill($("runs-result"), content);
   renderRuns();
+  changed();
 }
 
 export function askForRuns() {
@@ -156,6 +187,7 @@ export function clearRuns() {
   asked?.controller.abort();
   asked = null;
   drawn = [];
+  state.runsAlarm = null;
   $("runs-form").reset();
   for (const id of ["runs-result", "runs-names", "runs-subject", "runs-gist", "runs-time"]) fill($(id));
 }

@@ -84,8 +84,8 @@ async def test_a_member_that_goes_down_in_its_turn_holds_the_rollout_until_it_re
     assert await receipts(pool, "-where=app=web", "new") == (2, [
         "v2 handled web-1",
         "- left web-2 it left after its turn in the rollout",
-        "- none web-3 it should have v2",
-        "The rollout of v2 did not finish. Its ID is ID",
+        '- none web-3 not reached by the rollout of "v2"',
+        'The rollout of "v2" did not finish. Its ID is ID',
         "It ended with 1 left, 1 not started.",
         "Its options: -where=app=web -batch=1 -wait=1s",
     ])  # fmt: skip

@@ -93,6 +93,7 @@ async def test_ordinary_requests_get_described_responses(agent):
     for query in ("retain&member=two", "retain", retried, retried, "dc=*&receipts", "serf"):
         await checked(agent, FIRE, query, name="deploy")
     assert (await checked(agent, "/v1/event/receipts/{name}", name="deploy"))["Members"]
+    assert (await checked(agent, "/v1/event/receipts/{name}", "expect=v2", name="deploy"))["Expect"]
     assert (await checked(agent, "/v1/event/retained"))["Events"]
     await checked(agent, "/v1/event/retained/{name}", name="deploy")
     await checked(agent, "/v1/event/aside/adopt")

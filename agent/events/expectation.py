@@ -1,0 +1,71 @@
+"""Judges members by the payload that the user expects: ``gossip receipts -expect``. It does no I/O.
+
+Somebody must be selected, and every selected member must answer, have last run exactly that payload
+with success, and have no critical check. Nothing is inferred from retained events or rollouts.
+"""
+
+from __future__ import annotations
+
+from base64 import b64decode
+from typing import TYPE_CHECKING
+
+from agent.events.last_runs import NOBODY, LastRun
+from agent.events.quoting import quoted
+from agent.events.verdict import IS_AWAY, NEVER_RAN, NO_HANDLER, DesiredState, Verdict, judge
+from gossip.wire.receipt import ReceiptState
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from agent.events.last_runs import Answer
+    from gossip.wire.report import Run
+
+__all__ = ["judge_expectation"]
+
+_REMARKS: dict[str, str] = {
+    IS_AWAY: "it has left; if that is for good, retire it with gossip force-leave",
+    ReceiptState.UNSUPPORTED: "it cannot say what it ran",
+}
+
+
+def judge_expectation(
+    answers: Mapping[str, Answer], expected: bytes
+) -> tuple[dict[str, LastRun], str]:
+    """Return the verdict on each member, and why the expectation is not met, or an empty string."""
+    members = {name: _judge(answer, expected) for name, answer in answers.items()}
+    if not members:
+        return members, NOBODY
+    if all(last.verdict.is_right for last in members.values()):
+        return members, ""
+    return members, f"some members do not confirm {quoted(expected)}"
+
+
+def _judge(answer: Answer, expected: bytes) -> LastRun:
+    report = answer.report
+    if report is None:
+        verdict = judge(answer.observed, DesiredState())._replace(is_right=False)
+        return LastRun(verdict, remark=answer.remark_on(verdict) or _REMARKS.get(verdict.state, ""))
+    run = report.last
+    if run is None:
+        state = NEVER_RAN if report.has_handler else NO_HANDLER
+        problem = f"it should have {quoted(expected)}"
+    else:
+        state = run.state
+        problem = _mismatch(run, expected) if report.has_handler else "it has no handler any more"
+    problem = problem or answer.critical
+    is_right = state == ReceiptState.HANDLED and not problem
+    return LastRun(Verdict(state, is_right, problem), run, critical=answer.critical)
+
+
+def _mismatch(run: Run, expected: bytes) -> str:
+    try:
+        payload = None if run.payload is None else b64decode(run.payload)
+    except ValueError:  # it comes from another member
+        payload = None
+    if payload is None:
+        return f"its payload is not stored, so it cannot confirm {quoted(expected)}"
+    if payload == expected and run.size == len(expected):
+        return ""
+    if quoted(payload) == quoted(expected):
+        return f"its payload only starts like {quoted(expected)}"
+    return f"it ran {quoted(payload)}, not {quoted(expected)}"

@@ -1,0 +1,199 @@
+"""Asks the members which event of a name they ran last. It decides nothing about their answers.
+
+`agent.events.last_runs` and `agent.events.expectation` do that. A retired member is left out here,
+so it enters no verdict and no count.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from functools import partial
+from typing import TYPE_CHECKING
+
+from agent.events.absence import AWAY, known_members, left_within, status_of
+from agent.events.known_events import KnownEvents
+from agent.events.last_runs import Answer, Findings, health_gate
+from agent.events.selectors import Selector
+from agent.events.verdict import ObservedState
+from gossip.api.reports import MAX_ASKED, NoReport
+from gossip.events import MemberStatus
+from gossip.swim.evidence import State
+from gossip.wire.receipt import ReceiptState
+from gossip.wire.report import Question, Report
+
+if TYPE_CHECKING:
+    from agent.events.deployments import MemberDeployments
+    from agent.events.observer import Observer
+    from agent.events.rollouts.records import RolloutRecords
+    from agent.pools.absences import Absences
+    from gossip.aio import Cluster
+    from gossip.api.reports import Reply
+    from gossip.events import Member
+    from gossip.wire.retained import EventSelector
+
+__all__ = ["Survey"]
+
+CHECK_WAIT = 5.0
+CHECK_PAUSE = 0.5
+"""Seconds for which the result of a check is awaited, and between the questions about it."""
+
+
+class Survey:
+    """One round of questions about the events called `Question.name`."""
+
+    def __init__(
+        self, cluster: Cluster, absences: Absences, observer: Observer, question: Question
+    ) -> None:
+        self._cluster = cluster
+        self._absences = absences
+        self._observer = observer
+        self._question = question
+        self._replies: dict[str, Reply] = {}
+        self._reports: dict[str, Report] = {}
+
+    async def answers(self, conditions: EventSelector) -> dict[str, Answer]:
+        """Ask only the members that meet some valid conditions, and only for their reports."""
+        selected, _ = self._select(Selector.of_stored(conditions))
+        await self._ask(selected, [])
+        return {
+            member.name: self._answer_of(member)
+            for member in selected
+            if not self._is_without_service(member.name, None)
+        }
+
+    async def findings(self, conditions: EventSelector, records: RolloutRecords) -> Findings:
+        """Also gather the deployments, and the health that unfinished rollouts demand."""
+        cluster = self._cluster
+        name = self._question.name
+        selector = Selector.of_stored(conditions)
+        matching, others = self._select(selector)
+        # Only the others may know of an event that all the selected members have missed.
+        await self._ask(matching, others)
+        selected = []
+        for member in matching:
+            is_out = self._is_without_service(member.name, records)
+            (others if is_out else selected).append(member)
+        known = KnownEvents(
+            cluster, records, name, selected, self._reports, is_retired=self.is_retired
+        )
+        members = await known.by_member()
+        await asyncio.gather(*map(self._allow_for_order, members.values()))
+        answers = await asyncio.gather(*map(self._answer_with_health, members.values()))
+        in_rollouts = {turn for one in known.deployments for turn in one.turns}
+        unlisted = [one for one in sorted(in_rollouts) if not status_of(cluster, one)]
+        return Findings(
+            asked=conditions,
+            answers=dict(zip(members, answers, strict=True)),
+            members=members,
+            deployments=known.deployments,
+            reports=self._reports,
+            unselected=others,
+            unlisted=[
+                one for one in unlisted if selector.may_select(one) and not self.is_retired(one)
+            ],
+            retained=list(cluster.internals.keeper.table.events(name)),
+            alive_for=self._alive_for,
+            left_within=partial(left_within, cluster),
+        )
+
+    def is_retired(self, name: str) -> bool:
+        """Whether a member is gone for good. One that has failed has the same tags, but is not."""
+        status = status_of(self._cluster, name)
+        if status in AWAY:
+            return self._absences.is_retired(name)
+        return not status and self._absences.is_removed(name)
+
+    def _select(self, selector: Selector) -> tuple[list[Member], list[Member]]:
+        """Return the members that are selected, and those that are not."""
+        selected: list[Member] = []
+        others: list[Member] = []
+        for member in known_members(self._cluster):
+            if not self.is_retired(member.name):
+                is_selected = selector.selects(member.name, member.tags)
+                (selected if is_selected else others).append(member)
+        return selected, others
+
+    async def _ask(self, selected: list[Member], others: list[Member]) -> None:
+        """Get the reports of this agent, the selected members, and some of the others."""
+        cluster = self._cluster
+        asked = [one.name for one in selected if cluster.gives_receipts(one.name)]
+        alive = (one.name for one in others if one.status is MemberStatus.ALIVE)
+        witnesses = list(filter(cluster.gives_receipts, alive))[:MAX_ASKED]
+        self._replies = await cluster.internals.reports.inquire_all(
+            [cluster.config.name, *asked, *witnesses], self._question
+        )
+        self._reports = {
+            name: one for name, (one, _) in self._replies.items() if isinstance(one, Report)
+        }
+
+    def _is_without_service(self, name: str, records: RolloutRecords | None) -> bool:
+        """A member that was chosen for the service still counts if its run may have removed it."""
+        report = self._reports.get(name)
+        if not self._question.service or report is None or report.has_service:
+            return False
+        run = report.last
+        if run is None or run.selector is None or run.selector.service != self._question.service:
+            return True
+        is_unconfirmed = records is not None and records.is_unconfirmed(run.name, run.rollout, name)
+        return run.state is ReceiptState.HANDLED and not is_unconfirmed
+
+    def _answer_of(self, member: Member) -> Answer:
+        name = member.name
+        observe = self._observer.observe
+        if report := self._reports.get(name):
+            checks = observe(name, MemberStatus.ALIVE, None, report, Question(self._question.name))
+            critical = checks.unhealthy if report.critical else ""
+            return Answer(ObservedState(MemberStatus.ALIVE, None), report, critical)
+        is_foreign = name not in self._replies and member.status is MemberStatus.ALIVE
+        receipt = {"State": ReceiptState.UNSUPPORTED} if is_foreign else None
+        reply, silence = self._replies.get(name, (None, ""))
+        observed = observe(
+            name, member.status, receipt, NoReport.SILENT, self._question, silence=silence
+        )
+        return Answer(observed, is_old=reply is NoReport.UNSUPPORTED)
+
+    async def _answer_with_health(self, deployments: MemberDeployments) -> Answer:
+        member = deployments.member
+        answer = self._answer_of(member)
+        if gate := health_gate(deployments):
+            observed = await self._ask_for_health(member.name, gate.question(self._question.name))
+            return answer._replace(observed=observed)
+        return answer
+
+    async def _ask_for_health(self, name: str, question: Question) -> ObservedState:
+        """Have a check run if only its last result is lacking, as after a killed command."""
+        clock = asyncio.get_running_loop().time
+        deadline = clock() + CHECK_WAIT
+        while True:
+            report, silence = await self._cluster.internals.reports.inquire(name, question)
+            observed = self._observer.observe(
+                name, MemberStatus.ALIVE, None, report, question, silence=silence
+            )
+            awaits_check = observed.unchecked and observed.healthy_for >= question.healthy
+            if not awaits_check or clock() >= deadline:
+                return observed
+            if question.runs_checks:
+                await asyncio.sleep(CHECK_PAUSE)
+            question = question._replace(runs_checks=True)
+
+    async def _allow_for_order(self, deployments: MemberDeployments) -> None:
+        """Without `latest`, events run as they arrive, so the newest need not be the last."""
+        if (
+            deployments.report is None
+            or deployments.report.wants_latest
+            or deployments.last is None
+        ):
+            return
+        name = deployments.member.name
+        while missed := deployments.missed():
+            question = Question(self._question.name, missed.event_id(name))
+            report = await self._cluster.internals.reports.ask(name, question)
+            run = report.asked if isinstance(report, Report) else None
+            if run is None or run.state is not ReceiptState.HANDLED:
+                return
+            deployments.selecting.remove(missed)
+
+    def _alive_for(self, name: str) -> float:
+        change = self._cluster.last_changes().get(name)
+        return time.monotonic() - change.at if change and change.after is State.ALIVE else 0.0

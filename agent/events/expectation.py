@@ -1,4 +1,4 @@
-"""Judges members by the payload that the user expects: ``gossip receipts -expect``. It does no I/O.
+"""Judges members by the payload of ``gossip receipts -expect``. It does no I/O.
 
 Somebody must be selected, and every selected member must answer, have last run exactly that payload
 with success, and have no critical check. Nothing is inferred from retained events or rollouts.

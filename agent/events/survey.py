@@ -11,7 +11,7 @@ import time
 from functools import partial
 from typing import TYPE_CHECKING
 
-from agent.events.absence import AWAY, known_members, left_within, status_of
+from agent.events.absence import known_members, left_within, status_of
 from agent.events.known_events import KnownEvents
 from agent.events.last_runs import Answer, Findings, health_gate
 from agent.events.selectors import Selector
@@ -23,10 +23,11 @@ from gossip.wire.receipt import ReceiptState
 from gossip.wire.report import Question, Report
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from agent.events.deployments import MemberDeployments
     from agent.events.observer import Observer
     from agent.events.rollouts.records import RolloutRecords
-    from agent.pools.absences import Absences
     from gossip.aio import Cluster
     from gossip.api.reports import Reply
     from gossip.events import Member
@@ -43,10 +44,14 @@ class Survey:
     """One round of questions about the events called `Question.name`."""
 
     def __init__(
-        self, cluster: Cluster, absences: Absences, observer: Observer, question: Question
+        self,
+        cluster: Cluster,
+        observer: Observer,
+        question: Question,
+        is_retired: Callable[[str], bool],
     ) -> None:
         self._cluster = cluster
-        self._absences = absences
+        self._is_retired = is_retired
         self._observer = observer
         self._question = question
         self._replies: dict[str, Reply] = {}
@@ -70,12 +75,12 @@ class Survey:
         matching, others = self._select(selector)
         # Only the others may know of an event that all the selected members have missed.
         await self._ask(matching, others)
-        selected = []
+        selected: list[Member] = []
         for member in matching:
             is_out = self._is_without_service(member.name, records)
             (others if is_out else selected).append(member)
         known = KnownEvents(
-            cluster, records, name, selected, self._reports, is_retired=self.is_retired
+            cluster, records, name, selected, self._reports, is_retired=self._is_retired
         )
         members = await known.by_member()
         await asyncio.gather(*map(self._allow_for_order, members.values()))
@@ -90,26 +95,19 @@ class Survey:
             reports=self._reports,
             unselected=others,
             unlisted=[
-                one for one in unlisted if selector.may_select(one) and not self.is_retired(one)
+                one for one in unlisted if selector.may_select(one) and not self._is_retired(one)
             ],
             retained=list(cluster.internals.keeper.table.events(name)),
             alive_for=self._alive_for,
             left_within=partial(left_within, cluster),
         )
 
-    def is_retired(self, name: str) -> bool:
-        """Whether a member is gone for good. One that has failed has the same tags, but is not."""
-        status = status_of(self._cluster, name)
-        if status in AWAY:
-            return self._absences.is_retired(name)
-        return not status and self._absences.is_removed(name)
-
     def _select(self, selector: Selector) -> tuple[list[Member], list[Member]]:
         """Return the members that are selected, and those that are not."""
         selected: list[Member] = []
         others: list[Member] = []
         for member in known_members(self._cluster):
-            if not self.is_retired(member.name):
+            if not self._is_retired(member.name):
                 is_selected = selector.selects(member.name, member.tags)
                 (selected if is_selected else others).append(member)
         return selected, others

@@ -286,7 +286,8 @@ async def test_a_colleague_finds_the_options_and_resumes_with_the_id_alone(pool)
 
     assert (status, f"Resuming with {options}" in output) == (0, True), output
     status, lines = await receipts(pool, at="web-1")
-    assert (status, lines[-1]) == (0, "Retained for -where=app=web: v2")
+    assert (status, lines[-2]) == (0, "Retained for -where=app=web: v2")
+    assert lines[-1].startswith("Warning: a check is critical at web-2.")  # its maintenance
 
 
 async def test_a_retired_member_is_not_promised_the_event_and_an_overdue_one_counts(pool):

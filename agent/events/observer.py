@@ -10,7 +10,7 @@ from agent.model.definitions import is_maintenance
 from gossip.api.reports import NoReport
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterable
 
     from gossip.events import MemberStatus
     from gossip.wire.report import CriticalCheck, Question, Report
@@ -18,6 +18,8 @@ if TYPE_CHECKING:
 __all__ = ["Observer", "is_in_maintenance"]
 
 OLD_MEMBER = "release 0.5.0 cannot tell when its checks ran"
+NO_CHECK = "without a check, -healthy cannot see the application"
+UNKNOWN_CHECKS = "a member of 0.6.0 or earlier does not say whether it has a check, or has lost one"
 
 
 class Observer(NamedTuple):
@@ -48,6 +50,10 @@ class Observer(NamedTuple):
         if report is None:
             return observed
         observed = observed._replace(in_maintenance=is_in_maintenance(report))
+        if question.healthy:
+            observed = observed._replace(
+                relapse=self._relapse(report, question.healthy), blind_spot=self._blind_spot(report)
+            )
         if (
             question.excuses_maintenance and observed.in_maintenance
         ):  # 0.5.0 does not leave it out itself
@@ -67,12 +73,35 @@ class Observer(NamedTuple):
             doubt = f"the TTL of {self._named(report.too_slow)} does not fit within -wait"
         return observed._replace(
             healthy_for=min(report.healthy_for, idle_for),
-            unhealthy=", ".join(f"{self._named(check)} is critical" for check in report.critical),
+            unhealthy=self._critical(report.critical),
             recovered=self._named(report.recovered) if report.healthy_for <= idle_for else "",
             unchecked=self._named(report.unchecked),
             doubt=doubt,
             awaited_ttl=report.awaited_ttl,
             awaited_warns=report.awaited_warns,
+        )
+
+    def _relapse(self, report: Report, period: float) -> str:
+        if critical := [check for check in report.critical if not is_maintenance(check.id)]:
+            return self._critical(critical)
+        recovered = report.recovered
+        if report.critical or recovered is None or is_maintenance(recovered.id):
+            return ""
+        if report.healthy_for >= period:
+            return ""
+        return f"{self._named(recovered)} was critical {int(report.healthy_for)}s ago"
+
+    def _blind_spot(self, report: Report) -> str:
+        if report.removed:
+            return f"{self._named(report.removed)} was removed, so -healthy cannot see its result"
+        if report.has_check is None:
+            return UNKNOWN_CHECKS
+        return "" if report.has_check else NO_CHECK
+
+    def _critical(self, checks: Iterable[CriticalCheck]) -> str:
+        return ", ".join(
+            f"{self._named(check)} {'was removed while' if check.is_removed else 'is'} critical"
+            for check in checks
         )
 
     def _named(self, check: CriticalCheck | None) -> str:

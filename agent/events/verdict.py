@@ -38,7 +38,7 @@ OUTCOMES = {state for state in ReceiptState if state.is_final} - {ReceiptState.D
 _GOOD = {*(state for state in ReceiptState if state.is_good), NEVER_RAN}
 _JSON_KEYS = (
     "Status", "Receipt", "Silent", "HealthyFor", "Unhealthy", "Recovered", "Unchecked", "Doubt",
-    "Maintenance", "Overdue", "AwaitedTTL", "AwaitedWarns", "Silence",
+    "Maintenance", "Overdue", "AwaitedTTL", "AwaitedWarns", "Silence", "Relapse", "BlindSpot",
 )  # fmt: skip
 
 
@@ -57,6 +57,9 @@ class ObservedState(NamedTuple):
         awaited_ttl: the TTL of `unchecked`, if that is good and only waits for an update, or 0.
         awaited_warns: that check's status is ``warning`` rather than ``passing``.
         silence: what was observed when it gave no report, or an empty string.
+        relapse: names a check other than maintenance that is critical, or was so within the
+            demanded period. This is all that counts against a member after its batch.
+        blind_spot: what the health gate cannot see at this member, or an empty string.
     """
 
     status: int
@@ -72,6 +75,8 @@ class ObservedState(NamedTuple):
     awaited_ttl: float = 0.0
     awaited_warns: bool = False
     silence: str = ""
+    relapse: str = ""
+    blind_spot: str = ""
 
     def to_json(self) -> dict[str, Any]:
         """Return the JSON data for a rollout's command."""

@@ -19,7 +19,9 @@ from agent.check_runners.periodic import Periodic
 from agent.check_runners.ttl import TtlClock
 from agent.local.changes import Kind
 from agent.local.files import SavedStatus
+from agent.local.removed_checks import RemovedChecks, Trace
 from agent.logs.lines import Value
+from agent.model.definitions import MAINTENANCE
 from agent.model.entries import CheckEntry, Status, folded
 from agent.process.captured import cut
 from gossip.errors import GossipError
@@ -31,6 +33,7 @@ if TYPE_CHECKING:
     from agent.check_runners.periodic import Result
     from agent.check_runners.runners import Runner, Runners
     from agent.local.changes import LocalChanges
+    from agent.local.removed_checks import Loss
     from agent.model.definitions import CheckDefinition
     from agent.model.entries import ServiceEntry
 
@@ -65,6 +68,7 @@ class Check:
         ran: whether any result has been applied yet.
         good_at: the loop time at which its last run began or its last update came, unless that
             was critical.
+        added_at: the loop time since which its ID exists.
     """
 
     definition: CheckDefinition
@@ -77,6 +81,12 @@ class Check:
     failed: int = 0
     ran: bool = False
     good_at: float = -inf
+    added_at: float = -inf
+
+    @property
+    def trace(self) -> Trace:
+        """What `RemovedChecks` needs of it."""
+        return Trace(self.entry, self.added_at, self.good_at, self.critical_since is not None)
 
 
 class Checks:
@@ -91,6 +101,7 @@ class Checks:
         self._clock = asyncio.get_running_loop().time
         self.recovered: CheckEntry | None = None  # the last check to stop being critical
         self._recovered_at = self._clock()
+        self._removed = RemovedChecks()
 
     def __len__(self) -> int:
         return len(self._by_id)
@@ -140,6 +151,7 @@ class Checks:
         )
         check = Check(definition, entry, source)
         check.note = old.note if old else state.output
+        check.added_at = old.added_at if old else self._clock()
         if entry.status is Status.CRITICAL:
             since = old.critical_since if old else None
             check.critical_since = self._clock() if since is None else since
@@ -157,7 +169,10 @@ class Checks:
 
     def remove(self, check_id: str) -> None:
         """Remove an existing check."""
-        self._forget(self._by_id[check_id])
+        check = self._by_id[check_id]
+        if check.definition.kind != MAINTENANCE:
+            self._removed.note(check.trace, self._clock())
+        self._forget(check)
         self._changes.note(Kind.CHECK, check_id)
 
     def rebind(self, service: ServiceEntry) -> None:
@@ -198,6 +213,11 @@ class Checks:
     def since_recovery(self) -> float:
         """Return the seconds since a check last stopped being critical."""
         return self._clock() - self._recovered_at
+
+    def losses(self, seconds: float) -> list[Loss]:
+        """Return the checks that were removed in the last `seconds`, and not replaced."""
+        present = (check.trace for check in self if check.definition.kind != MAINTENANCE)
+        return self._removed.losses(self._clock() - seconds, present)
 
     def overdue(self) -> set[str]:
         """Services that have been critical for longer than their checks tolerate."""

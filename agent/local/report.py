@@ -18,7 +18,7 @@ from gossip.consul_events import has_service
 from gossip.wire.report import CriticalCheck
 
 if TYPE_CHECKING:
-    from agent.local.checks import Check
+    from agent.local.checks import Check, Checks
     from agent.local.state import LocalState
     from agent.model.entries import CheckEntry
     from gossip.wire.report import Question, Report
@@ -44,8 +44,10 @@ def add_local_state(local: LocalState, question: Question, report: Report) -> Re
         healthy_for=0.0 if critical else min(report.healthy_for, local.checks.since_recovery()),
         critical=tuple(_named(check.entry) for check in critical[:MAX_CRITICAL]),
         recovered=_named(local.checks.recovered) if local.checks.recovered else None,
+        has_check=any(check.runner for check in checks),
     )
     if question.healthy and report.idle_for:
+        report = _with_losses(report, local.checks)
         return _with_evidence(report, question, [check for check in checks if check.runner])
     return report
 
@@ -54,6 +56,19 @@ def _may_show_maintenance(check: Check) -> bool:
     """An alias without a runner only repeats other checks of this node."""
     kind = check.definition.kind
     return kind == MAINTENANCE or (kind == ALIAS and check.runner is None)
+
+
+def _with_losses(report: Report, checks: Checks) -> Report:
+    """Add the checks that have disappeared since the last run began."""
+    if report.last is None:
+        return report
+    # The run has only a time of day, and the clock may have been set back since.
+    losses = checks.losses(max(report.now - report.last.at, report.idle_for or 0.0))
+    failed = [_named(one.entry)._replace(is_removed=True) for one in losses if one.is_failure]
+    if failed:  # as critical checks, they also stop a rollout at an agent of an earlier release
+        critical = (*report.critical, *failed)[:MAX_CRITICAL]
+        return report._replace(critical=critical, healthy_for=0.0)
+    return report._replace(removed=_named(losses[-1].entry) if losses else None)
 
 
 def _with_evidence(report: Report, question: Question, checks: list[Check]) -> Report:

@@ -155,6 +155,7 @@ class Reports:
             uptime=self.uptime,
             idle_for=self.uptime,
             is_leaving=self._is_leaving(),
+            has_check=False,  # only an agent has checks
         )
         for source in self.sources:
             report = source(question, report)

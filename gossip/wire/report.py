@@ -175,10 +175,14 @@ class Rollout(NamedTuple):
 
 
 class CriticalCheck(NamedTuple):
-    """The ID of a check, and the name of its service, if it has one."""
+    """The ID of a check, and the name of its service, if it has one.
+
+    One that `is_removed` was critical at its removal, and nothing has taken its place.
+    """
 
     id: str
     service: str = ""
+    is_removed: bool = False
 
 
 class Report(NamedTuple):
@@ -207,6 +211,9 @@ class Report(NamedTuple):
         awaited_ttl: the TTL of `unchecked`, if it only waits for an update. Otherwise 0, as in
             releases up to 0.6.0.
         awaited_warns: that check's status is ``warning`` rather than ``passing``.
+        has_check: it has a check that gives results. Releases up to 0.6.0 do not report it.
+        removed: a check that has disappeared since the `last` run began, and is not in `critical`.
+            Removed checks are reported only for `Question.healthy`.
     """
 
     now: float
@@ -231,6 +238,8 @@ class Report(NamedTuple):
     previous: Run | None = None
     awaited_ttl: float = 0.0
     awaited_warns: bool = False
+    has_check: bool | None = None
+    removed: CriticalCheck | None = None
 
     def without_stderr(self) -> Report:
         """Return the report without what its handlers printed."""

@@ -7,6 +7,9 @@ than ``-max-failures``. So at most one batch and the allowed failures are at wor
 
 It finishes, and is retained, if nothing speaks against its version. A member that it could not reach
 still makes the exit status 2.
+
+A member that is dead at its turn counts as a failure at once, but gets its event only with the away
+members. Otherwise it would install, on its return and without a gate, a version that was stopped.
 """
 
 from __future__ import annotations
@@ -17,8 +20,9 @@ from typing import TYPE_CHECKING
 from agent.commands.rollout.effects import Pause
 from agent.commands.rollout.options import batch_seconds
 from agent.commands.rollout.plan import in_groups, make_plan
-from agent.commands.rollout.remote import SHORT_WAIT, AgentLostError
-from agent.commands.rollout.turn import BAD, NOT_STARTED, Turn
+from agent.commands.rollout.recheck import Recheck
+from agent.commands.rollout.remote import LOOK_INTERVAL, SHORT_WAIT, AgentLostError
+from agent.commands.rollout.turn import BAD, NOT_STARTED, Turn, answers
 from agent.events.verdict import IS_AWAY, DesiredState, judge
 from gossip.events import MemberStatus
 from gossip.wire.receipt import ReceiptState
@@ -37,8 +41,8 @@ LONG_WAIT = 2.0
 """Seconds that one look waits for handlers at most."""
 AFTERMATH = 60.0
 """Seconds after its batch in which a member that goes down still holds the rollout up."""
-LOOK_INTERVAL = 0.5
-"""Seconds between looks that return at once, as while a member has to stay healthy."""
+DETECTION = 10.0
+"""Seconds for which a silent member's event is held back, because the pool may find it dead."""
 MAX_ROUNDS = 4
 """How often the members that have joined or returned get turns. A pool may never stop growing."""
 
@@ -60,6 +64,8 @@ class Batches:
         self._handled_at: dict[str, float] = {}
         self._members = dict(plan.members)
         self._away = list(plan.away)
+        self._dead = report.dead
+        self._recheck = Recheck(remote, options, report, plan.size)
         self._failures: set[str] = set()
         self._has_too_many = False
         self._known_failures = plan.known_failures  # those that have not been met again yet
@@ -108,6 +114,8 @@ class Batches:
         reason = self._report.bad_counts()
         if reason and not self._report.newer:
             final = sum(not self._turns[name].is_open for name in self._failures)
+            if self._dead:  # the user has seen all of their names, so a resume goes past them all
+                final += sum(name not in self._turns for name in self._plan.down)
             with suppress(AgentLostError):  # the result stands without its record
                 yield from self._remote.stop(final if self._has_too_many else 0, reason)
 
@@ -130,12 +138,13 @@ class Batches:
         observations = yield from self._look(names, SHORT_WAIT)
         for name, observed in observations.items():
             # A member that answers and knows nothing of its event gets it again, in its batch.
-            if observed.receipt or not _answers(observed):
+            if observed.receipt or not answers(observed):
                 self._begin_turn(name, before[name], was_absent=False)
                 self._see(name, observed)
         names = [name for name in names if name in self._turns]
         self._stop_if_overtaken()
         yield from self._await_again(names)
+        self._recheck.add({name: self._turns[name] for name in names})
 
     def _await_again(self, names: list[str]) -> Waiting[None]:
         yield from self._settle("earlier batches", names)
@@ -144,7 +153,11 @@ class Batches:
             self._stop_if_too_many()
 
     def _look_ahead(self, names: list[str]) -> Waiting[dict[str, ObservedState]]:
-        """Look at the next members, after waiting for any that went down soon after their batch."""
+        """Look at the next members, once the earlier ones are well. No `names` mean the end."""
+        failures = yield from self._recheck.run(of_all=not names)
+        self._stop_if_overtaken()
+        if self._new_failures(failures):
+            self._stop_if_too_many()
         self._begin_wait()
         observations = yield from self._look(names)
         recent = self._clock.now - AFTERMATH
@@ -168,18 +181,23 @@ class Batches:
         if self._new_failures(names):
             self._stop_if_too_many()
         self._handled_at |= dict.fromkeys(set(names) - self._failures, self._clock.now)
+        self._recheck.add({name: self._turns[name] for name in names})
 
     def _send(self, batch: list[str]) -> Waiting[list[str]]:
         """Begin the turns of a batch, and return its members without those that are away now."""
         present, absent = [], []
-        observations = yield from self._look_ahead(batch)
+        if not batch:
+            return []
+        observations = yield from self._look_until_decided(batch)
         for name, observed in observations.items():
             if self._members[name].is_away(observed.status):
                 self._away.append(name)
                 self._report.receipts[name] = {"State": _state_when_away(observed)}
                 continue
-            self._begin_turn(name, observed, was_absent=not _answers(observed))
-            if not _answers(observed):
+            self._begin_turn(name, observed, was_absent=not answers(observed))
+            if observed.status == MemberStatus.FAILED and not self._members[name].was_sent:
+                self._pass_over_dead(name, observed)
+            elif not answers(observed):
                 absent.append(name)
             elif observed.receipt is None:
                 present.append(name)
@@ -190,6 +208,22 @@ class Batches:
         for name in repeats:
             self._turns[name].is_earlier = True
         return [name for name in batch if name in self._turns]
+
+    def _look_until_decided(self, batch: list[str]) -> Waiting[dict[str, ObservedState]]:
+        """Look ahead. A silent member may have just died, or only have its TCP port blocked."""
+        observations = yield from self._look_ahead(batch)
+        deadline = self._clock.now + min(DETECTION, batch_seconds(self._options))
+        while self._clock.now < deadline and any(map(_is_undecided, observations.values())):
+            yield Pause(self._clock.now + LOOK_INTERVAL)
+            observations = yield from self._look_ahead(batch)
+        return observations
+
+    def _pass_over_dead(self, name: str, observed: ObservedState) -> None:
+        self._see(name, observed)
+        self._dead.append(name)
+        if self._known_failures > 0:  # an earlier command has stopped for it
+            self._known_failures -= 1
+            self._turns[name].is_earlier = True
 
     def _begin_turn(self, name: str, observed: ObservedState, *, was_absent: bool) -> None:
         is_earlier = self._members[name].was_sent or observed.receipt is not None
@@ -236,12 +270,8 @@ class Batches:
         turn.see(observed, self._clock.now)
         self._report.receipts[name] = turn.receipt
         self._report.awaited_ttls[name] = turn.awaited_ttl
-        if (
-            self._options.healthy
-            and observed.doubt
-            and turn.receipt["State"] == ReceiptState.HANDLED
-        ):
-            self._report.name_doubt(name, observed.doubt)
+        if self._options.healthy and turn.receipt["State"] == ReceiptState.HANDLED:
+            self._report.doubts.see(name, observed)
         if turn.receipt["State"] == ReceiptState.SUPERSEDED and not self._remote.newer:
             self._remote.newer = {"ID": turn.receipt.get("Newer", ""), "Payload": None}
 
@@ -253,8 +283,11 @@ class Batches:
         joined = [name for batch in plan.batches for name in batch if name not in self._members]
         self._away += (name for name in plan.away if name not in self._members)
         self._members = plan.members | self._members
-        observations = yield from self._look(self._away)
-        back = [name for name in self._away if observations[name].status == MemberStatus.ALIVE]
+        absent = self._away + self._dead
+        observations = yield from self._look(absent)
+        back = [name for name in absent if observations[name].status == MemberStatus.ALIVE]
+        for name in set(back).intersection(self._dead):
+            self._take_back(name)
         self._away = [
             name for name in self._away if observations[name].status != MemberStatus.ALIVE
         ]
@@ -263,8 +296,17 @@ class Batches:
         self._report.receipts |= {name: {"State": NOT_STARTED} for name in back + joined}
         return back + joined
 
+    def _take_back(self, name: str) -> None:
+        """Undo `_pass_over_dead` for a member that has returned, so that it can have a turn."""
+        self._dead.remove(name)
+        del self._turns[name]
+        self._failures.discard(name)
+        if len(self._failures) <= self._options.max_failures:
+            self._has_too_many = False
+
     def _address_away(self) -> Waiting[None]:
-        """Leave the event for the members that are still away."""
+        """Leave the event for the members that are still away or dead."""
+        yield from self._remote.send(self._dead, absent=True)
         # A rollout that an older agent began has no record, so such a member may have had its turn.
         for name in (yield from self._remote.send(self._away, absent=True)):
             self._report.receipts[name] = {"State": ReceiptState.LEFT}
@@ -310,5 +352,5 @@ def _state_when_away(observed: ObservedState) -> str:
     return judge(observed._replace(receipt=None), DesiredState()).state
 
 
-def _answers(observed: ObservedState) -> bool:
-    return observed.status == MemberStatus.ALIVE and not observed.is_silent
+def _is_undecided(observed: ObservedState) -> bool:
+    return observed.status == MemberStatus.ALIVE and observed.is_silent

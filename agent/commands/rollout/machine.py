@@ -45,6 +45,10 @@ AGENT_OF_0_5 = (
     "This agent is of 0.5.0, so -healthy may pass on results from before the deployment, and "
     "counts maintenance. Name a newer agent with -http-addr."
 )
+AGENT_OF_0_6 = (
+    "this agent is older than 0.7.0, so -healthy notices neither a member without a check nor an "
+    "earlier batch that turns critical"
+)
 
 
 class Phase(Enum):
@@ -86,6 +90,7 @@ class RolloutMachine:
         self._ident, self._options = read_options(flags, query, new_id)
         self._clock = Clock(now)
         self._lines: list[Line] = []
+        self._keeps_records = True  # the agent does, from 0.5.0 on
         self._work = self._run(name, payload)
         self._awaited = next(self._work)
 
@@ -159,6 +164,8 @@ class RolloutMachine:
             return
         self.phase = Phase.ROLLING
         self._report.begin()
+        if self._options.healthy and "Parameters" not in answer:
+            self._report.doubts.add_general(AGENT_OF_0_6)
         try:
             with heading("Error firing event"):
                 yield from Batches(remote, plan, self._options, self._report).run()
@@ -185,6 +192,7 @@ class RolloutMachine:
             flag = "-healthy" if options.healthy else "-retain"
             raise CommandError(f"Nothing was fired: {flag} needs an agent of 0.5.0.")
         self._note(OLDER_AGENT)
+        self._keeps_records = False
         remote = OlderAgent(self._clock, self._ident, name, payload, options)
         return remote, (yield from remote.plan())
 
@@ -213,6 +221,8 @@ class RolloutMachine:
 
     def _conclude(self, status_if_incomplete: int) -> None:
         failures = self._report.lasting_failures()
+        if not self._keeps_records:  # so it cannot know that a command has stopped for them
+            failures += len(self._report.dead)
         resuming = resuming_command(self._flags, self._ident, self._options, failures)
         self.document = self._report.end(resuming)
         self.status = 0 if self.document["Complete"] else status_if_incomplete

@@ -66,6 +66,12 @@ class Plan(NamedTuple):
     in_maintenance: list[str]
     retired: list[str]
 
+    @property
+    def down(self) -> list[str]:
+        """The members of the batches that have failed."""
+        names = (name for batch in self.batches for name in batch)
+        return [name for name in names if self.members[name].status == MemberStatus.FAILED]
+
 
 def make_plan(answer: Mapping[str, Any], event: FiredEvent, options: RolloutOptions) -> Plan:
     """Return the plan for the agent's answer, or raise `CommandError` if a member is out of reach."""

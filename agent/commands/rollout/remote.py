@@ -21,12 +21,14 @@ if TYPE_CHECKING:
     from agent.commands.rollout.effects import Clock, Waiting
     from gossip.wire.report import RolloutOptions
 
-__all__ = ["MAX_MEMBERS", "SHORT_WAIT", "AgentLostError", "Remote"]
+__all__ = ["LOOK_INTERVAL", "MAX_MEMBERS", "SHORT_WAIT", "AgentLostError", "Remote"]
 
 MAX_MEMBERS = 32
 """Members in one request; the agent refuses more."""
 SHORT_WAIT = 0.25
 """Seconds that a look waits at least, so that a member can answer."""
+LOOK_INTERVAL = 0.5
+"""Seconds between looks that return at once, as while a member has to stay healthy."""
 RETRY_PAUSE = 0.25
 _TRY_LATER = {429, 503}
 _NOT_THERE = {0, 502, 504}
@@ -95,11 +97,16 @@ class Remote:
         self._state["Age"] = answer["Age"]
         return str(answer.get("Warning", ""))
 
-    def look(self, names: list[str], wait: float = 0.0) -> Waiting[dict[str, ObservedState]]:
-        """Look at some members, and for a newer event. With `wait`, their handlers get time to end."""
+    def look(
+        self, names: list[str], wait: float = 0.0, *, again: bool = False
+    ) -> Waiting[dict[str, ObservedState]]:
+        """Look at some members, and for a newer event.
+
+        With `wait`, their handlers get time to end. With `again`, their batches are over.
+        """
         if len(names) > MAX_MEMBERS:  # the groups of a large batch take turns
             wait = min(wait, SHORT_WAIT)
-        gate = {"Healthy": self.options.healthy, "Patience": self.options.patience}
+        gate = {"Healthy": self.options.healthy, "Patience": self.options.patience, "Again": again}
         observations = {}
         for group in in_groups(names, MAX_MEMBERS) or [[]]:
             answer = yield from self._step("look", Members=group, Wait=wait, **gate)

@@ -6,14 +6,14 @@ from collections import Counter
 from itertools import groupby
 from typing import TYPE_CHECKING, Any
 
+from agent.commands.rollout.doubts import Doubts
 from agent.commands.rollout.effects import Line, LineKind
 from agent.commands.rollout.turn import BAD, LASTING, NOT_STARTED
-from agent.commands.support.payloads import short_payload
+from agent.commands.support.payloads import quoted_payload
 from agent.commands.support.receipts import ending_of, last_line, listed
 from agent.durations import format_duration
 from agent.events.answers import UNKNOWN_MEMBER
 from agent.events.verdict import IS_AWAY, MISSING, NO_HANDLER, UNHEALTHY
-from gossip.events import MemberStatus
 from gossip.serf.event_log.verdict import NO_EVIDENCE, reason_for
 from gossip.wire.receipt import ReceiptState
 
@@ -54,6 +54,8 @@ class Report:
         timed_out: the seconds of ``-wait``, if they ran out in a batch.
         too_late: the members that came after the last round of turns.
         awaited_ttls: by member, its `Turn.awaited_ttl`.
+        dead: the members that were dead at their turns, and were sent no event then.
+        doubts: what the health gate could not see.
     """
 
     def __init__(
@@ -71,14 +73,15 @@ class Report:
         self.has_addressed_away = False
         self.too_late: list[str] = []
         self.awaited_ttls: dict[str, float] = {}
+        self.dead: list[str] = []
+        self.doubts = Doubts(self.note)
         self._show = show
         self._ident = ident
         self._retired = set(plan.retired)
-        self._doubted: set[str] = set()
         self._options = options
         self._plan: dict[str, list[Any]] = {
             "Batches": plan.batches,
-            "Down": [name for name, one in present.items() if one.status == MemberStatus.FAILED],
+            "Down": plan.down,
             "CannotConfirm": [name for name, one in present.items() if not one.confirms],
             "MayLackService": [name for name, one in plan.members.items() if one.may_lack_service],
             "Maintenance": list(plan.in_maintenance),
@@ -91,7 +94,7 @@ class Report:
         if self.error:
             return self.error
         if self.newer:
-            payload = short_payload(self.newer["Payload"])
+            payload = quoted_payload(self.newer["Payload"])
             named = ", ".join(
                 filter(None, [payload, self.newer["ID"] and f"ID {self.newer['ID']}"])
             )
@@ -112,14 +115,6 @@ class Report:
         if news := [name for name in names if name not in self._plan["Maintenance"]]:
             self._plan["Maintenance"] += news
             self.note(f"{_DOUBTS['Maintenance']}: {listed(news)}")
-
-    def name_doubt(self, name: str, doubt: str) -> None:
-        """Warn once about a member that has passed ``-healthy`` without full evidence."""
-        if name not in self._doubted:
-            self._doubted.add(name)
-            self.note(
-                f"Warning: {name} may have passed -healthy on an old result, because {doubt}."
-            )
 
     def print_plan(self) -> dict[str, Any]:
         """Print the batches of a dry run, and return them as JSON data."""
@@ -152,7 +147,9 @@ class Report:
     def end(self, resuming: str) -> dict[str, Any]:
         """Print the result, and the command that resumes. Return the same as JSON data."""
         reason = self.reason()
-        has_spared = self._having(IS_AWAY) and not self.has_addressed_away
+        has_spared = (
+            any(map(self._is_counted, self._having(IS_AWAY))) and not self.has_addressed_away
+        )
         is_stopped = bool(self.error or self.newer or has_spared or self._having(NOT_STARTED))
         is_final = self.newer or self.is_id_refused
         # After a repair, only a resume retains the version.
@@ -161,10 +158,12 @@ class Report:
         for line in (*self._about_members(), *self._about_result(is_stopped=is_stopped)):
             self._print(line)
         verb = "Stopped" if is_stopped else "Incomplete" if reason else "Done"
-        self._print(f"{verb}: {self._counts(self.receipts)}." if self.receipts else _NOBODY)
+        counts = self._counts(filter(self._is_counted, self.receipts))
+        summary = f"{verb}: {counts}." if counts else _NOBODY
+        self._print(summary if reason else self.doubts.qualify(summary))
         if self.error:
             self._show(Line(LineKind.ERROR, self.error))
-        elif self.receipts and self._having(IS_AWAY) == list(self.receipts):
+        elif counts and self._having(IS_AWAY) == list(self.receipts):
             self._print("Every selected member is away.")
         elif self.newer or (self.receipts and reason in {*NO_EVIDENCE, UNKNOWN_MEMBER}):
             self._print(f"{reason[0].upper()}{reason[1:]}.")
@@ -177,6 +176,8 @@ class Report:
             "Reason": reason,
             "Members": self.receipts,
         }
+        if self._options.healthy:
+            result["Warnings"] = self.doubts.warnings()
         if self._options.retains:
             result["Retained"] = self.is_retained
         ending = {"Newer": self.newer, "Resume": resuming if can_resume else None}
@@ -191,8 +192,12 @@ class Report:
             yield f"Joined too late for a turn: {listed(self.too_late)}"
         if names := self._having(MISSING):
             yield f"Shut down, and overdue: {listed(names)}"
-        if names := [name for name in self._having(IS_AWAY) if name not in self._retired]:
-            fate = "will get the event on return" if self.has_addressed_away else "not addressed"
+        fate = "will get the event on return" if self.has_addressed_away else "not addressed"
+        if self.dead:
+            yield f"Down, and {fate}: {listed(self.dead)}"
+        if self.dead and self._having(NOT_STARTED):
+            yield "A resume goes on without the members that are down."
+        if names := list(filter(self._is_counted, self._having(IS_AWAY))):
             yield f"Away, and {fate}: {listed(names)}"
         if names or self._having(MISSING, ReceiptState.DOWN):
             yield "If a member is gone for good, remove it with gossip force-leave."
@@ -221,6 +226,10 @@ class Report:
                 f"A TTL check cannot be run, and its next update may take {format_duration(ttl)}. "
                 f"Resume with a -wait of {wait} plus the time that the handler takes."
             )
+
+    def _is_counted(self, name: str) -> bool:
+        """A retired member is only in the JSON result, unless it is back."""
+        return name not in self._retired or self.receipts[name]["State"] != IS_AWAY
 
     def _having(self, *states: str) -> list[str]:
         return [name for name, receipt in self.receipts.items() if receipt["State"] in states]

@@ -7,7 +7,8 @@
 
 A member that is not alive is `left` or `down` instead, unless its state is final. That state is
 open, because a deployment may restart its machine. Only a member that was absent before its event
-is not waited for. At the batch's deadline, every open state is a failure.
+is not waited for. At the batch's deadline, every open state is a failure. With ``-healthy``, a
+member can become `unhealthy` again after its batch; see `agent.commands.rollout.recheck`.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ if TYPE_CHECKING:
     from agent.events.verdict import ObservedState
     from gossip.wire.report import RolloutOptions
 
-__all__ = ["BAD", "LASTING", "NOT_STARTED", "Turn"]
+__all__ = ["BAD", "LASTING", "NOT_STARTED", "Turn", "answers"]
 
 NOT_STARTED = "not started"
 LASTING = {ReceiptState.FAILED, ReceiptState.MISSED, NO_HANDLER}
@@ -31,7 +32,7 @@ BAD = {*(state for state in ReceiptState if not state.is_good), NO_HANDLER, UNHE
 
 
 class Turn:
-    """One member, from the moment at which it is sent its event.
+    """One member, from the moment at which its batch reaches it.
 
     Args:
         options: of the rollout.
@@ -90,6 +91,16 @@ class Turn:
         if self.is_open and state != ReceiptState.SILENT:
             self.is_earlier = False
 
+    def see_again(self, observed: ObservedState) -> None:
+        """Update the state of a member that has passed the gate. Only its own report changes it."""
+        if not answers(observed) or self._outcome is None:
+            return
+        self.is_open = bool(observed.relapse)
+        self.receipt = self._outcome
+        if observed.relapse:
+            self.receipt = {"State": UNHEALTHY, "Problem": observed.relapse}
+            self.is_earlier = False
+
     def _with_memory(self, observed: ObservedState, now: float) -> ObservedState:
         """Add what earlier looks have shown."""
         # Only the member knows of a break between two looks, and only we that it was unreachable.
@@ -102,3 +113,8 @@ class Turn:
             healthy_for=min(well_for, observed.healthy_for),
             recovered=observed.recovered if observed.healthy_for < self._desired.healthy else "",
         )
+
+
+def answers(observed: ObservedState) -> bool:
+    """Whether a member is alive, and gave its report if it was asked."""
+    return observed.status == MemberStatus.ALIVE and not observed.is_silent

@@ -31,6 +31,7 @@ from agent.pools.absences import HOLD_TAG
 from gossip.api.reports import MAX_ASKED, NoReport
 from gossip.consul_events import FiredEvent, Step
 from gossip.errors import LimitError
+from gossip.events import MemberStatus
 from gossip.system.records import from_data, to_data
 from gossip.wire.report import Question, Report, Rollout, RolloutOptions
 from gossip.wire.retained import EventSelector, RetainedEvent
@@ -97,8 +98,12 @@ async def plan(call: Call) -> Reply:
     except SelectorError as error:
         raise HttpError(400, str(error)) from None
     members = await _planned(call, ident, selector, [member.name for member in selected])
+    had_turns = call.agent.rollouts.turns(call.rest, ident)  # one of them may have been pruned
     unknown = [
-        name for name in selector.member if not (name in members or status_of(cluster, name))
+        name
+        for name in selector.member
+        if not (name in members or status_of(cluster, name))
+        and not (name in had_turns and _is_retired(call, name))
     ]
     answer = {
         "Members": members,
@@ -134,7 +139,11 @@ async def _planned(
     cluster = call.agent.cluster
     records = call.agent.rollouts
     turns = records.turns(call.rest, ident)
-    unconfirmed = {name for name in turns if records.is_unconfirmed(call.rest, ident, name)}
+    unconfirmed = {
+        name
+        for name in turns
+        if records.is_unconfirmed(call.rest, ident, name) and not _is_retired(call, name)
+    }
     require_node_read(call, unconfirmed)
     question = Question(call.rest, service=selector.service, tag=selector.tag)
     reports = await cluster.internals.reports.ask_all(
@@ -152,9 +161,15 @@ async def _planned(
                 "Sent": name in turns,
                 "Unconfirmed": name in unconfirmed,
             }
-            if status in AWAY and call.agent.lan.absences.is_retired(name):
+            if _is_retired(call, name):
                 members[name]["Retired"] = True
     return members
+
+
+def _is_retired(call: Call, name: str) -> bool:
+    """Whether somebody has removed a member on purpose. After ``-prune``, it is not listed."""
+    has_left = status_of(call.agent.cluster, name) in {*AWAY, MemberStatus.NONE}
+    return has_left and call.agent.lan.absences.is_retired(name)
 
 
 async def _in_maintenance(call: Call, members: list[Member]) -> list[str]:
@@ -306,6 +321,8 @@ async def _look(call: Call, steps: Steps, body: Body, question: Question) -> dic
     if healthy:
         patience = stored.patience if stored else float(body.real("Patience"))
         question = question._replace(healthy=healthy, patience=patience, runs_checks=True)
+    if body.truth("Again"):  # after a member's batch, its maintenance is somebody else's work
+        question = question._replace(excuses_maintenance=True)
     try:
         looks = await steps.look(body.texts("Members"), min(body.real("Wait"), MAX_WAIT), question)
     except LimitError as error:

@@ -140,7 +140,7 @@ async def test_a_rollback_wins_also_when_the_rollout_is_resumed_after_its_events
     rollout = await busy(pool, "web-1", command)
     rollback = await pool.start(f"gossip event -handled -wait={WITHIN}s deploy good", "web-3")
     status, output = await result(rollout)
-    assert (status, "superseded this rollout: good, ID" in output) == (2, True), output
+    assert (status, 'superseded this rollout: "good", ID' in output) == (2, True), output
     (pool.folder / "web-1.slow").unlink()
     assert (await result(rollback))[0] == 0
 
@@ -153,7 +153,7 @@ async def test_a_rollback_wins_also_when_the_rollout_is_resumed_after_its_events
     await pool.join()
     status, output = await pool.run(command, "web-2")
 
-    assert (status, "superseded this rollout: good, ID" in output) == (2, True), output
+    assert (status, 'superseded this rollout: "good", ID' in output) == (2, True), output
     assert ran(pool) == ["bad good", "good", "good"]
     assert await receipts(pool, "-where=app=web") == (0, ["good handled web-1, web-2, web-3"])
 

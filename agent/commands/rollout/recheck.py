@@ -1,0 +1,100 @@
+"""Looks at the earlier batches again, because an application may die after its health gate.
+
+A member with a critical check holds the rollout up until it has been healthy for the whole period
+again. After ``-wait`` it is a failure. Maintenance does not count, and neither does silence.
+
+Asking all earlier members before each batch would cost the square of their number. So they take
+turns, as many as fit one request or one batch, and all are asked only before the end.
+"""
+
+from __future__ import annotations
+
+from itertools import islice
+from typing import TYPE_CHECKING
+
+from agent.commands.rollout.effects import Pause
+from agent.commands.rollout.options import batch_seconds
+from agent.commands.rollout.remote import LOOK_INTERVAL, MAX_MEMBERS
+from gossip.wire.receipt import ReceiptState
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from agent.commands.rollout.effects import Waiting
+    from agent.commands.rollout.remote import Remote
+    from agent.commands.rollout.report import Report
+    from agent.commands.rollout.turn import Turn
+    from gossip.wire.report import RolloutOptions
+
+__all__ = ["Recheck"]
+
+TITLE = "earlier batches"
+
+
+class Recheck:
+    """The members that have passed the gate of a rollout whose batches have this `size`."""
+
+    def __init__(self, remote: Remote, options: RolloutOptions, report: Report, size: int) -> None:
+        self._remote = remote
+        self._clock = remote.clock
+        self._options = options
+        self._report = report
+        self._sample_size = max(size, MAX_MEMBERS)
+        self._passed: dict[str, Turn] = {}  # the one that was asked longest ago comes first
+        self._recovering: set[str] = set()  # no longer critical, but not for long enough
+
+    def add(self, turns: Mapping[str, Turn]) -> None:
+        """Watch these members from now on, as long as their turns are good."""
+        if self._options.healthy:
+            self._passed |= turns
+
+    def run(self, *, of_all: bool) -> Waiting[list[str]]:
+        """Wait until earlier members are well, or a newer event comes. Return those that failed."""
+        sample = self._take_sample(len(self._passed) if of_all else self._sample_size)
+        noticed_at: dict[str, float] = {}  # never reset, so that flapping cannot hold it for ever
+        names = sample
+        while names and not self._remote.newer:
+            began = self._clock.now
+            unwell = yield from self._look(names)
+            if news := [name for name in unwell if name not in noticed_at]:
+                noticed_at |= dict.fromkeys(news, began)
+                self._report.print_states("waiting for", news)
+            if not unwell and names is sample:
+                break
+            if any(self._is_overdue(name, noticed_at[name]) for name in unwell):
+                self._report.print_states(TITLE, unwell)
+                return unwell  # as at the deadline of a batch, every open state is a failure
+            self._report.progress(TITLE, names)
+            names = unwell or sample  # the others may have turned critical meanwhile
+            yield Pause(began + LOOK_INTERVAL)
+        if noticed_at and not self._remote.newer:
+            self._report.print_states(TITLE, list(noticed_at))
+        return []
+
+    def _take_sample(self, size: int) -> list[str]:
+        """Return the next members to ask, and move them to the end. Failed ones drop out."""
+        taken = {name: self._passed.pop(name) for name in list(islice(self._passed, size))}
+        good = [name for name in taken if taken[name].receipt["State"] == ReceiptState.HANDLED]
+        self._passed |= {name: taken[name] for name in good}
+        return good
+
+    def _look(self, names: list[str]) -> Waiting[list[str]]:
+        """Return those of some members that hold the rollout up."""
+        self._remote.deadline = self._clock.now + batch_seconds(self._options)
+        observations = yield from self._remote.look(names, again=True)
+        for name, observed in observations.items():
+            turn = self._passed[name]
+            turn.see_again(observed)
+            self._report.receipts[name] = turn.receipt
+            if not turn.is_open:
+                self._report.doubts.see(name, observed)
+            if observed.relapse and not observed.unhealthy:
+                self._recovering.add(name)
+            else:
+                self._recovering.discard(name)
+        return [name for name in names if self._passed[name].is_open]
+
+    def _is_overdue(self, name: str, noticed_at: float) -> bool:
+        """One that has recovered in time also gets the time to prove it."""
+        grace = self._options.healthy if name in self._recovering else 0.0
+        return self._clock.now >= noticed_at + batch_seconds(self._options) + grace

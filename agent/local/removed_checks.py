@@ -1,0 +1,74 @@
+"""Remembers the checks that were removed, because a health gate must not take that for a recovery.
+
+An application that fails may deregister, or be deregistered for being critical. Checks are compared
+by the name of their service, since their IDs often change at each start. This file does no I/O.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, NamedTuple
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from agent.model.entries import CheckEntry
+
+__all__ = ["Loss", "RemovedChecks", "Trace"]
+
+MAX_REMOVED = 256
+"""Removed checks that are remembered. The oldest are dropped."""
+
+
+class Trace(NamedTuple):
+    """What matters here of a check. Times are the loop's; `good_at` is that of its last good result."""
+
+    entry: CheckEntry
+    added_at: float
+    good_at: float
+    is_critical: bool
+
+
+class Loss(NamedTuple):
+    """A check that is gone, and that no new check of its service has replaced.
+
+    It `is_failure` if it was critical, and no check of its service has had a good result since.
+    """
+
+    entry: CheckEntry
+    is_failure: bool
+
+
+class RemovedChecks:
+    """The checks that one agent has removed since its start."""
+
+    def __init__(self) -> None:
+        self._removed: dict[str, tuple[Trace, float]] = {}  # with the time, by ID; oldest first
+
+    def note(self, check: Trace, now: float) -> None:
+        """Remember a check that is being removed."""
+        self._removed.pop(check.entry.check_id, None)
+        self._removed[check.entry.check_id] = check, now
+        if len(self._removed) > MAX_REMOVED:
+            del self._removed[next(iter(self._removed))]
+
+    def losses(self, since: float, present: Iterable[Trace]) -> list[Loss]:
+        """Return the checks that were lost after some time, given the `present` ones."""
+        removed = [(check, at) for check, at in self._removed.values() if at >= since]
+        if not removed:
+            return []
+        replaced = set()
+        good_at: dict[str, float] = {}
+        present = list(present)
+        for check in present:
+            if check.added_at >= since:  # the gate judges the new check instead
+                replaced.add(check.entry.service_name)
+        for check in (*present, *(check for check, _ in removed)):
+            if service := check.entry.service_name:  # one node check says nothing about another
+                good_at[service] = max(good_at.get(service, check.good_at), check.good_at)
+        losses = []
+        for check, removed_at in removed:
+            service = check.entry.service_name
+            if service not in replaced:
+                has_good_check = service in good_at and good_at[service] >= removed_at
+                losses.append(Loss(check.entry, check.is_critical and not has_good_check))
+        return losses

@@ -1,8 +1,12 @@
-"""``python -m simulations.campaign.retained``: `simulations.deployments`, always with retained events."""
+"""``python -m simulations.campaign.retained``: a name that the search of deployments once had.
 
+It replaces itself with that command, since `simulations.deployments` builds on this package.
+"""
+
+import os
 import sys
 
-from simulations.deployments.__main__ import main
+COMMAND = "-m", "simulations.deployments", "-with=retain", "-with=forget", "-with=short-retention"
 
 if __name__ == "__main__":
-    sys.exit(main(["-with=retain", "-with=forget", "-with=short-retention", *sys.argv[1:]]))
+    os.execv(sys.executable, [sys.executable, *COMMAND, *sys.argv[1:]])  # noqa: S606 - ourselves

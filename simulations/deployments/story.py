@@ -1,4 +1,4 @@
-"""A story is a fleet and a list of steps. This module plays one, and shrinks one that fails."""
+"""A story is a fleet and a list of steps. This module plays one."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import asyncio
 from abc import ABC, abstractmethod
 from base64 import b64encode
 from contextlib import contextmanager
-from dataclasses import dataclass, fields, replace
+from dataclasses import dataclass, fields
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, ClassVar
@@ -17,13 +17,12 @@ from simulations.incidents.fleet import Fleet
 from simulations.incidents.plan import Plan
 from simulations.incidents.record import Record
 from simulations.incidents.rules import judge
-from simulations.plans.shrink import Shortening
 from simulations.virtual import VirtualLoop
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-__all__ = ["Step", "Story", "new_fleet", "play", "shrink"]
+__all__ = ["Step", "Story", "new_fleet", "play"]
 
 DAY = 86400.0
 _THRIFTY = {"probe_interval": 3.0, "suspicion_mult": 2, "gossip_interval": 0.4}
@@ -130,12 +129,3 @@ async def _play(stage: Stage, story: Story) -> None:
     finally:
         await stage.commands.kill()
         await fleet.close()
-
-
-def shrink(story: Story, rule: str) -> tuple[str, Story]:
-    """Return a summary of the search, and the story with only the steps that break a rule."""
-    search = Shortening(story.steps)
-    for steps in search:
-        violations = play(replace(story, steps=steps)).violations
-        search.report(same_failure=any(one.split()[0] == rule for one in violations))
-    return search.summary("step"), replace(story, steps=search.items)

@@ -6,84 +6,82 @@ lasting fault, or got a message that is false, late or repeated.
 
 from __future__ import annotations
 
-import argparse
 import sys
 from collections import Counter, defaultdict
+from dataclasses import replace
 from statistics import median
 from typing import TYPE_CHECKING
 
 from simulations.incidents.faults import run
-from simulations.incidents.plan import MIN_SIZE, Kind, draw
+from simulations.incidents.plan import MIN_SIZE, Fault, Kind, Plan, draw
+from simulations.incidents.record import Record
 from simulations.incidents.rules import is_lasting, judge, time_to_chat
+from simulations.search import Outcome, Search, new_parser, parse
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from simulations.incidents.record import Record
-
 MAX_SEEDS_SHOWN = 8
+
+
+class _Incidents(Search[Plan, Fault, Record]):
+    def draw(self, seed: int) -> Plan:
+        return draw(seed, self.options.kind or list(Kind), self.options.faults, self.options.size)
+
+    def play(self, story: Plan) -> Outcome[Record]:
+        record = run(story)
+        violations = [f"{one.rule} ({one.fault}): {one.text}" for one in judge(record)]
+        return Outcome(violations, _actions(record, views=self.options.views), record)
+
+    def steps(self, story: Plan) -> Sequence[Fault]:
+        return story.faults
+
+    def with_steps(self, story: Plan, steps: tuple[Fault, ...]) -> Plan:
+        return replace(story, faults=steps)
+
+    def summarize(self, facts: Sequence[Record]) -> None:
+        _print_faults(facts)
+        _print_violations(facts)
+
+    def title(self, seed: int) -> str:
+        return f"seed {seed} ({', '.join(fault.kind for fault in self.draw(seed).faults)})"
 
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Run the command; returns its exit status."""
-    options = _options(argv)
-    seeds = range(1, options.seeds + 1) if options.seed is None else [options.seed]
-    records = []
-    for seed in seeds:
-        plan = draw(seed, options.kind or list(Kind), options.faults, options.size)
-        kinds = " ".join(fault.kind for fault in plan.faults)
-        print(f"seed {seed}: {kinds}: ", end="", file=sys.stderr, flush=True)
-        records.append(run(plan))
-        broken = sorted({one.rule for one in judge(records[-1])})
-        print(f"WRONG {' '.join(broken)}" if broken else "right", file=sys.stderr)
-    if options.seed is None:
-        _print_faults(records)
-        _print_violations(records)
-    else:
-        _print_story(records[0], views=options.views)
-    return 1 if any(map(judge, records)) else 0
-
-
-def _options(argv: Sequence[str] | None) -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="simulations.incidents", description=__doc__)
-    which = parser.add_mutually_exclusive_group()
-    which.add_argument("-seeds", type=int, default=40, metavar="N", help="run 1 to N (default 40)")
-    which.add_argument("-seed", type=int, metavar="N", help="run one seed, and print its story")
+    parser = new_parser("simulations.incidents", __doc__)
     parser.add_argument("-views", action="store_true", help="add each agent's changes and history")
     parser.add_argument("-faults", type=int, default=3, metavar="N", help="per seed (default 3)")
     parser.add_argument("-size", type=int, metavar="N", help="members (default 5 to 9)")
     parser.add_argument(
         "-kind", action="append", type=Kind, choices=list(Kind), help="only such faults; repeatable"
     )
-    options = parser.parse_args(argv)
+    options = parse(parser, argv)
     if options.size is not None and options.size < MIN_SIZE:
         parser.error(f"-size must be at least {MIN_SIZE}")
-    if min(options.seeds, options.faults) < 1:
-        parser.error("-seeds and -faults must be at least 1")
+    if options.faults < 1:
+        parser.error("-faults must be at least 1")
     if options.views and options.seed is None:
         parser.error("-views needs -seed")
-    return options
+    return _Incidents(options).run()
 
 
-def _print_story(record: Record, *, views: bool) -> None:
+def _actions(record: Record, *, views: bool) -> list[tuple[float, str]]:
     plan = record.plan
     expects_back = "on" if plan.expects_back else "off"
-    print(f"{len(plan.names)} members, server {plan.server or 'none'}, expect_back {expects_back}")
-    lines = list(record.actions)
+    pool = f"{len(plan.names)} members, server {plan.server or 'none'}, expect_back {expects_back}"
+    lines = [(0.0, pool), *record.actions]
     for episode in record.episodes:
         for one in episode.messages:
             ending = "" if one.lasted is None else f" ({one.ending}, {one.lasted:.0f} s)"
-            lines.append((one.at, f"  > {one}{ending}\n{'':13}{one.text}"))
-    if views:
+            lines.append((one.at, f"  > {one}{ending}\n{'':14}{one.text}"))
+    if views and record.episodes:
         began_at = record.episodes[0].began_at
         lines += [(at, f"      {text}") for at, text in record.views if at >= began_at]
-    for at, text in sorted(lines, key=lambda line: line[0]):
-        print(f"{at:7.1f}  {text}")
-    for violation in judge(record):
-        print(f"WRONG  {violation.rule} ({violation.fault}): {violation.text}")
+    return sorted(lines, key=lambda line: line[0])
 
 
-def _print_faults(records: list[Record]) -> None:
+def _print_faults(records: Sequence[Record]) -> None:
     print("fault         made  lasting  messages  seconds to the chat")
     for kind in Kind:
         made = [
@@ -99,7 +97,7 @@ def _print_faults(records: list[Record]) -> None:
             print(line)
 
 
-def _print_violations(records: list[Record]) -> None:
+def _print_violations(records: Sequence[Record]) -> None:
     found: dict[tuple[str, str], Counter[int]] = defaultdict(Counter)
     for record in records:
         for one in judge(record):
@@ -107,7 +105,6 @@ def _print_violations(records: list[Record]) -> None:
     for (rule, fault), seeds in sorted(found.items()):
         shown = " ".join(map(str, list(seeds)[:MAX_SEEDS_SHOWN]))
         print(f"WRONG  {rule:9}{fault:12}{seeds.total():4}  seeds {shown}")
-    print(f"{sum(not judge(record) for record in records)} of {len(records)} seeds are right")
 
 
 if __name__ == "__main__":

@@ -31,7 +31,7 @@ LAYERS = {
         "world local fuzz replay",
         "virtual reports peers plans campaign",
         "scenarios cluster model",
-        "fixture consistency incidents deployments restarts",
+        "fixture consistency search incidents deployments restarts",
         "bench commands pytest_plugin __main__ toplevel",
     ],
     "agent": [
@@ -124,8 +124,6 @@ HOST_AGENTS = {
     "simulations.deployments.software",
 }
 """They import the agent, because virtual time cannot run one as a process."""
-ALIAS = "simulations.campaign.retained"
-"""A documented command that only calls `simulations.deployments`."""
 MODULES = {
     module_of(path): path
     for folder in ("gossip", "agent", "simulations")
@@ -156,7 +154,7 @@ def breaches(imports: list[Import]) -> list[str]:
         own, other = entry_of(importer), entry_of(target_of(item.imported))
         is_upward = own in ORDER and other in ORDER and ORDER.index(other) > ORDER.index(own)
         hosts_agent = importer in HOST_AGENTS and root == "agent"
-        if is_upward and importer not in {LAUNCHER, ALIAS} and not hosts_agent:
+        if is_upward and importer != LAUNCHER and not hosts_agent:
             wrong.append(f"{importer} imports {item.imported}, which stands above it")
         from_top = other == root == importer.partition(".")[0]
         if own in ORDER and from_top and item.imported != "gossip.__version__":

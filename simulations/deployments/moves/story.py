@@ -1,9 +1,9 @@
-"""A story is two pools and a list of steps. This module plays one, and shrinks one that fails."""
+"""A story is two pools and a list of steps. This module plays one."""
 
 from __future__ import annotations
 
 import asyncio
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 from unittest.mock import patch
 
@@ -13,14 +13,13 @@ from simulations.deployments.moves.truth import Pool
 from simulations.deployments.story import new_fleet
 from simulations.incidents.plan import Plan
 from simulations.incidents.record import Record
-from simulations.plans.shrink import Shortening
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from simulations.deployments.moves.steps import Step
 
-__all__ = ["BORDERS", "HOSTS", "Story", "play", "shrink"]
+__all__ = ["BORDERS", "HOSTS", "Story", "play"]
 
 HOSTS = {"prod": ("p0", "p1"), "staging": ("s0", "s1", "s2")}
 """The machines with which each pool begins."""
@@ -93,12 +92,3 @@ async def _play(site: Site, story: Story) -> None:
     finally:
         await site.commands.kill()
         await site.fleet.close()
-
-
-def shrink(story: Story, rule: str) -> tuple[str, Story]:
-    """Return a summary of the search, and the story with only the steps that break a rule."""
-    search = Shortening(story.steps)
-    for steps in search:
-        violations = play(replace(story, steps=steps)).violations
-        search.report(same_failure=any(one.split()[0] == rule for one in violations))
-    return search.summary("step"), replace(story, steps=search.items)

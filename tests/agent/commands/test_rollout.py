@@ -301,7 +301,7 @@ async def test_a_retired_member_is_not_promised_the_event_and_an_overdue_one_cou
 
     await eventually(is_missing, within=WITHIN)
     status, output = await pool.run(f"{ROLL} -retain deploy v1")
-    assert (status, "3 handled, 1 missing, 1 away" in output) == (2, True), output
+    assert (status, "Incomplete: 3 handled, 1 missing." in output) == (2, True), output
     assert ("Retained: " in output, "retired" in output) == (True, False), output
 
     await pool.run("gossip force-leave late")

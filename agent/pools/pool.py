@@ -87,7 +87,7 @@ class Pool:
             config.name, node_id, self.cluster.member, self._is_free, self.copies.note_refusal
         )
         self._give_up = give_up
-        self.seeds = Seeds(self.cluster, seeds, log=self.log)
+        self.seeds = Seeds(self.cluster, seeds, log=self.log, wan=name == "wan")
         # Indexes must grow across restarts, or a client with an old index would keep waiting.
         self._index_base = int(time.time() * 1000)
         self.history = History(self.cluster, self._index_base, wan=name == "wan")

@@ -7,6 +7,7 @@ The library does the work; see `gossip.api.seeking`. Members from the snapshot a
 from __future__ import annotations
 
 import asyncio
+import logging
 from dataclasses import fields
 from typing import TYPE_CHECKING
 
@@ -17,8 +18,6 @@ from gossip.system.discovery.forms import Source
 from gossip.value_classes import value_class
 
 if TYPE_CHECKING:
-    import logging
-
     from agent.config.schema import AgentConfig
     from gossip.aio import Cluster
 
@@ -70,8 +69,12 @@ class _GaveUpError(Exception):
 class Seeds:
     """Applies the agent's settings to a cluster's joins. `settings` may be replaced."""
 
-    def __init__(self, cluster: Cluster, settings: SeedSettings, *, log: logging.Logger) -> None:
+    def __init__(
+        self, cluster: Cluster, settings: SeedSettings, *, log: logging.Logger, wan: bool
+    ) -> None:
         self._cluster = cluster
+        self._is_wan = wan
+        self._has_noted_failure = False
         self.settings = settings
         self.created_at = asyncio.get_running_loop().time()
         self._log = cluster.joiner.log = log
@@ -132,7 +135,7 @@ class Seeds:
             return True
 
         def failed(attempt: int, reason: str, level: int) -> float:
-            self._log.log(level, "join failed attempt=%d error=%s", attempt, Value(reason))
+            self._log_failure(attempt, reason, level)
             if settings.retry_max and attempt >= settings.retry_max:
                 self._log.error("giving up joining attempts=%d", attempt)
                 raise _GaveUpError
@@ -149,6 +152,19 @@ class Seeds:
             return False
         self._is_first_join_open = False
         return True
+
+    def _log_failure(self, attempt: int, reason: str, level: int) -> None:
+        """Log a failed attempt. An agent inside its pool needs no seed, so it logs one, quietly.
+
+        In the WAN pool, the other members may all be of this datacenter, so the warning stays.
+        """
+        is_joined = self._cluster.count(MemberStatus.ALIVE) > 1
+        # After a restart, a seed that is gone can refuse before the earlier members have answered.
+        is_returning = attempt == 1 and self._cluster.rejoining
+        if not self._is_wan and (is_joined or is_returning):
+            level = logging.DEBUG if self._has_noted_failure else logging.INFO
+            self._has_noted_failure = True
+        self._log.log(level, "join failed attempt=%d error=%s", attempt, Value(reason))
 
     def _has_lost_its_servers(self) -> bool:
         """Whether the pool has had a server and has no live one.

@@ -125,6 +125,45 @@ async def test_r17_a_late_seed_is_joined_between_the_attempts_of_the_default_int
             assert not a.agent.seeds.isolated
 
 
+@pytest.mark.virtual_time
+@pytest.mark.parametrize("is_joined", [False, True])
+async def test_only_an_agent_that_is_alone_warns_of_seeds_that_are_gone(
+    is_joined: bool, caplog: pytest.LogCaptureFixture
+) -> None:
+    caplog.set_level(logging.DEBUG, "agent")
+
+    def levels() -> list[str]:
+        return [one.levelname for one in caplog.records if "join failed" in one.getMessage()]
+
+    async with running("other") as other:
+        async with running("seed") as seed:
+            address = seed.gossip
+        async with running("a", retry_join=(address,), retry_interval=1.0) as a:
+            if is_joined:
+                await a.agent.join(other.gossip)
+            await a.agent.join_configured()
+            await eventually(lambda: len(levels()) >= 3)
+
+    assert levels()[:3] == (["INFO", "DEBUG", "DEBUG"] if is_joined else ["WARNING"] * 3)
+
+
+@pytest.mark.virtual_time
+async def test_a_restarted_agent_warns_of_its_seeds_once_its_earlier_members_have_had_time(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    caplog.set_level(logging.INFO, "agent")
+    async with running("seed") as seed:
+        address = seed.gossip
+    snapshot_file(tmp_path).parent.mkdir()
+    snapshot_file(tmp_path).write_text(f"alive: earlier {address}\n")
+    async with running("a", data_dir=str(tmp_path), retry_join=(address,), retry_interval=1.0) as a:
+        await a.agent.join_configured()
+        await eventually(lambda: "join failed attempt=2" in caplog.text)
+
+    levels = [one.levelname for one in caplog.records if "join failed" in one.getMessage()]
+    assert levels[:2] == ["INFO", "WARNING"]
+
+
 def snapshot_file(data_dir: Path) -> Path:
     return data_dir / "serf" / "local.snapshot"
 

@@ -145,8 +145,7 @@ class Outages:
     def limits(self) -> Iterator[str]:
         """Yield what a calm overview does not cover."""
         if not self._agent.had_server and not self._agent.config.role:
-            yield "This agent has seen no server, so there is no leader, catalog or key store."
-            yield "It cannot see the checks of other members."
+            yield "Only this agent's checks count."  # a pool needs no server, so none is missing
         if self._report.is_foreign:
             yield (
                 "The servers take no requests from this agent (Consul's never do), so only its "

@@ -5,7 +5,7 @@ from __future__ import annotations
 from agent.commands.support.base import HTTP_FLAGS, Command, CommandError, columns, no_args
 from agent.commands.support.client import ApiError
 from agent.commands.support.moments import length_of, local_moment
-from agent.commands.support.payloads import short_payload
+from agent.commands.support.payloads import quoted_payload
 from agent.commands.support.requests import heading
 from agent.flags import Flag
 
@@ -62,7 +62,7 @@ def run(context: Context) -> int:
 
 
 def _rollout_line(rollout: dict[str, Any]) -> tuple[str, str, str, str]:
-    event = f"{rollout['Name']} {short_payload(rollout['Payload'])}".strip()
+    event = f"{rollout['Name']} {quoted_payload(rollout['Payload'])}".strip()
     state = "finished" if rollout["Finished"] else f"not finished, ID {rollout['ID']}"
     if reason := rollout.get("Reason"):
         state += f", ended with {reason}"

@@ -187,7 +187,7 @@ HOW_TOS = [
         "gossip event -where=app=web -retain -batch=2 deploy v3\n",
         shows={
             "gossip receipts": "(?s)v1 +handled.*Retained for -where=app=web: v1",
-            "gossip history": "deploy v3: finished",
+            "gossip history": 'deploy "v3": finished',
         },
         after="grep -x v1 installed-version\ngossip history\n",
     ),
@@ -208,7 +208,7 @@ HOW_TOS = [
             "gossip receipts": "web-1, web-2",
             "gossip event deploy": 'will get the retained "v2"',
             "! gossip event -forget": "are: -where=app=web",
-            "gossip event -forget": "Forgotten: deploy v2",
+            "gossip event -forget": 'Forgotten: deploy "v2"',
         },
         after="gossip receipts deploy\ngossip event deploy v3\n! gossip event -forget deploy\n"
         "gossip event -forget -where=app=web deploy\n",
@@ -272,7 +272,7 @@ gossip event -retain deploy v1
             "! curl": "needs one of http_tokens",
             "! gossip maint": "http.sock",
             "cat installed-version": "v2",
-            "gossip history": "deploy v2: finished, started with the token ci",
+            "gossip history": 'deploy "v2": finished, started with the token ci',
         },
         after="! gossip event reboot\n"
         "! curl --noproxy '*' --cacert $CONSUL_CACERT $CONSUL_HTTP_ADDR/v1/agent/members\n"

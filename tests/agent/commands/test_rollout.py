@@ -96,7 +96,7 @@ async def test_a_member_that_goes_down_in_its_turn_holds_the_rollout_until_it_re
     status, output = await result(resumed)
     assert (status, ran(pool)) == (0, ["v2"] * 3), output
     assert await receipts(pool) == (0, ["v2 handled web-1, web-2, web-3", "- no handler new, ops"])
-    assert "deploy v2: finished" in (await pool.run("gossip history"))[1]
+    assert 'deploy "v2": finished' in (await pool.run("gossip history"))[1]
     status, output = await pool.run(command.replace("-batch=1", ""))
     assert (status, "A rollout has this ID" in output) == (1, True), output
 

@@ -17,7 +17,7 @@ from agent.events.absence import in_pool_since
 from agent.events.answers import NOT_JOINED, UNKNOWN_MEMBER, repeat_fields
 from agent.events.recent import new_event
 from agent.events.rendering import render_event
-from agent.events.retained import retain, unretained_warning
+from agent.events.retained import retain, sole_payload, unretained_warning
 from agent.events.selection import select
 from agent.events.sending import Fired, Refusal, RefusedError
 from agent.join_advice import join_advice
@@ -195,7 +195,9 @@ class Firing:
     async def _fire_unretained(self, request: Request, selection: Selection | None) -> Outcome:
         fired = await self._send(request, selection)
         notes = _repeat_notes(fired)
-        notes |= unretained_warning(self.cluster.internals.keeper.note_unretained(request.name))
+        keeper = self.cluster.internals.keeper
+        if request.payload != sole_payload(keeper.table.events(request.name)):
+            notes |= unretained_warning(keeper.note_unretained(request.name))
         return Outcome(fired, notes, selection, self.is_joining)
 
     async def _send(self, request: Request, selection: Selection | None) -> Fired:

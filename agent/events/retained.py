@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from gossip.api.retained.keeper import Keeper
     from gossip.wire.retained import EventSelector, RetainedEvent
 
-__all__ = ["flags_of", "retain", "storage_warning", "unretained_warning"]
+__all__ = ["flags_of", "retain", "sole_payload", "storage_warning", "unretained_warning"]
 
 MAX_SHOWN = 3
 """Events that one warning names."""
@@ -55,6 +55,12 @@ def flags_of(selector: EventSelector) -> str:
     filters = {"node": selector.node, "service": selector.service, "tag": selector.tag}
     flags += (f"-{key}={pattern}" for key, pattern in filters.items() if pattern)
     return shlex.join(flags)
+
+
+def sole_payload(events: Sequence[RetainedEvent]) -> bytes | None:
+    """Return the payload that all these events have, if any. To fire it again needs no warning."""
+    payloads = {event.payload for event in events}
+    return payloads.pop() if len(payloads) == 1 else None
 
 
 def unretained_warning(events: Sequence[RetainedEvent]) -> dict[str, str]:

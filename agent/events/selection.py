@@ -90,10 +90,10 @@ class Selection(NamedTuple):
         """Return for each awaited part the members that it excludes, and those that are away."""
         return [[*names, *self.away] for names in excluded[: self.awaited]]
 
-    def render(self, fired: Fired) -> dict[str, Any]:
-        """Return the JSON data."""
+    def render(self, fired: Fired, is_retired: Callable[[str], bool]) -> dict[str, Any]:
+        """Return the JSON data. A retired member is also away, since it too may return."""
         away = sorted(self.away, key=name_order)
-        return {
+        fields = {
             "Members": len(self.names),
             "Events": 1 + len(fired.parts),
             "Unreachable": self.unreachable,
@@ -102,6 +102,9 @@ class Selection(NamedTuple):
             "Unknown": self.unknown,
             "Warnings": self.warnings,
         }
+        if retired := list(filter(is_retired, away)):
+            fields["Retired"] = retired
+        return fields
 
 
 async def select(

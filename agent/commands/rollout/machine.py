@@ -10,6 +10,7 @@ and the fleet simulation in virtual time. Its place among the batches is kept by
 
 from __future__ import annotations
 
+import base64
 from enum import Enum, auto
 from typing import TYPE_CHECKING, Any
 
@@ -146,7 +147,8 @@ class RolloutMachine:
             self._follow_earlier_command(answer)
             remote.options = self._options
             plan = make_plan(answer, remote.event, self._options)
-        if "Warning" in answer and not self._options.retains:
+        is_retained = answer.get("RetainedPayload") == base64.b64encode(payload).decode()
+        if "Warning" in answer and not (self._options.retains or is_retained):
             self._note(answer["Warning"])
         if "Maintenance" not in answer and self._options.healthy:
             self._note(AGENT_OF_0_5)

@@ -144,14 +144,19 @@ def ending_of(receipt: Mapping[str, Any]) -> str:
 
 def _selection(selection: Mapping[str, Any]) -> Iterator[str]:
     count = selection["Members"]
-    away = selection.get("Away")  # release 0.4.0 has no fields for away members
+    retired = set(selection.get("Retired", ()))
+    # Release 0.4.0 has no fields for away members.
+    away = [name for name in selection.get("Away", ()) if name not in retired]
     noun = "present member" if away else "member"
     yield f"{count or 'No'} {noun}{'s are' if count > 1 else ' is'} selected."
     for name, reason in selection["Unreachable"].items():
         yield f"  {name} does not get the event: {reason}"
     if away:
         yield f"  Away, and will get the event on return: {listed(away)}"
-    omitted = selection.get("AwayUnreachable", {})
+    if retired and not count:  # they explain why nobody is selected
+        yield f"  Retired: {listed(selection['Retired'])}"
+    reasons = selection.get("AwayUnreachable", {})
+    omitted = {name: reason for name, reason in reasons.items() if name not in retired}
     for reason in dict.fromkeys(omitted.values()):
         names = [name for name in omitted if omitted[name] == reason]
         yield f"  Away, and will not get the event ({reason}): {listed(names)}"

@@ -97,9 +97,9 @@ async def fire(call: Call) -> Reply:
         raise HttpError(500, f"{error}{USE_LARGE}") from None  # Consul's status
     warn_of_unknown(call, outcome.notes)
     if not options.receipts:
-        return Reply(_render(outcome))
+        return Reply(_render(call, outcome))
     if (collection := outcome.collection) is None:
-        return Reply(_render(outcome) | {"Receipts": None})
+        return Reply(_render(call, outcome) | {"Receipts": None})
     if options.progress:
         lines = _progress(call, outcome, collection)
         return Reply(headers=dict(STREAM_HEADERS), lines=lines)
@@ -147,10 +147,12 @@ async def _payload(call: Call) -> bytes:
     return payload
 
 
-def _render(outcome: Outcome) -> dict[str, Any]:
+def _render(call: Call, outcome: Outcome) -> dict[str, Any]:
     body = render_event(outcome.fired.event) | outcome.notes
     if outcome.selection:
-        body["Selection"] = outcome.selection.render(outcome.fired)
+        body["Selection"] = outcome.selection.render(
+            outcome.fired, call.agent.lan.absences.is_retired
+        )
     if outcome.is_joining:
         body["Joining"] = True
     return body
@@ -161,7 +163,9 @@ def _with_receipts(call: Call, outcome: Outcome, collection: JointCollection) ->
     members = {
         name: render_receipt(one) for name, one in receipts.members.items() if may_read(call, name)
     }
-    return _render(outcome) | {"Receipts": verdict_fields(receipts.reason) | {"Members": members}}
+    return _render(call, outcome) | {
+        "Receipts": verdict_fields(receipts.reason) | {"Members": members}
+    }
 
 
 async def _progress(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 import json
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
@@ -15,7 +16,7 @@ from agent.events.observer import Observer, is_in_maintenance
 from agent.events.parts import name_order
 from agent.events.recent import SIZE_LIMIT, new_event
 from agent.events.rendering import render_receipt
-from agent.events.retained import retain, unretained_warning
+from agent.events.retained import retain, sole_payload, unretained_warning
 from agent.events.rollouts.records import can_store
 from agent.events.rollouts.steps import Steps, UsedIdError, recall
 from agent.events.selectors import FILTERS, MEMBER_SELECTORS, Selector, SelectorError
@@ -116,7 +117,10 @@ async def plan(call: Call) -> Reply:
         if known is not None:
             answer["Earlier"] = {"Finished": known.is_finished, "Options": to_data(known.options)}
         if not call.has("retain"):
-            answer |= unretained_warning(cluster.internals.keeper.table.events(call.rest))
+            retained = cluster.internals.keeper.table.events(call.rest)
+            answer |= unretained_warning(retained)
+            if (payload := sole_payload(retained)) is not None:  # the command compares its own
+                answer["RetainedPayload"] = base64.b64encode(payload).decode()
     return Reply(answer)
 
 

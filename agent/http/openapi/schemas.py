@@ -102,7 +102,8 @@ SCHEMAS: dict[str, Schema] = {
             "AwayUnreachable": _by_name(TEXT),
             "Unknown": TEXTS,
             "Warnings": TEXTS,
-        }
+        },
+        Retired=TEXTS,
     ),
     "Receipts": _object(_VERDICT, Members=_by_name(ref("Receipt"))),
     "Receipt": _object(_RECEIPT, **_RECEIPT_DETAILS),

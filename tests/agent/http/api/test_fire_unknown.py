@@ -45,7 +45,7 @@ async def test_the_names_are_bounded_and_have_no_values():
 
 async def test_the_warning_keeps_another_one_and_ends_a_stream():
     async with running() as one:
-        await fire(one, "deploy?retain")
+        await fire(one, "deploy?retain", b"v1")
         target = "/v1/event/fire/deploy?receipts&progress&x"
         data = await raw_exchange(one.port, f"PUT {target} HTTP/1.0\r\n\r\n".encode())
     warning = json.loads(data.splitlines()[-1])["Warning"]

@@ -1,11 +1,12 @@
 """Runs a child program with input, a timeout and bounded output.
 
-Each program gets its own process group. A run ends in one of two ways:
+Each program gets its own session and process group. A run ends in one of two ways:
 
 * The program exits. Processes that it has left in the background go on, unless `Leftovers` limits
   them. Their output is read and discarded, so that they neither block nor get SIGPIPE.
-* The run times out or is cancelled. The group gets SIGTERM, and SIGKILL after a grace period.
-  A process that has left the group, as with ``setsid``, gets neither.
+* The run times out or is cancelled. The session gets SIGTERM, and SIGKILL after a grace period.
+  That includes the groups that ``timeout`` or a shell's job control make. A process that has left
+  the session with ``setsid`` gets neither. Of a check, only the program's own group is ended.
 
 A dedicated thread starts the program and waits for it. The event loops' subprocess support forks,
 which blocks the loop for milliseconds while page tables are copied. It also mishandles cancellation
@@ -23,11 +24,11 @@ import signal
 import subprocess
 import threading
 from concurrent.futures import Future
-from pathlib import Path
 from typing import IO, TYPE_CHECKING
 
 from agent.logs.lines import Value
 from agent.process.pipes import MAX_DRAINED, Input, Output
+from agent.process.sessions import is_group_running, is_session_running, signal_session
 from agent.process.watchdog import signal_group
 from gossip.system.inherited import forget, start_known
 
@@ -74,9 +75,9 @@ class Leftovers:
 
     def limit(self, args: Sequence[str], group: int, *, holds_output: bool) -> bool:
         """Kill or keep the rest of a group whose leader has exited. Return whether it is killed."""
-        if not _is_running(group):
+        if not is_group_running(group):
             return False
-        self._kept = {key: kept for key, kept in self._kept.items() if _is_running(kept)}
+        self._kept = {key: kept for key, kept in self._kept.items() if is_group_running(kept)}
         if holds_output or tuple(args) in self._kept:
             return signal_group(group, signal.SIGKILL)
         self._kept[tuple(args)] = group
@@ -100,9 +101,10 @@ async def run_program(
         args: the program and its arguments; no shell is used.
         output: receives stdout and stderr.
         errors: receives stderr too. The two streams then lose their order in `output`.
-        within: seconds until the process group is ended; None for no timeout.
+        within: seconds until the run is ended; None for no timeout.
         grace: seconds between SIGTERM and SIGKILL, `TERM_WAIT` by default. 0 sends only SIGKILL.
         leftovers: limits the processes that outlive the program; None lets them all go on.
+            With it, a process that has left the program's group is never signalled.
         stdin: the program's input.
         env: added to `child_environment`.
 
@@ -132,7 +134,8 @@ async def run_program(
             return code
         finally:
             if not program.ended.done():
-                await program.end(TERM_WAIT if grace is None else grace)
+                wait = TERM_WAIT if grace is None else grace
+                await program.end(wait, whole_session=leftovers is None)
             for pipe in outputs:
                 pipe.catch_up()
             if program.group is not None:
@@ -207,7 +210,7 @@ class _Program:
 
     @property
     def group(self) -> int | None:
-        """The process group, if the program has started."""
+        """The ID of the process group and of the session, if the program has started."""
         started = self._started
         return started.result().pid if started.done() and not started.exception() else None
 
@@ -215,34 +218,27 @@ class _Program:
         """After `ended`, return the exit code, or raise the error of the start."""
         return self._started.result().returncode
 
-    async def end(self, grace: float) -> None:
-        """End the whole group. On cancellation, kill it at once."""
+    async def end(self, grace: float, *, whole_session: bool) -> None:
+        """End the program's group, or its whole session. On cancellation, kill them at once."""
+        send = signal_session if whole_session else signal_group
+        is_running = is_session_running if whole_session else is_group_running
+
+        def kill(_started: object) -> None:
+            if self.group is not None:
+                send(self.group, signal.SIGKILL)
+
         deadline = self._loop.time() + grace
         try:
             is_told = False
             while self._loop.time() < deadline:
                 if self._started.done():
-                    if not is_told:
-                        is_told = self._signal(signal.SIGTERM)
-                    if self.group is None or not _is_running(self.group):
+                    if self.group is None:
+                        break
+                    is_told = is_told or send(self.group, signal.SIGTERM)
+                    # While the program itself runs, there is no need to search for others.
+                    if not is_told or (self.ended.done() and not is_running(self.group)):
                         break
                 await asyncio.sleep(_POLL_INTERVAL)
         finally:  # runs in the program's thread if that is still starting it
-            self._started.add_done_callback(lambda _: self._signal(signal.SIGKILL))
+            self._started.add_done_callback(kill)
         await asyncio.wait([self.ended], timeout=KILL_WAIT)
-
-    def _signal(self, number: int) -> bool:
-        return self.group is not None and signal_group(self.group, number)
-
-
-def _is_running(group: int) -> bool:
-    """Whether a group has a process other than zombies, which a container's init may never reap."""
-    if not signal_group(group, 0):
-        return False
-    states = set()
-    with contextlib.suppress(OSError):  # without Linux's /proc, zombies count as running
-        for name in filter(str.isdecimal, os.listdir("/proc")):  # noqa: PTH208 - names are enough
-            with contextlib.suppress(OSError):
-                if os.getpgid(int(name)) == group:
-                    states.add(Path("/proc", name, "stat").read_bytes().rpartition(b") ")[2][:1])
-    return states != {b"Z"}

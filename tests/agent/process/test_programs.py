@@ -14,7 +14,7 @@ import uvloop
 
 from agent.process import pipes
 from agent.process.captured import Tail
-from agent.process.programs import run_program
+from agent.process.programs import Leftovers, run_program
 from tests.support.agents import eventually
 from tests.support.processes import is_alive, pid_in
 
@@ -166,3 +166,53 @@ def test_a_run_that_is_cancelled_while_it_starts_leaves_nothing_behind(
 
     with asyncio.Runner(loop_factory=factory) as runner:
         runner.run(work())
+
+
+def in_own_group(file: Path, *, before: str = ":") -> str:
+    """Return a command whose child has a process group of its own, and writes its ID to a file."""
+    return f"timeout 100 sh -c '{before}; echo $$ >{file}; exec sleep 100'"
+
+
+@pytest.mark.parametrize("before", [":", 'trap "" TERM'], ids=["obeys", "ignores SIGTERM"])
+async def test_an_ended_run_takes_its_other_groups_with_it(tmp_path: Path, before: str) -> None:
+    text = f"{in_own_group(tmp_path / 'pid', before=before)}; true"
+    run = asyncio.ensure_future(run_program(["sh", "-c", text], Tail(), grace=0.2))
+    child = await pid_in(tmp_path / "pid")
+    assert os.getpgid(child) != os.getsid(child)
+
+    run.cancel()
+    await asyncio.gather(run, return_exceptions=True)
+
+    await eventually(lambda: not is_alive(child))
+
+
+async def test_another_group_has_time_to_clean_up_after_the_program_has_exited(
+    tmp_path: Path,
+) -> None:
+    file, done = tmp_path / "pid", tmp_path / "done"
+    clean_up = f'trap "" TERM; while kill -0 $0; do sleep 0.05; done; sleep 0.2; touch {done}; exit'
+    child = f"clean() {{ {clean_up}; }}; trap clean TERM; echo $$ >{file}; sleep 100 & wait"
+    text = f"timeout 100 sh -c '{child}' $$; true"
+    run = asyncio.ensure_future(run_program(["sh", "-c", text], Tail(), grace=30))
+    await pid_in(file)
+
+    run.cancel()
+    await asyncio.gather(run, return_exceptions=True)
+
+    assert done.exists()
+
+
+@pytest.mark.parametrize("case", ["setsid", "finished", "check"])
+async def test_what_outlives_a_run(tmp_path: Path, case: str) -> None:
+    command = f"{in_own_group(tmp_path / 'pid')} >/dev/null 2>&1 &"
+    text = {"setsid": f"setsid {command} wait", "finished": command, "check": f"{command} wait"}
+    leftovers = Leftovers() if case == "check" else None
+    run = asyncio.ensure_future(run_program(["sh", "-c", text[case]], Tail(), leftovers=leftovers))
+    child = await pid_in(tmp_path / "pid")
+
+    if case != "finished":
+        run.cancel()
+    await asyncio.gather(run, return_exceptions=True)
+
+    assert is_alive(child)
+    os.kill(child, signal.SIGKILL)

@@ -14,6 +14,7 @@ from agent.process.captured import Tail
 from agent.process.programs import run_program
 from agent.process.startable import obstacle, shell_could_not_execute
 from agent.secrets.in_urls import hide
+from gossip.api.handlers.outcomes import ONLY_STDOUT
 from gossip.api.handlers.runner import NotStartedError
 from gossip.wire.receipt import MAX_STDERR, Receipt, ReceiptState
 
@@ -88,6 +89,9 @@ async def run_logged(
     text = _end_of((errors or output).text())
     details = with_id + (f" {'stderr' if errors else 'output'}={Value(text)}" if text else "")
     stderr = text if errors else ""
+    if not text and output.text().strip():
+        # The output itself may hold secrets, so it goes neither to the log nor to the pool.
+        details, stderr = f"{with_id} note={Value(ONLY_STDOUT)}", ONLY_STDOUT
     if code is None:
         limit = format_duration(timeout or 0)
         log.error(timed_out, name, limit, details)

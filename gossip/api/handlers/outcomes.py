@@ -19,6 +19,7 @@ __all__ = [
     "INTERRUPTED",
     "NEVER_STARTED",
     "NO_RUN",
+    "ONLY_STDOUT",
     "RECEIVED",
     "RUNNING",
     "SUPERSEDED",
@@ -33,6 +34,9 @@ CANNOT_START = "the handler cannot start"
 NEVER_STARTED = "never started"
 EXCLUDED = "the handler's edited filter excludes it"
 NO_RUN = (CANNOT_START, NEVER_STARTED, EXCLUDED)
+
+ONLY_STDOUT = "[gossip] the handler wrote only to standard output; redirect it with >&2 to see it"
+"""Stands in for an empty standard error. Its prefix tells it from a handler's own words."""
 
 RECEIVED, HANDLED = Receipt(ReceiptState.RECEIVED), Receipt(ReceiptState.HANDLED)
 RUNNING, FAILED = Receipt(ReceiptState.RUNNING), Receipt(ReceiptState.FAILED)
@@ -59,8 +63,9 @@ def worst(receipts: Iterable[Receipt]) -> Receipt:
 
     Among those of the worst state, it is the one that explains most.
     """
-    return max(
-        receipts,
-        key=lambda one: (_WORSE.index(one.state), bool(one.stderr), one.exit is not None),
-        default=RECEIVED,
-    )
+    return max(receipts, key=_rank, default=RECEIVED)
+
+
+def _rank(one: Receipt) -> tuple[int, bool, bool, bool]:
+    has_reason = one.stderr not in {"", ONLY_STDOUT}
+    return _WORSE.index(one.state), has_reason, one.exit is not None, bool(one.stderr)

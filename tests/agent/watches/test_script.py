@@ -12,6 +12,7 @@ from agent.model.watches import PlanError, watch_definition
 from agent.process.captured import Tail
 from agent.watches.progress import News
 from agent.watches.script import run_handler, run_logged
+from gossip.api.handlers.outcomes import ONLY_STDOUT, worst
 from gossip.api.handlers.runner import NotStartedError
 from gossip.wire.receipt import ReceiptState
 
@@ -126,3 +127,38 @@ def test_an_http_handlers_own_timeout_comes_first():
     assert timeout({"timeout": "2s"}, timeout="3s") == 2
     with pytest.raises(PlanError, match="below 0s"):
         timeout({}, timeout="-1s")
+
+
+async def test_a_failure_with_only_standard_output_says_how_to_see_it(caplog):
+    caplog.set_level(logging.INFO)
+
+    receipt = await run("echo migration failed; echo >&2; exit 3")
+
+    assert (*receipt, receipt.stderr) == (FAILED, 3, ONLY_STDOUT)
+    assert f'event handler failed event=user:x code=3 note="{ONLY_STDOUT}"' in caplog.text
+    assert "migration" not in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("command", "stderr"),
+    [("exit 3", ""), ("echo; exit 3", ""), ("echo out", ""), ("sh -c 'echo a; exit 3' >&2", "a")],
+)
+async def test_no_other_run_gets_the_note_on_standard_output(command, stderr):
+    assert (await run(command)).stderr == stderr
+
+
+async def test_a_timeout_stays_the_last_line_after_the_note():
+    receipt = await run("echo waiting; sleep 100", timeout=0.5)
+
+    assert receipt.stderr == f"{ONLY_STDOUT}\ntimed out after 500ms"
+
+
+async def test_the_note_does_not_hide_the_error_of_another_handler():
+    receipts = [await run("echo out; exit 3"), await run("echo no space >&2; exit 4")]
+
+    assert worst(receipts).stderr == "no space"
+
+
+async def test_a_missing_program_is_still_retried_with_the_advised_redirection():
+    with pytest.raises(NotStartedError):
+        await run("not-on-the-path >&2")

@@ -6,6 +6,7 @@ from simulations.campaign.planted.hunt import hunt, planted
 from simulations.deployments.moves.__main__ import main
 from simulations.deployments.moves.draw import BACKLOG, CHANGES, changes_of, draw
 from simulations.deployments.moves.planted import MOVE_BUGS
+from simulations.deployments.moves.rules import judge_pool
 from simulations.deployments.moves.steps import (
     Add,
     Adopt,
@@ -26,6 +27,7 @@ from simulations.deployments.moves.steps import (
     Wipe,
 )
 from simulations.deployments.moves.story import Story, play
+from simulations.deployments.moves.truth import View
 
 
 @pytest.mark.slow
@@ -40,6 +42,20 @@ def test_a_copy_that_first_meets_a_rebuilt_seed_repeats_no_event():
     rebuild = Wipe("p0"), Isolate(("p0", "new")), Start("p0"), Start("new")
 
     assert play(Story([*copy, *rebuild], has_one_seed=True)).violations == []
+
+
+@pytest.mark.slow
+def test_an_adopted_event_that_loses_to_an_unretained_one_gives_status_2():
+    own = Deploy("s0", "v1"), Fire("s0", "job", 9), Deploy("s0", "v2", retain=False)
+    brought = Deploy("p0", "v3"), Copy("p0", "new", "staging"), Start("new"), Calm()
+
+    site = play(Story([*own, *brought, Adopt("staging")]))
+
+    assert site.violations == []
+    host = site.hosts["s0"]
+    assert (host.installed.version, host.disk.retained.version) == ("v2", "v3")
+    silent = View(host, host.disk.retained, aside=[], objection="")
+    assert "D9 s0 last ran v2 instead of the retained v3" in judge_pool(host.pool, [silent])
 
 
 @pytest.mark.slow

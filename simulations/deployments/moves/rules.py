@@ -106,9 +106,10 @@ def _cannot_follow(host: Host, retained: Event) -> bool:
     last = host.installed
     if last is None:
         return False
-    if last.origin != retained.origin:
-        return retained in host.disk.runs  # before a move, and no event runs twice
-    return not last.is_retained  # only retained events are ordered between two histories
+    if last.origin != retained.origin and retained in host.disk.runs:
+        return True  # before a move, and no event runs twice
+    # Only retained events are ordered between two histories. An adoption too joins two of them.
+    return not last.is_retained and last.origin in {retained.origin, host.pool.name}
 
 
 def _needless_alarm(pool: Pool, views: Sequence[View]) -> Iterator[str]:

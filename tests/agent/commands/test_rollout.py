@@ -96,7 +96,7 @@ async def test_a_member_that_goes_down_in_its_turn_holds_the_rollout_until_it_re
     status, output = await result(resumed)
     assert (status, ran(pool)) == (0, ["v2"] * 3), output
     assert await receipts(pool) == (0, ["v2 handled web-1, web-2, web-3", "- no handler new, ops"])
-    assert "deploy v2: finished" in (await pool.run("gossip history"))[1]
+    assert 'deploy "v2": finished' in (await pool.run("gossip history"))[1]
     status, output = await pool.run(command.replace("-batch=1", ""))
     assert (status, "A rollout has this ID" in output) == (1, True), output
 
@@ -140,7 +140,7 @@ async def test_a_rollback_wins_also_when_the_rollout_is_resumed_after_its_events
     rollout = await busy(pool, "web-1", command)
     rollback = await pool.start(f"gossip event -handled -wait={WITHIN}s deploy good", "web-3")
     status, output = await result(rollout)
-    assert (status, "superseded this rollout: good, ID" in output) == (2, True), output
+    assert (status, 'superseded this rollout: "good", ID' in output) == (2, True), output
     (pool.folder / "web-1.slow").unlink()
     assert (await result(rollback))[0] == 0
 
@@ -153,7 +153,7 @@ async def test_a_rollback_wins_also_when_the_rollout_is_resumed_after_its_events
     await pool.join()
     status, output = await pool.run(command, "web-2")
 
-    assert (status, "superseded this rollout: good, ID" in output) == (2, True), output
+    assert (status, 'superseded this rollout: "good", ID' in output) == (2, True), output
     assert ran(pool) == ["bad good", "good", "good"]
     assert await receipts(pool, "-where=app=web") == (0, ["good handled web-1, web-2, web-3"])
 
@@ -302,7 +302,7 @@ async def test_a_retired_member_is_not_promised_the_event_and_an_overdue_one_cou
 
     await eventually(is_missing, within=WITHIN)
     status, output = await pool.run(f"{ROLL} -retain deploy v1")
-    assert (status, "3 handled, 1 missing, 1 away" in output) == (2, True), output
+    assert (status, "Incomplete: 3 handled, 1 missing." in output) == (2, True), output
     assert ("Retained: " in output, "retired" in output) == (True, False), output
 
     await pool.run("gossip force-leave late")

@@ -35,7 +35,9 @@ LATENCY = 0.002
 
 
 def flag_for(selector: str) -> list[str]:
-    """Return the flag, if any, that selects an app or a member."""
+    """Return the flag, if any, that has the effect of a selector."""
+    if selector.startswith("^"):
+        return [f"-node={selector}"]
     if re.fullmatch(r"m\d+", selector):
         return [f"-member={selector}"]
     return [f"-where=app={selector}"] if selector else []
@@ -120,9 +122,10 @@ class Commands:
         answer = await self._send(agent, Request("GET", "/v1/event/retained", {}))
         return [one["ID"] for one in answer["Events"]]
 
-    async def receipts(self, agent: str, selector: str) -> Any:
+    async def receipts(self, agent: str, selector: str, expect: str = "") -> Any:
         """Return the response that ``gossip receipts`` prints."""
-        request = Request("GET", f"/v1/event/receipts/{EVENT}", _selection(selector))
+        query = _selection(selector) | ({"expect": expect} if expect else {})
+        request = Request("GET", f"/v1/event/receipts/{EVENT}", query)
         return await self._send(agent, request)
 
     async def _run(self, command: Command) -> None:
@@ -139,7 +142,7 @@ class Commands:
         flags = command.flags
         query = query_of(_command_line(command))
         request = Request("PUT", f"/v1/event/fire/{EVENT}", query, flags.version.encode())
-        answer = await self._send_retaining(command, request)
+        answer = await self._send_retaining(command, request, self._offer(command))
         if isinstance(answer, ApiError):
             raise answer
         lines, is_good = judge(answer, receipts=True, handled=True)
@@ -152,38 +155,50 @@ class Commands:
         flags = _command_line(command)
         payload = command.flags.version.encode()
         rollout = RolloutMachine(flags, query_of(flags), EVENT, payload, new_id="", now=fleet.now)
+        change = self._offer(command)
         while rollout.phase is not Phase.ENDED:
             if (timeout := rollout.next_timeout()) is not None:
                 await asyncio.sleep(timeout - fleet.now)
                 rollout.handle_timeout(fleet.now)
             else:
-                steps = (self._take_step(command, one) for one in rollout.take_requests())
+                steps = (self._take_step(command, one, change) for one in rollout.take_requests())
                 rollout.receive_answers(await asyncio.gather(*steps), fleet.now)
             for kind, text in rollout.take_lines():
                 if kind is not LineKind.PROGRESS:
                     self._note(command, text)
+        command.warnings = (rollout.document or {}).get("Warnings", [])
+        if rollout.status == 0 and not command.is_retained:
+            change.is_certain = True  # success is a promise to retain, if that was asked for
         return rollout.status
 
-    async def _take_step(self, command: Command, request: Request) -> Any:
+    async def _take_step(self, command: Command, request: Request, change: Change) -> Any:
         """Send a request of a rollout, and record how far the rollout has come."""
         rollout = command.deployment
         body = json.loads(request.body or "{}")
         step = body.get("Step")
         if step not in {"send", "finish"}:
             return await self._send(command.agent, request)
+        if step == "finish":
+            command.finished_at = min(command.finished_at, self._fleet.now)
+        elif not body["Absent"]:
+            command.sent_at = dict.fromkeys(body["Members"], self._fleet.now) | command.sent_at
         rollout.ltime = body["Age"]
         rollout.addressed.update(body.get("Members", ()))
         rollout.is_finished |= step == "finish"
         rollout.is_in_doubt = True  # this stays if the command is killed meanwhile
-        answer = await self._send_retaining(command, request)
+        answer = await self._send_retaining(command, request, change)
         rollout.is_in_doubt = isinstance(answer, ApiError)
         return answer
 
-    async def _send_retaining(self, command: Command, request: Request) -> Any:
-        """Send a request that may retain its event, even if no response comes."""
+    def _offer(self, command: Command) -> Change:
+        """Allow the pool to retain a deployment if a person has asked for that, and only then."""
         change = Change(command.deployment, command.agent)
-        if "retain" in request.query:
+        if command.deployment.flags.retain:
             self._retention.changes.append(change)
+        return change
+
+    async def _send_retaining(self, command: Command, request: Request, change: Change) -> Any:
+        """Send a request, and hold the pool to a response that says that it has retained."""
         answer = await self._send(command.agent, request)
         if not isinstance(answer, ApiError) and answer.get("Retained"):
             command.is_retained = True
@@ -198,4 +213,5 @@ class Commands:
         return json.loads(body) if status == 200 else ApiError(body.decode(), status=status)
 
     def _note(self, command: Command, text: str) -> None:
+        command.lines.append(text)
         self._fleet.note(f"  {command.deployment}> {text}")

@@ -1,4 +1,4 @@
-"""The model of D11: each event that a member was owed has run, or its handler was told. Pure.
+"""The model of D11 and D13: each event that a member was owed has run, or its handler was told. Pure.
 
 An agent reports a loss to a handler's next run. So each calm only notes what has not run, and the
 story ends with one more event if a handler has yet to be told.
@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
+from simulations.deployments.turns import is_promised
 from simulations.incidents.record import Status
 
 if TYPE_CHECKING:
@@ -23,9 +24,10 @@ class Debt(NamedTuple):
 
     machine: Machine
     event: Deployment
+    rule: str
 
     def __str__(self) -> str:
-        return f"D11 {self.machine.name} has not run {self.event}, and its handler was not told"
+        return f"{self.rule} {self.machine.name} has not run {self.event}, and was not told"
 
 
 def debts_of(history: History) -> Iterator[Debt]:
@@ -38,12 +40,13 @@ def debts_of(history: History) -> Iterator[Debt]:
             else:
                 has_run = any(run.deployment is event for run in runs)
             if not has_run and _is_owed(history, machine, event) and _is_known(history, event):
-                yield Debt(machine, event)
+                rule = "D13" if is_promised(history, event, machine.name) else "D11"
+                yield Debt(machine, event, rule)
 
 
 def is_open(history: History, debt: Debt) -> bool:
     """Whether the debt's handler is still at work, and has had neither the event nor a notice."""
-    machine, event = debt
+    machine, event, _ = debt
     states = history.during(machine.name, machine.since)
     is_same = all(
         (one.born_at, one.handler) == (machine.born_at, machine.handler) for one in states
@@ -56,6 +59,7 @@ def is_open(history: History, debt: Debt) -> bool:
 def _is_owed(history: History, machine: Machine, event: Deployment) -> bool:
     """Whether an event was sent to a member that has had its disk, tag and handler ever since."""
     is_sent = not event.flags.batch or (machine.name in event.addressed and not event.is_in_doubt)
+    is_sent = is_sent or is_promised(history, event, machine.name)
     if not (event.ltime and is_sent) or machine.handler == "none":
         return False
     calms = (at for at in history.calms if machine.born_at <= at <= event.began_at)
@@ -64,6 +68,8 @@ def _is_owed(history: History, machine: Machine, event: Deployment) -> bool:
     is_chosen = all(
         one.matches(event.flags.to) and one.handler == machine.handler for one in states
     )
+    if any(one.is_retired for one in states):
+        return False
     return has_joined and is_chosen and machine.status is Status.UP
 
 

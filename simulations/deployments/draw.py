@@ -3,6 +3,8 @@
 Each seed uses a random subset of the actions and traits (swarm testing). With all of them in every
 story, two rare ones would hardly ever meet, and some fault would always hide a false status 0.
 
+Odd seeds are about rollouts instead: each round has one, with some of the `troubles`.
+
 To add an action, write a method of `_Author` that yields its steps, and list it in `_ACTIONS`.
 """
 
@@ -13,8 +15,10 @@ from random import Random
 from typing import TYPE_CHECKING, TypeAlias
 
 from simulations.deployments import machines, people
-from simulations.deployments.history import ANCHOR, BROKEN, SICK, Handler
+from simulations.deployments.history import ANCHOR, VERDICT_TIME, Check, Handler
 from simulations.deployments.story import Step, Story
+from simulations.deployments.troubles import HEALTHY, TROUBLES, Trouble
+from simulations.deployments.versions import BROKEN, SICK, SUFFIXES
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator
@@ -25,7 +29,12 @@ _Steps: TypeAlias = "Iterator[Step]"
 
 ROUNDS = 3
 """Each has a few actions, and ends with a calm."""
+ROLLOUTS = 4
+"""The rounds of an odd seed."""
+_STRIDE = 5
+"""The distance between the troubles of two rounds, so that a story has unlike ones."""
 MAX_MACHINES = 6
+_PATTERNS = "^m", "^m.*$", "^m[0-24]$"
 _PAUSES = (0.01, 0.1, 0.5, 1, 2, 6, 15)
 """Seconds after an action. Most are short, so that actions overlap."""
 _FILES = (
@@ -40,13 +49,16 @@ _TRAITS = {
     "failing-handler": 0.3,
     "failing-check": 0.4,
     "slow-checks": 0.4,
+    "ttl-checks": 0.25,
+    "no-check": 0.25,
+    "patterns": 0.4,
     "short-retention": 0.3,
     "expect-back": 0.5,
     "incident": 0.12,
 }
 """What the fleet and its deployments may be like, with the share of the seeds that have it."""
 _MISSED_ROTATION = "missed-rotation"
-"""A further round, which needs a calm pool with a key. Every fourth seed has it."""
+"""A further round, which needs a calm pool with a key. Every eighth seed has it."""
 
 
 def draw(seed: int, wanted: Collection[str] = ()) -> Story:
@@ -54,14 +66,19 @@ def draw(seed: int, wanted: Collection[str] = ()) -> Story:
     rng = Random(f"deployments {seed}")
     features = {name for name, share in _TRAITS.items() if rng.random() < share}
     features.update(rng.sample(list(_ACTIONS), rng.randint(3, 6)), wanted)
-    if seed % 4 == 0:
+    is_troubled = seed % 2 and not set(wanted) - set(_TRAITS)
+    if is_troubled:
+        features -= {"incident", "two-apps", "failing-handler", "failing-check"} - set(wanted)
+    if seed % 8 == 4:
         features.add(_MISSED_ROTATION)
     apps = ["web"] * (5 if "incident" in features else rng.randint(3, 4))
     if "two-apps" in features:
         apps[rng.randrange(len(apps))] = "api"
+    author = _Author(rng, features, len(apps))
     return Story(
-        list(_Author(rng, features, len(apps)).write()),
+        list(author.write_rollouts(seed // 2) if is_troubled else author.write()),
         apps=tuple(apps),
+        checks=tuple(author.check() for _ in apps),
         check_interval=60.0 if "slow-checks" in features else 2.0,
         event_retention=15.0 if "short-retention" in features else 3600.0,
         expects_back="expect-back" in features,
@@ -98,6 +115,31 @@ class _Author:
         if _MISSED_ROTATION in self._features:
             yield from self._miss_rotation()
 
+    def write_rollouts(self, number: int) -> _Steps:
+        """The troubles take turns from story to story, so that a few seeds have them all."""
+        rng = self._rng
+        troubles = list(TROUBLES.values())
+        for index in range(ROLLOUTS):
+            rollout = replace(
+                self._new_version(),
+                retain=rng.random() < 0.6,
+                batch=rng.choice((1, 1, 1, 2)),
+                healthy=rng.choice((0, HEALTHY, HEALTHY)),
+                max_failures=rng.choice((0, 0, 1)),
+            )
+            trouble = Trouble(rng, rollout, self._names)
+            troubles[(number + index * _STRIDE) % len(troubles)](trouble)
+            if rng.random() < 0.25:
+                rng.choice(troubles)(trouble)
+            if index:
+                yield machines.Calm()
+            yield from trouble.steps()
+
+    def check(self) -> Check:
+        if self._uses("no-check", 0.4):
+            return "none"
+        return "ttl" if self._uses("ttl-checks", 0.5) else "script"
+
     def _miss_rotation(self) -> _Steps:
         name = self._rng.choice([one for one in self._names if one != ANCHOR])
         yield from (machines.Calm(), machines.Stop(name), machines.Wait(6))
@@ -107,6 +149,8 @@ class _Author:
         return self._rng.choice(self._names)
 
     def _selector(self) -> str:
+        if self._uses("patterns", 0.5):
+            return self._rng.choice(_PATTERNS)
         return self._rng.choice(["", *self._apps])
 
     def _pause(self) -> Step:
@@ -120,13 +164,13 @@ class _Author:
         if self._uses("failing-handler", 0.3):
             version += BROKEN
         elif self._uses("failing-check", 0.4):
-            version += SICK
+            version += self._rng.choice(SUFFIXES[1:]) if self._deployed else SICK
         step = people.Deploy(version, self._selector(), self._uses("retain", 0.6), at=self._name())
         if in_batches or self._uses("batch", 0.6):
             step = replace(
                 step,
                 batch=self._rng.choice((1, 1, 2, 4)),
-                healthy=3 if self._uses("healthy", 0.8) else 0,
+                healthy=HEALTHY if self._uses("healthy", 0.8) else 0,
                 max_failures=self._rng.choice((0, 1)),
             )
         self._deployed.append(step)
@@ -153,7 +197,7 @@ class _Author:
     def release_bad_version(self) -> _Steps:
         step = self._new_version(in_batches=True)
         version = f"v{len(self._deployed)}{self._rng.choice((SICK, SICK, BROKEN))}"
-        yield from (replace(step, version=version, healthy=3), people.AwaitCommands())
+        yield from (replace(step, version=version, healthy=HEALTHY), people.AwaitCommands())
 
     def roll_back(self) -> _Steps:
         version = self._rng.choice(self._deployed).version
@@ -208,14 +252,14 @@ class _Author:
     # Machines
 
     def join(self) -> _Steps:
-        if len(self._names) == MAX_MACHINES:
+        if len(self._names) >= MAX_MACHINES:
             return
         if self._uses("batch", 0.5):
             yield from (self._new_version(in_batches=True), machines.Wait(0.5))
         self._names.append(f"m{len(self._names)}")
         handlers: list[Handler] = ["latest", "latest", "latest", "user", "none"]
         handler = self._rng.choice(handlers)
-        yield machines.Join(self._names[-1], self._rng.choice(self._apps), handler)
+        yield machines.Join(self._names[-1], self._rng.choice(self._apps), handler, self.check())
 
     def reboot(self) -> _Steps:
         name = self._name()
@@ -233,6 +277,23 @@ class _Author:
     def stay_dead(self) -> _Steps:
         yield machines.Kill(self._name(), stays_off=True, power=True)
         yield from (machines.Wait(40), *self._meanwhile())
+
+    def retire(self) -> _Steps:
+        name = self._name()
+        if self._rng.random() < 0.4:
+            yield people.Leave(name)
+        else:
+            yield from (self._end(name), machines.Wait(VERDICT_TIME + 1))
+            yield people.Retire(name, prune=self._rng.random() < 0.3)
+        yield from self._meanwhile()
+
+    def grow(self) -> _Steps:
+        """A machine with a plain handler joins after an event whose pattern has its name."""
+        if len(self._names) < MAX_MACHINES:
+            step = people.Deploy(self._new_version().version, self._rng.choice(_PATTERNS))
+            yield from (step, people.AwaitCommands(), machines.Wait(6))
+            self._names.append(f"m{len(self._names)}")
+            yield machines.Join(self._names[-1], handler="user")
 
     def restart_all(self) -> _Steps:
         yield from map(self._end, self._names)
@@ -279,6 +340,8 @@ _ACTIONS: dict[str, Callable[[_Author], _Steps]] = {
     "kill": _Author.kill,
     "stay-off": _Author.stay_off,
     "stay-dead": _Author.stay_dead,
+    "retire": _Author.retire,
+    "grow": _Author.grow,
     "restart-all": _Author.restart_all,
     "partition": _Author.partition,
     "full-disk": _Author.fill_disk,

@@ -2,29 +2,47 @@
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
 from dataclasses import dataclass, field, replace
+from enum import StrEnum
 from math import inf
-from typing import Any, Literal
+from typing import Any, Literal, NamedTuple
 
 from simulations.incidents.record import Status
 
 __all__ = [
-    "ANCHOR", "BROKEN", "EVENT", "NEWS_TIME", "SICK", "Command", "Deployment", "Flags", "Handler",
-    "History", "Machine", "Run",
+    "ANCHOR", "EVENT", "NEWS_TIME", "VERDICT_TIME", "Check", "Command", "Deployment", "Flags",
+    "Handler", "Health", "History", "Machine", "Reading", "Run",
 ]  # fmt: skip
 
 EVENT = "deploy"
-BROKEN = "-broken"
-"""The suffix of a version whose handler fails."""
-SICK = "-sick"
-"""The suffix of a version whose handler succeeds, but whose check fails."""
 ANCHOR = "m0"
 """It keeps its files and runs in each calm, because events survive only as long as one disk does."""
 NEWS_TIME = 5.0
 """Seconds in which a whole network spreads a join, a leave or a tag."""
+VERDICT_TIME = 30.0
+"""Seconds in which every agent learns of a death."""
 
 Handler = Literal["latest", "user", "none"]
+Check = Literal["script", "ttl", "none"]
+
+
+class Health(StrEnum):
+    """What a check has last told its agent."""
+
+    PASSING = "passing"
+    CRITICAL = "critical"
+    UNKNOWN = "unknown"  # it has had no result since its start
+    REMOVED = "removed"
+    NO_CHECK = "no check"  # since the agent's start
+
+
+class Reading(NamedTuple):
+    """A change of a machine's `Health`."""
+
+    at: float
+    health: Health
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,20 +54,25 @@ class Machine:
         check_interval: seconds between two runs of its check.
         born_at: when it got its empty disk.
         stays_off: a calm does not start it.
+        is_retired: somebody has told the pool that it is gone for good.
     """
 
     name: str
     app: str = "web"
     handler: Handler = "latest"
     check_interval: float = 2.0
+    check: Check = "script"
     status: Status = Status.LEFT
     in_maintenance: bool = False
     stays_off: bool = False
+    is_retired: bool = False
     born_at: float = 0.0
     since: float = 0.0
 
     def matches(self, selector: str) -> bool:
-        """Whether a selector chooses it. A selector is an app, a member's name, or empty for all."""
+        """Whether a selector chooses it: an app, a name, a pattern with ``^``, or empty for all."""
+        if selector.startswith("^"):
+            return re.search(selector, self.name) is not None
         return selector in {"", self.app, self.name}
 
 
@@ -103,7 +126,10 @@ class Deployment:
 class Command:
     """One ``gossip event``. `status` is None until it exits, and if it was killed.
 
-    `is_retained` is its own claim.
+    Attributes:
+        is_retained: its own claim, like the `lines` that it printed and its result's `warnings`.
+        sent_at: when it began the turn of each member that had answered.
+        finished_at: when it first announced the end of its rollout.
     """
 
     deployment: Deployment
@@ -113,6 +139,10 @@ class Command:
     ended_at: float = inf
     status: int | None = None
     is_retained: bool = False
+    lines: list[str] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
+    sent_at: dict[str, float] = field(default_factory=dict)
+    finished_at: float = inf
 
 
 @dataclass(slots=True)
@@ -133,7 +163,7 @@ class History:
 
     Attributes:
         states: all that each machine has had.
-        critical: the machines whose check failed at its last run.
+        readings: those of each machine's check.
         damaged: for each machine, the times at which its disk turned out to lack something.
         calms: when all running agents had been in contact for a while.
         cuts: when news stopped spreading, as in a partition. Each counts until the next calm.
@@ -144,7 +174,7 @@ class History:
         self.deployments: list[Deployment] = []
         self.commands: list[Command] = []
         self.runs: list[Run] = []
-        self.critical: set[str] = set()
+        self.readings: dict[str, list[Reading]] = defaultdict(list)
         self.damaged: dict[str, list[float]] = defaultdict(list)
         self.calms: list[float] = []
         self.cuts: list[float] = []
@@ -162,6 +192,20 @@ class History:
         """Return the states that a machine had at any time from `start` to `end`."""
         before = [one for one in self.states[name] if one.since <= start]
         return before[-1:] + [one for one in self.states[name] if start < one.since <= end]
+
+    def absent_since(self, name: str, at: float) -> float:
+        """Return when a machine stopped that is not running at some time."""
+        since = at
+        for state in reversed(self.during(name, 0.0, at)):
+            if state.status is Status.UP:
+                break
+            since = state.since
+        return since
+
+    def healths(self, name: str, start: float, end: float = inf) -> list[Health]:
+        """Return what the check of a machine said at any time from `start` to `end`."""
+        before = [health for at, health in self.readings[name] if at <= start]
+        return before[-1:] + [health for at, health in self.readings[name] if start < at <= end]
 
     def steady(self, start: float, end: float = inf) -> list[Machine]:
         """Return the machines that existed at `start`, and did not change until `end`."""

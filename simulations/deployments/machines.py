@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from random import Random
 from typing import TYPE_CHECKING
 
-from simulations.deployments.history import ANCHOR, Handler, Machine
+from simulations.deployments.history import ANCHOR, Check, Handler, Machine
 from simulations.deployments.story import Step
 from simulations.incidents.faults import make_fault
 from simulations.incidents.plan import Fault, Kind
@@ -16,8 +16,8 @@ if TYPE_CHECKING:
     from simulations.deployments.stage import Stage
 
 __all__ = [
-    "AtAgent", "Calm", "FailOnce", "FillDisk", "Heal", "Incident", "Join", "Kill", "Partition",
-    "Start", "Stop", "Truncate", "Wait",
+    "AtAgent", "Calm", "FailOnce", "FillDisk", "Heal", "Incident", "Join", "Kill", "Outage",
+    "Partition", "Start", "Stop", "Truncate", "Wait",
 ]  # fmt: skip
 
 
@@ -45,7 +45,7 @@ class AtAgent(Step):
     name: str
 
     def is_possible(self, stage: Stage) -> bool:
-        return self.name in stage.fleet.running
+        return stage.is_up(self.name)
 
 
 @dataclass(frozen=True)
@@ -55,6 +55,7 @@ class Join(Step):
     name: str
     app: str = "web"
     handler: Handler = "latest"
+    check: Check = "script"
 
     def is_possible(self, stage: Stage) -> bool:
         return self.name not in {ANCHOR, *stage.fleet.running}
@@ -62,7 +63,7 @@ class Join(Step):
     async def take(self, stage: Stage) -> None:
         stage.covered["lost disk"] += self.name in stage.history.machines
         stage.covered["join during a command"] += stage.commands.are_running
-        await stage.add(Machine(self.name, self.app, self.handler))
+        await stage.add(Machine(self.name, self.app, self.handler, check=self.check))
 
 
 @dataclass(frozen=True)
@@ -106,6 +107,16 @@ class FailOnce(AtAgent):
 
     async def take(self, stage: Stage) -> None:
         stage.software.failing.add(self.name)
+
+
+@dataclass(frozen=True)
+class Outage(AtAgent):
+    """A machine's application fails for some time, or until the next calm."""
+
+    seconds: float
+
+    async def take(self, stage: Stage) -> None:
+        stage.software.down_until[self.name] = stage.fleet.now + self.seconds
 
 
 class FillDisk(AtAgent):

@@ -8,7 +8,7 @@ from base64 import b64encode
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from simulations.deployments.history import ANCHOR, Flags, Handler
+from simulations.deployments.history import ANCHOR, NEWS_TIME, VERDICT_TIME, Flags, Handler
 from simulations.deployments.machines import AtAgent
 from simulations.deployments.story import Step
 from simulations.incidents.record import Status
@@ -18,8 +18,8 @@ if TYPE_CHECKING:
     from simulations.deployments.stage import Stage
 
 __all__ = [
-    "AwaitCommands", "AwaitRun", "Deploy", "Forget", "KillCommands", "Maintain", "Resume", "Retag",
-    "ReuseId", "Rotate", "SetHandler",
+    "AwaitCommands", "AwaitRun", "Deploy", "Forget", "KillCommands", "Leave", "Maintain", "Resume",
+    "Retag", "Retire", "ReuseId", "Rotate", "SetHandler",
 ]  # fmt: skip
 
 
@@ -140,6 +140,44 @@ class Retag(AtAgent):
 
     async def take(self, stage: Stage) -> None:
         await stage.configure(self.name, app=self.app)
+
+
+class Leave(AtAgent):
+    """``gossip leave``. Only with ``expect_back`` can the others tell it from a shutdown."""
+
+    def is_possible(self, stage: Stage) -> bool:
+        return super().is_possible(stage) and _may_retire(stage, self.name)
+
+    async def take(self, stage: Stage) -> None:
+        is_retired = stage.fleet.record.plan.expects_back
+        stage.history.change(self.name, stage.fleet.now, stays_off=True, is_retired=is_retired)
+        await stage.fleet.stop(self.name, for_good=True)
+
+
+@dataclass(frozen=True)
+class Retire(Step):
+    """``gossip force-leave``, for a machine that all agents know to be gone."""
+
+    name: str
+    prune: bool = False
+
+    def is_possible(self, stage: Stage) -> bool:
+        machine = stage.history.machines.get(self.name)
+        if machine is None or self.name in stage.fleet.running:
+            return False
+        delay = VERDICT_TIME if machine.status is Status.DEAD else NEWS_TIME
+        return machine.since < stage.fleet.now - delay and _may_retire(stage, self.name)
+
+    async def take(self, stage: Stage) -> None:
+        stage.history.change(self.name, stage.fleet.now, stays_off=True, is_retired=True)
+        await stage.fleet.force_leave(self.name, at=ANCHOR, prune=self.prune)
+
+
+def _may_retire(stage: Stage, name: str) -> bool:
+    """Whether all others will hear of it. The model does not follow who knows of a retirement."""
+    others = (one for one in stage.history.machines.values() if one.name != name)
+    are_present = all(one.is_retired or stage.is_up(one.name) for one in others)
+    return name != ANCHOR and are_present and not stage.history.is_cut(stage.fleet.now)
 
 
 class Rotate(Step):

@@ -6,23 +6,28 @@ from itertools import combinations
 from math import inf
 from typing import TYPE_CHECKING, Any
 
-from simulations.deployments.history import BROKEN, NEWS_TIME, SICK
+from simulations.deployments.history import NEWS_TIME, VERDICT_TIME, Health
+from simulations.deployments.turns import judge_rollout
+from simulations.deployments.versions import BROKEN, GONE, SICK, suffix_of
 from simulations.incidents.record import Status
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
+    from simulations.deployments.expected import Expectation
     from simulations.deployments.history import Command, Deployment, History, Machine, Run
     from simulations.deployments.retention import Retention
     from simulations.deployments.verdict import Verdict
 
 __all__ = ["judge_calm", "judge_receipts"]
 
-VERDICT_TIME = 30.0
-"""Seconds in which every agent learns of a death."""
+CURE_TIME = 4.0
+"""Seconds in which a check that a rollout watches shows that its application has recovered."""
 
 
-def judge_receipts(answer: Mapping[str, Any], truth: Verdict, command: str) -> Iterator[str]:
+def judge_receipts(
+    answer: Mapping[str, Any], truth: Verdict | Expectation, command: str
+) -> Iterator[str]:
     """Compare a response of ``/v1/event/receipts`` with the truth."""
     if answer["Complete"] and truth.problem:
         yield f"D1 {command} exits with 0, but {truth.problem}"
@@ -47,6 +52,9 @@ def judge_calm(history: History, retention: Retention) -> Iterator[str]:
         yield from _misdated(history, deployment)
         if deployment.flags.batch:
             yield from _spread(history, deployment)
+            yield from judge_rollout(
+                history, deployment, is_listed=deployment in retention.retained
+            )
     for event in retention.retained:
         yield from _not_caught_up(history, event)
 
@@ -60,13 +68,12 @@ def _false_success(history: History, command: Command) -> Iterator[str]:
     # A rollout also answers for the machines that join while it runs.
     start = history.horizon(command.ended_at if event.flags.batch else event.began_at)
     for machine in history.steady(start, command.ended_at):
-        if not machine.matches(event.flags.to) or machine.status is Status.LEFT:
+        is_excused = machine.status is Status.LEFT or machine.is_retired
+        if is_excused or not machine.matches(event.flags.to):
             continue
         runs = [run for run in history.runs_on(machine) if run.began_at <= command.ended_at]
         if machine.handler != "none" and not any(_settles(run, command) for run in runs):
             yield f"{claim}, but {machine.name} had not handled it"
-        elif runs and runs[-1].deployment is event and _fails_gate(event):
-            yield f"{claim}, but its check fails on {machine.name}"
 
 
 def _settles(run: Run, command: Command) -> bool:
@@ -76,32 +83,54 @@ def _settles(run: Run, command: Command) -> bool:
     return run.deployment.rank > command.deployment.rank
 
 
-def _fails_gate(event: Deployment) -> bool:
-    return bool(event.flags.healthy) and event.flags.version.endswith(SICK)
-
-
 def _needless_failure(history: History, command: Command) -> Iterator[str]:
     """A command that always gave up would break no other rule."""
     event = command.deployment
-    if command.status is None or not _is_undisturbed(history, command) or _fails_gate(event):
+    if command.status is None or not _is_undisturbed(history, command):
         return
     machines = history.steady(command.began_at, command.ended_at)
-    selected = [one for one in machines if one.matches(event.flags.to)]
+    selected = [one for one in machines if one.matches(event.flags.to) and not one.is_retired]
     running = [one for one in selected if one.status is Status.UP]
     if not running or any(one.handler == "none" for one in running):
         return
-    absent = len(selected) - len(running)
+    absent = [one for one in selected if one not in running]
+    reached = {run.machine.name for run in history.runs_of(event)}
+    earlier = [one for one in history.commands_of(event) if one.began_at < command.began_at]
     if command.status and not absent:
         yield f"D1 the command for {event} exited with {command.status} for no reason"
-    elif event.flags.retain and absent <= event.flags.max_failures and not command.is_retained:
+    elif (
+        any(one.since > history.horizon(event.began_at) - VERDICT_TIME for one in absent)
+        and earlier
+    ):
+        return  # the rollout may have lost it
+    elif event.flags.retain and len(absent) <= event.flags.max_failures and not command.is_retained:
         yield f"D4 {event} is not retained, although every running member has handled it"
+    elif len(absent) == 1 and any(one.status == 2 for one in earlier):
+        for name in sorted({one.name for one in running} - reached):
+            yield f"D4 the resumed {event} has not gone past {absent[0].name} to {name}"
+
+
+def _may_fail_gate(history: History, command: Command) -> bool:
+    flags = command.deployment.flags
+    if not flags.healthy:
+        return False
+    if suffix_of(flags.version) not in {"", GONE}:
+        return True
+    for run in history.runs_of(command.deployment):
+        # A good version cures what the one before it has left, but nothing can cure a removed check.
+        start = run.began_at if flags.version.endswith(GONE) else run.ended_at + CURE_TIME
+        if Health.CRITICAL in history.healths(run.machine.name, start, command.ended_at):
+            return True
+    return False
 
 
 def _is_undisturbed(history: History, command: Command) -> bool:
-    """Whether the first command of a deployment had a steady fleet to itself, and no run failed."""
+    """Whether a command had a steady fleet to itself, and nothing spoke against its deployment."""
     event = command.deployment
     start = history.horizon(command.began_at)
     end = command.ended_at
+    if command is not history.commands_of(event)[0] and not _may_resume(history, command):
+        return False
 
     def is_news(state: Machine) -> bool:
         delay = VERDICT_TIME if state.status is Status.DEAD else 0.0
@@ -110,11 +139,28 @@ def _is_undisturbed(history: History, command: Command) -> bool:
     commands = [one for one in history.commands if one.ended_at > start and one.began_at <= end]
     runs = [run for run in history.runs if run.ended_at > start and run.began_at <= end]
     return (
-        commands == history.commands_of(event)[:1]
+        commands == [command]
+        and not _may_fail_gate(history, command)
         and all(run.deployment is event and run.has_succeeded for run in runs)
         and not any(is_news(one) for states in history.states.values() for one in states)
         and not history.is_cut(end)
     )
+
+
+def _may_resume(history: History, command: Command) -> bool:
+    """Whether a rollout is still the last deployment, and only retired members have had trouble."""
+    rollout = command.deployment
+    others = (one for one in history.commands if one.deployment is not rollout)
+    start = history.horizon(rollout.began_at)
+    if any(one.ended_at > start and one.began_at < command.ended_at for one in others):
+        return False
+    for name in rollout.addressed:
+        states = history.during(name, start, command.ended_at)
+        runs = (run for run in history.runs_of(rollout) if run.machine.name == name)
+        is_sound = len(states) == 1 and all(run.has_succeeded for run in runs)
+        if not (is_sound or states[-1].is_retired):
+            return False
+    return bool(rollout.flags.batch)
 
 
 # Runs
@@ -164,7 +210,9 @@ def _spread(history: History, rollout: Deployment) -> Iterator[str]:
     flags = rollout.flags
     commands = history.commands_of(rollout)
     runs = history.runs_of(rollout)
-    if flags.version.endswith(BROKEN) or _fails_gate(rollout):
+    healths = {one.health for readings in history.readings.values() for one in readings}
+    fails_gate = flags.healthy and flags.version.endswith(SICK) and Health.NO_CHECK not in healths
+    if flags.version.endswith(BROKEN) or fails_gate:
         # A resume goes past the failures that an earlier command has shown.
         batches = 1 + sum(one.status is not None for one in commands[:-1])
         reached = sorted({run.machine.name for run in runs})

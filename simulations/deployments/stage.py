@@ -11,10 +11,11 @@ from typing import TYPE_CHECKING, Any
 from gossip.events import MemberStatus
 from simulations.deployments.commands import Commands, flag_for
 from simulations.deployments.debts import Debt, debts_of, is_open
+from simulations.deployments.expected import Expectation
 from simulations.deployments.history import ANCHOR, Flags, History
 from simulations.deployments.retention import Retention
 from simulations.deployments.rules import judge_calm, judge_receipts
-from simulations.deployments.software import Software, settings_of
+from simulations.deployments.software import Software
 from simulations.deployments.verdict import Verdict
 from simulations.incidents.fleet import EXPECT_BACK
 from simulations.incidents.record import Status
@@ -59,15 +60,19 @@ class Stage:
         now = self.fleet.now
         self.history.states[machine.name].append(replace(machine, born_at=now, since=now))
         self.retention.allow_loss(machine.name)
-        self.fleet.own_settings[machine.name] = settings_of(machine)
+        self.software.install(self.history.machines[machine.name])
         self.fleet.disks.wipe(machine.name)
         await self.fleet.start(machine.name)
 
     async def configure(self, name: str, **changes: Any) -> None:
         """Change fields of a running `Machine`, and reload its agent."""
         self.history.change(name, self.fleet.now, **changes)
-        self.fleet.own_settings[name] = settings_of(self.history.machines[name])
+        self.software.configure(name)
         await self.fleet.reload(name)
+
+    def is_up(self, name: str) -> bool:
+        """Whether an agent runs, and its version has not begun to stop it."""
+        return name in self.fleet.running and self.history.machines[name].status is Status.UP
 
     def note_cut(self) -> None:
         """Expect no news to spread until the next calm."""
@@ -87,6 +92,9 @@ class Stage:
         fleet = self.fleet
         fleet.loop.network.mend("partition")
         fleet.disks.full.clear()
+        self.software.down_until.clear()
+        self.software.may_halt = False
+        await self.until(lambda: not self.software.is_halting, "the machines have stopped")
         for name, machine in self.history.machines.items():
             if name in fleet.running:
                 continue
@@ -106,8 +114,10 @@ class Stage:
         apps = sorted({one.app for one in self.history.machines.values()})
         for selector in ("", *apps, *fleet.running):
             await self._check_receipts(selector)
+            await self._check_expectation(selector)
         self._debts += debts_of(self.history)
         self.history.calms.append(fleet.now)
+        self.software.may_halt = True
 
     async def judge_debts(self) -> None:
         """After the last calm, give each handler a run in which it can be told of its losses."""
@@ -120,18 +130,37 @@ class Stage:
 
     async def _check_receipts(self, selector: str) -> None:
         fleet = self.fleet
-        agent = fleet.running[(fleet.loop.seed + len(self.history.calms)) % len(fleet.running)]
-        answer = await self.commands.receipts(agent, selector)
+        answer = await self.commands.receipts(self._asked_agent(), selector)
         overdue_at = fleet.now - EXPECT_BACK if fleet.record.plan.expects_back else -inf
-        truth = Verdict(self.history, self.retention.retained, selector, overdue_at)
-        command = " ".join(["receipts", *flag_for(selector), "at", agent])
+        truth = Verdict(self.history, self.retention.retained, selector, overdue_at, fleet.now)
+        self._compare(answer, truth, "receipts", flag_for(selector))
+
+    async def _check_expectation(self, selector: str) -> None:
+        """Ask for the version that a selected member ran last, which is the likeliest to pass."""
+        fleet = self.fleet
+        runs = (run for run in reversed(self.history.runs) if run.machine.matches(selector))
+        version = next((run.version for run in runs), "v1")
+        answer = await self.commands.receipts(self._asked_agent(), selector, version)
+        expects_back = fleet.record.plan.expects_back
+        truth = Expectation(self.history, selector, version, fleet.now, expects_back=expects_back)
+        self._compare(answer, truth, "-expect", [version, *flag_for(selector)])
+
+    def _asked_agent(self) -> str:
+        running = self.fleet.running
+        return running[(self.fleet.loop.seed + len(self.history.calms)) % len(running)]
+
+    def _compare(
+        self, answer: Any, truth: Verdict | Expectation, kind: str, arguments: list[str]
+    ) -> None:
+        fleet = self.fleet
+        command = " ".join([kind, *arguments, "at", self._asked_agent()])
         if violations := list(judge_receipts(answer, truth, command)):
             self.violations += violations
             for name, member in answer["Members"].items():
                 facts = member["State"], member.get("ID", "")[:4], member.get("Problem", "")
                 fleet.note(f"  {command}: {name} {' '.join(facts)}")
         status = "0" if truth.is_correct else "2" if truth.problem else "0 or 2"
-        self.covered[f"receipts must give {status}"] += 1
+        self.covered[f"{kind} must give {status}"] += 1
 
     def _is_whole(self) -> bool:
         for name in self.fleet.running:
@@ -146,7 +175,11 @@ class Stage:
 
     def _note_status(self, name: str, status: Status) -> None:
         fleet = self.fleet
-        self.history.change(name, fleet.now, status=status)
+        if status is Status.UP:
+            self.history.change(name, fleet.now, status=status, is_retired=False, stays_off=False)
+            self.software.note_start(name)
+        else:
+            self.history.change(name, fleet.now, status=status)
         if status is Status.UP and name in fleet.disks.full:
             fleet.disks.full.remove(name)  # somebody makes room before the start
         elif name in fleet.disks.full:

@@ -5,13 +5,13 @@ from __future__ import annotations
 import asyncio
 from abc import ABC, abstractmethod
 from base64 import b64encode
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, fields
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, ClassVar
 
-from simulations.deployments.history import NEWS_TIME, Machine
+from simulations.deployments.history import NEWS_TIME, Check, Machine
 from simulations.deployments.stage import EXCHANGE_INTERVAL, Stage
 from simulations.incidents.fleet import Fleet
 from simulations.incidents.plan import Plan
@@ -55,7 +55,8 @@ class Story:
 
     Attributes:
         apps: the tags of the machines ``m0``, ``m1`` and so on. Each has a `latest` handler.
-        check_interval: that of their checks.
+        checks: the kinds of their checks. Those beyond its end have a script.
+        check_interval: that of the scripts.
         event_retention: seconds for which events stay in the log.
         expects_back: every agent has the setting ``expect_back``.
         is_encrypted: the pool has a gossip key.
@@ -64,6 +65,7 @@ class Story:
 
     steps: Sequence[Step]
     apps: Sequence[str] = ("web", "web", "web")
+    checks: Sequence[Check] = ()
     check_interval: float = 2.0
     event_retention: float = 3600.0
     expects_back: bool = False
@@ -111,9 +113,12 @@ def play(story: Story) -> Stage:
 async def _play(stage: Stage, story: Story) -> None:
     fleet = stage.fleet
     await fleet.listen()
+    supervisor = asyncio.create_task(stage.software.supervise())
+    checks = dict(zip(fleet.record.plan.names, story.checks, strict=False))
     try:
         for name, app in zip(fleet.record.plan.names, story.apps, strict=True):
-            await stage.add(Machine(name, app, check_interval=story.check_interval))
+            check = checks.get(name, "script")
+            await stage.add(Machine(name, app, check_interval=story.check_interval, check=check))
         await asyncio.sleep(NEWS_TIME)
         stage.history.calms.append(fleet.now)
         for step in story.steps:
@@ -128,4 +133,7 @@ async def _play(stage: Stage, story: Story) -> None:
         await stage.judge_debts()
     finally:
         await stage.commands.kill()
+        supervisor.cancel()
+        with suppress(asyncio.CancelledError):
+            await supervisor
         await fleet.close()

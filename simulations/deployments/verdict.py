@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from simulations.deployments.history import Health
 from simulations.incidents.record import Status
 
 if TYPE_CHECKING:
@@ -15,18 +16,20 @@ if TYPE_CHECKING:
 
     from simulations.deployments.history import Deployment, History, Machine, Run
 
-__all__ = ["Verdict"]
+__all__ = ["Verdict", "is_noticeable", "may_be_lost"]
 
 SAVE_TIME = 0.2
 """Seconds after a run in which a kill may lose its outcome."""
 OVERDUE_TIME = 15.0
 """Seconds by which agents may differ on when a member is overdue."""
+SETTLE_TIME = 10.0
+"""Seconds after which a change of a check no longer matters to a gate."""
 
 
 class Verdict:
     """The truth about the members that a selector asks for.
 
-    A member that left before `overdue_at` should be back by now.
+    A member that left before `overdue_at` should be back by `now`. A retired one does not count.
 
     Attributes:
         wrong: the reason for each member that is certainly wrong.
@@ -35,13 +38,20 @@ class Verdict:
     """
 
     def __init__(
-        self, history: History, retained: Sequence[Deployment], selector: str, overdue_at: float
+        self,
+        history: History,
+        retained: Sequence[Deployment],
+        selector: str,
+        overdue_at: float,
+        now: float,
     ) -> None:
         self._history = history
         self._retained = retained
         self._selector = selector
         self._overdue_at = overdue_at
+        self._now = now
         asked = [one for one in history.machines.values() if one.matches(selector)]
+        asked = [one for one in asked if not one.is_retired]
         self._running = [one for one in asked if one.status is Status.UP]
         self._last = {one.name: run for one in self._running if (run := history.last_run(one))}
         fired = [one for one in history.deployments if one.ltime]
@@ -52,7 +62,7 @@ class Verdict:
             for one in asked
             if (reason := self._problem(one, visible))
             and self._problem(one, fired)
-            and self._is_noticeable(one)
+            and is_noticeable(history, one)
         }
         reasons = [f"{name} {reason}" for name, reason in self.wrong.items()]
         self.problem = "; ".join(reasons) or (self._mixture(visible) and self._mixture(fired))
@@ -84,7 +94,7 @@ class Verdict:
         """Whether the pool must know of an event, even after it has expired."""
         running = (one for one in self._history.machines.values() if one.status is Status.UP)
         last_runs = filter(None, map(self._history.last_run, running))
-        runs = (run for run in last_runs if not self._may_be_lost(run))
+        runs = (run for run in last_runs if not may_be_lost(self._history, run))
         return event in self._retained or any(run.deployment is event for run in runs)
 
     # What is wrong
@@ -113,7 +123,9 @@ class Verdict:
             return f"has failed at {event}"
         if event is newest:
             is_gated = event.is_unfinished and event.flags.healthy
-            return "is unhealthy" if is_gated and machine.name in self._history.critical else ""
+            return (
+                "is unhealthy" if is_gated and self._healths(machine) == [Health.CRITICAL] else ""
+            )
         if newest is None:
             return ""  # it was retagged, as a spare is, and nothing is meant for it now
         if run.version != newest.flags.version:
@@ -126,6 +138,7 @@ class Verdict:
         start = self._history.horizon(event.began_at)
         states = self._history.during(machine.name, start)
         fits = all(one.matches(event.flags.to) and one.handler != "none" for one in states)
+        fits &= not any(one.is_retired for one in states)
         return fits and machine.born_at < start
 
     def _mixture(self, events: Sequence[Deployment]) -> str:
@@ -145,14 +158,6 @@ class Verdict:
 
     # What agents cannot know
 
-    def _is_noticeable(self, machine: Machine) -> bool:
-        """A stopped machine may have gone before the others heard of it, or of its tag."""
-        if machine.status is Status.UP:
-            return True
-        start = self._history.horizon(machine.since)
-        states = self._history.during(machine.name, start)
-        return machine.born_at < start and all(one.app == machine.app for one in states)
-
     def _is_in_doubt(self, machine: Machine, events: Sequence[Deployment]) -> bool:
         """Whether ``receipts`` may refuse to confirm a member that has no problem."""
         if any(one.is_in_doubt for one in events):
@@ -166,12 +171,43 @@ class Verdict:
         run = self._last.get(machine.name)
         newest = self._newest(machine, events)
         if run is None:
-            return newest is not None and machine.handler == "user"
-        is_gated = run.deployment.is_unfinished and run.deployment.flags.healthy
-        return self._may_be_lost(run) or bool(is_gated and machine.in_maintenance)
+            selecting = (one for one in events if self._selects(one, machine))
+            return machine.handler == "user" and any(
+                self._may_owe(machine, one) for one in selecting
+            )
+        gated = (one for one in events if one.is_unfinished and one.flags.healthy)
+        is_gated = any(one.flags.version == run.version for one in gated)
+        is_well = self._healths(machine) in ([Health.PASSING], [Health.NO_CHECK])
+        is_well &= not machine.in_maintenance
+        return may_be_lost(self._history, run) or (is_gated and not is_well)
 
-    def _may_be_lost(self, run: Run) -> bool:
-        name = run.machine.name
-        states = self._history.during(name, run.ended_at, run.ended_at + SAVE_TIME)
-        is_killed = any(one.status is Status.DEAD for one in states)
-        return is_killed or any(at >= run.began_at for at in self._history.damaged[name])
+    def _may_owe(self, machine: Machine, event: Deployment) -> bool:
+        """A plain handler owes no single event from before its join, whatever the pattern."""
+        first = self._history.states[machine.name][0]
+        ended_at = max(one.ended_at for one in self._history.commands_of(event))
+        is_earlier = ended_at < self._history.horizon(first.born_at)
+        return bool(event.flags.batch or event.flags.retain) or not is_earlier
+
+    def _healths(self, machine: Machine) -> list[Health]:
+        return self._history.healths(machine.name, self._now - SETTLE_TIME)
+
+
+def is_noticeable(history: History, machine: Machine) -> bool:
+    """A stopped machine may have gone before the others heard of it, or of its tag."""
+    if machine.status is Status.UP:
+        return True
+    start = history.horizon(machine.since)
+    states = history.during(machine.name, start)
+    return machine.born_at < start and all(one.app == machine.app for one in states)
+
+
+def may_be_lost(history: History, run: Run) -> bool:
+    """Whether a kill or a damaged disk may have lost the outcome of a run."""
+    name = run.machine.name
+    states = history.during(name, run.ended_at, run.ended_at + SAVE_TIME)
+    is_killed = run.has_succeeded and any(one.status is Status.DEAD for one in states)
+    return is_killed or any(at >= run.began_at for at in history.damaged[name]) or _is_brief(run)
+
+
+def _is_brief(run: Run) -> bool:
+    return not run.has_succeeded and run.ended_at - run.began_at < SAVE_TIME

@@ -145,12 +145,12 @@ class Fleet:
         self.on_status(name, Status.UP)
         await self._on(name, self._start(name))
 
-    async def stop(self, name: str) -> None:
-        """Stop an agent as SIGTERM does."""
+    async def stop(self, name: str, *, for_good: bool = False) -> None:
+        """Stop an agent as SIGTERM does, or `for_good` as ``gossip leave`` does."""
         self.note(f"{name} stops cleanly")
         self.on_status(name, Status.LEFT)
         process = self._running[name]
-        await self._on(name, process.leave())
+        await self._on(name, process.agent.leave() if for_good else process.leave())
         await self._on(name, process.close())
         await self._end(name)
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import replace
 from random import Random
 
-from simulations.deployments.history import BROKEN
 from simulations.deployments.machines import Start, Stop, Wait
 from simulations.deployments.people import AwaitRun, Deploy, KillCommands, Resume
 from simulations.deployments.story import Step, Story
+from simulations.deployments.versions import BROKEN
 from simulations.restarts.rollouts.record import Kind
 
 __all__ = ["story_of"]

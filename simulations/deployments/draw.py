@@ -23,10 +23,12 @@ from simulations.deployments.versions import BROKEN, SICK, SUFFIXES
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator
 
-__all__ = ["FEATURES", "draw"]
+__all__ = ["CI_SEEDS", "FEATURES", "draw"]
 
 _Steps: TypeAlias = "Iterator[Step]"
 
+CI_SEEDS = 54
+"""CI plays the seeds from 1 to this."""
 ROUNDS = 3
 """Each has a few actions, and ends with a calm."""
 ROLLOUTS = 4

@@ -67,6 +67,17 @@ class Trouble:
     def _retire(self, name: str, seconds: float) -> None:
         self._after += machines.Wait(seconds), people.Retire(name, prune=self._rng.random() < 0.3)
 
+    def _replace(self, name: str) -> None:
+        """Often bring a retired machine back, so that later rounds have enough of them."""
+        if self._rng.random() < 0.5:
+            self._after += machines.Calm(), machines.Start(name)
+
+    def _kill_before(self) -> str:
+        """Prefer an early victim, so that a stop spares the members after it."""
+        name = min(self._victim(), self._victim())
+        self._before += machines.Kill(name, power=True), machines.Wait(VERDICT_TIME + 6)
+        return name
+
     # The version
 
     def release(self, suffix: str) -> None:
@@ -93,15 +104,20 @@ class Trouble:
         self._resume(0.4)
 
     def leave_in_turn(self) -> None:
-        """A member is shut down in its turn, and perhaps retired."""
+        """A member is shut down in its turn."""
         name = self._victim()
         self._gate()
-        self._in_turn(name, machines.Stop(name, stays_off=True))
-        if self._rng.random() < 0.5:
-            self._retire(name, 6)
-        self._resume(0.7)
-        if self._rng.random() < 0.6:
-            self._after.append(machines.Start(name))
+        self._in_turn(name, machines.Stop(name))
+        self._resume(0.5)
+
+    def scale_in(self) -> None:
+        """A member is shut down in its turn, and retired before the resume."""
+        name = self._victim()
+        self._gate()
+        self._in_turn(name, machines.Stop(name))
+        self._retire(name, 6)
+        self._resume(1)
+        self._replace(name)
 
     def crash_in_turn(self) -> None:
         """An agent is killed while its handler runs, and is started again, or not."""
@@ -123,16 +139,22 @@ class Trouble:
         if self._rng.random() < 0.25:
             self._in_turn(ANCHOR, machines.Start(name))
 
-    def be_dead(self) -> None:
-        """A member has failed before, and returns, is retired, or neither."""
-        name = self._victim()
-        self._before += machines.Kill(name, power=True), machines.Wait(VERDICT_TIME + 6)
+    def be_dead(self, max_failures: int) -> None:
+        """A member has failed before. It returns in the next calm."""
+        self._kill_before()
+        retain = self._rng.random() < 0.3
+        self._rollout = replace(self._rollout, max_failures=max_failures, retain=retain)
+
+    def outlive(self) -> None:
+        """A member has failed before, and the rollout is resumed. It may return, or be retired."""
+        name = self._kill_before()
         fate = self._rng.random()
-        if fate < 0.2:
+        if fate < 0.3:
             self._in_turn(ANCHOR, machines.Start(name))
-        elif fate < 0.45:
+        elif fate < 0.6:
             self._retire(name, 1)
-        self._resume(0.5)
+        self._resume(1)
+        self._replace(name)
 
     def be_retired(self) -> None:
         """A member has had a single event, and then was told to leave."""
@@ -162,7 +184,10 @@ TROUBLES: dict[str, Callable[[Trouble], None]] = {
     "crashes-in-turn": Trouble.crash_in_turn,
     "reboots-in-turn": Trouble.reboot_in_turn,
     "away": Trouble.be_away,
-    "dead": Trouble.be_dead,
+    "dead-stops": partial(Trouble.be_dead, max_failures=0),
+    "dead-allowed": partial(Trouble.be_dead, max_failures=1),
+    "dead-resumed": Trouble.outlive,
+    "scale-in": Trouble.scale_in,
     "retired": Trouble.be_retired,
     "joins": Trouble.join,
     "interrupted": Trouble.interrupt,

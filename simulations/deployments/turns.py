@@ -7,6 +7,7 @@ machines did. Of the command's requests, it uses only the times at which it deci
 from __future__ import annotations
 
 import re
+from math import inf
 from typing import TYPE_CHECKING
 
 from simulations.deployments.history import NEWS_TIME, VERDICT_TIME, Health
@@ -69,6 +70,8 @@ def _turns(history: History, rollout: Deployment, at: float) -> Iterator[Run]:
     commands = history.commands_of(rollout)
     for run in history.runs_of(rollout):
         name = run.machine.name
+        if run.began_at > at:
+            continue
         state = history.during(name, at, at)[0]
         runs = [one for one in history.runs_on(state) if one.began_at <= at]
         is_watched = any(one.sent_at.get(name, at) < at for one in commands)
@@ -144,12 +147,14 @@ def _missing_warnings(history: History, command: Command) -> Iterator[str]:
 
 
 def is_promised(history: History, rollout: Deployment, name: str) -> bool:
-    """Whether a member that was away must get the event: a command said so, or has succeeded."""
+    """Whether a member that was away must get the event: a command said so, or went through."""
     for command in history.commands_of(rollout):
         promises = (found[1] for line in command.lines if (found := _PROMISE.search(line)))
         if any(name in re.findall(r"m\d+", names) for names in promises):
             return True
-        if command.status == 0 and _is_seen_away(history, command, name):
+        has_gone_through = command.finished_at < inf and command.status in {0, 2}
+        has_gone_through &= not rollout.is_in_doubt
+        if (command.status == 0 or has_gone_through) and _is_seen_away(history, command, name):
             return True
     return False
 
@@ -163,6 +168,7 @@ def _is_seen_away(history: History, command: Command, name: str) -> bool:
     witness = history.during(command.agent, start, command.ended_at)
     is_known = states[0].born_at < start and all(one.status is Status.UP for one in witness)
     is_known &= witness[-1].born_at < start
+    is_known &= all(one.app == states[0].app for one in history.during(name, start))
     return is_known and states[0].matches(command.deployment.flags.to)
 
 

@@ -62,7 +62,8 @@ class Recheck:
             if not unwell and names is sample:
                 break
             if any(self._is_overdue(name, noticed_at[name]) for name in unwell):
-                self._report.print_states(TITLE, unwell)
+                unwell = yield from self._look(sample)  # others may have turned critical meanwhile
+                self._report.print_states(TITLE, unwell or list(noticed_at))
                 return unwell  # as at the deadline of a batch, every open state is a failure
             self._report.progress(TITLE, names)
             names = unwell or sample  # the others may have turned critical meanwhile

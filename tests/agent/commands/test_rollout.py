@@ -96,7 +96,7 @@ async def test_a_member_that_goes_down_in_its_turn_holds_the_rollout_until_it_re
     status, output = await result(resumed)
     assert (status, ran(pool)) == (0, ["v2"] * 3), output
     assert await receipts(pool) == (0, ["v2 handled web-1, web-2, web-3", "- no handler new, ops"])
-    assert "deploy v2: finished" in (await pool.run("gossip history"))[1]
+    assert 'deploy "v2": finished' in (await pool.run("gossip history"))[1]
     status, output = await pool.run(command.replace("-batch=1", ""))
     assert (status, "A rollout has this ID" in output) == (1, True), output
 
@@ -301,7 +301,7 @@ async def test_a_retired_member_is_not_promised_the_event_and_an_overdue_one_cou
 
     await eventually(is_missing, within=WITHIN)
     status, output = await pool.run(f"{ROLL} -retain deploy v1")
-    assert (status, "3 handled, 1 missing, 1 away" in output) == (2, True), output
+    assert (status, "Incomplete: 3 handled, 1 missing." in output) == (2, True), output
     assert ("Retained: " in output, "retired" in output) == (True, False), output
 
     await pool.run("gossip force-leave late")

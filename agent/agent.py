@@ -404,7 +404,8 @@ class Agent:
     def _report(self, question: Question, report: Report) -> Report:
         if not self.config.event_handler_send_stderr:
             report = report.without_stderr()
-        return add_local_state(self.local, question, report._replace(is_leaving=self.leaving))
+        is_leaving = self.leaving or self.absence.is_stopping
+        return add_local_state(self.local, question, report._replace(is_leaving=is_leaving))
 
     def _give_up(self) -> None:
         self._finish(1)

@@ -46,6 +46,7 @@ class OwnAbsence:
 
     Attributes:
         tags: the tags that are announced now.
+        is_stopping: `promise_return` was called, so the agent will stop in a moment.
     """
 
     def __init__(
@@ -56,6 +57,7 @@ class OwnAbsence:
         in_maintenance: Callable[[], bool],
     ) -> None:
         self.tags: dict[str, str] = {}
+        self.is_stopping = False
         self._clusters = clusters
         self._path = path
         self._tasks = tasks
@@ -65,6 +67,7 @@ class OwnAbsence:
 
     async def promise_return(self, seconds: float) -> None:
         """Tell the pools to expect this agent back within `seconds`, and let the news spread."""
+        self.is_stopping = True
         try:
             await self._publish(BACK_TAG, f"{ceil(seconds)}.{os.urandom(4).hex()}")
         except ConfigError as error:

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from agent.commands.rollout import batches, turn
 from agent.commands.rollout.batches import Batches
 from agent.commands.rollout.remote import Remote
+from agent.commands.rollout.turn import Turn
 from agent.events import last_runs
-from agent.events.verdict import Verdict
+from agent.events.verdict import Verdict, judge
 from agent.monitoring.notifications.notifier import Notifier
 from gossip.api.handlers.cursors import UNKNOWN
 from gossip.api.handlers.event_reader import EventReader
@@ -21,8 +23,8 @@ from gossip.api.retained.table import Table
 from simulations.campaign.planted import Planted
 from simulations.campaign.planted.experiments import CALM
 from simulations.campaign.planted.mistakes import nothing, replacing
-from simulations.deployments.machines import Incident, Join, Kill, Stop, Wait
-from simulations.deployments.people import AwaitCommands, Deploy, Forget, Retag, Rotate
+from simulations.deployments.machines import FailOnce, Incident, Join, Kill, Stop, Wait
+from simulations.deployments.people import AwaitCommands, AwaitRun, Deploy, Forget, Retag, Rotate
 from simulations.deployments.story import Step, Story, play
 
 if TYPE_CHECKING:
@@ -71,6 +73,24 @@ BUGS = (
         "a handler is not told what it missed during a rotation", "D11",
         replacing(EventReader, _lose=nothing),
         Stop("m1"), Wait(6), Deploy("v1"), AwaitCommands(), Rotate(),
+    ),
+    _bug(
+        "a rollout finishes in spite of a failure", "D12",
+        replacing(batches, BAD=frozenset()), FailOnce("m1"), Deploy("v1", retain=True, batch=1),
+    ),
+    _bug(
+        "a rollout leaves no event for away members", "D13",
+        replacing(Batches, _address_away=lambda _: iter(())),
+        Wait(15), Stop("m1"), Wait(6), Deploy("v1", batch=1), AwaitCommands(),
+    ),
+    _bug(
+        "a member need not return after its turn", "D14",
+        replacing(turn, judge=lambda seen, want: judge(seen, want._replace(must_return=False))),
+        Deploy("v1", batch=1, healthy=3), AwaitRun("m1"), Stop("m1"), AwaitCommands(),
+    ),
+    _bug(
+        "earlier batches stay passed", "D15",
+        replacing(Turn, see_again=nothing), Deploy("v1-later", batch=1, healthy=3),
     ),
     _bug(
         "handlers are not told of retained events", "E9",

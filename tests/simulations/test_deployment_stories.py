@@ -8,6 +8,7 @@ from simulations.deployments.machines import (
     FillDisk,
     Join,
     Kill,
+    Outage,
     Start,
     Stop,
     Truncate,
@@ -101,6 +102,17 @@ STORIES = {
     "the ID of a canary is used for all": Story([*deployed("v1", to="m0", retain=True), ReuseId()]),
     "a machine misses a deployment and a rotation": Story(
         [Stop("m1"), Wait(6), *deployed("v1"), Rotate()], is_encrypted=True
+    ),
+    "a second member turns critical while the rollout waits for the first": Story(
+        [
+            Deploy("v1", batch=1, healthy=3, max_failures=1),
+            *(AwaitRun("m1"), Outage("m0", 60), Wait(12), Outage("m1", 60), AwaitCommands()),
+        ]
+    ),
+    "a handler ends while its agent promises to return": Story(
+        [Deploy("v2", batch=1), AwaitRun("m1"), Stop("m1"), AwaitCommands()],
+        expects_back=True,
+        seed=51,
     ),
 }
 

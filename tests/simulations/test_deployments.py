@@ -9,8 +9,9 @@ import pytest
 from gossip.api.retained.keeper import Keeper
 from simulations.campaign.planted.hunt import hunt, planted
 from simulations.deployments.__main__ import main
-from simulations.deployments.draw import draw
+from simulations.deployments.draw import CI_SEEDS, draw
 from simulations.deployments.machines import Join
+from simulations.deployments.mutants import MUTANTS
 from simulations.deployments.people import Deploy, Maintain
 from simulations.deployments.planted import BUGS
 from simulations.deployments.story import Story, play
@@ -25,7 +26,7 @@ def test_no_rule_is_broken_in_a_random_story(seed):
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_a_short_search_exercises_every_situation(capsys):
-    status = main(["-seeds=30"])
+    status = main([f"-seeds={CI_SEEDS}"])
 
     report = capsys.readouterr().out
     assert status == 0, report
@@ -41,10 +42,17 @@ def test_a_story_breaks_its_rule_only_with_the_planted_bug(bug):
     assert bug.run(1) == []
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)
+def test_a_drawn_story_of_ci_catches_a_mutant(mutant):
+    assert 1 <= mutant.seed <= CI_SEEDS  # so the short search shows that it passes without the bug
+    assert mutant.violations(mutant.seed), "run python -m simulations.deployments.mutants"
+
+
 def test_every_rule_has_a_planted_bug():
     rules = {f"D{number}" for number in range(1, 6)} | {f"E{number}" for number in range(9, 14)}
 
-    assert {bug.caught_by for bug in BUGS} == rules | {"D11"}
+    assert {bug.caught_by for bug in BUGS} == rules | {f"D{number}" for number in range(11, 16)}
 
 
 @pytest.mark.slow

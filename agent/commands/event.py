@@ -326,7 +326,8 @@ COMMAND = Command(
             "With -batch, continue only when each member of the batch has been alive, without a "
             "critical check, for this long after its handler. The checks run at both ends of that "
             "time. An earlier batch that turns critical holds the rollout up too, and a member "
-            "without a check passes with a warning. The default -wait is then 10s more than this. With `off`, a resume drops it.",
+            "without a check passes with a warning. The default -wait is then 10s more than this. "
+            "With `off`, a resume drops it.",
             value="duration",
         ),
         Flag("dry-run", "With -batch, print the batches and fire nothing."),

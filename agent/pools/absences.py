@@ -101,10 +101,13 @@ class Absences:
         return max(expected.due_at, self.held_until(name)) <= time.monotonic()
 
     def is_retired(self, name: str) -> bool:
-        """Whether a member that has left was forced to, or was told to by ``gossip leave``.
+        """Whether a member has left, and was forced to or was told to by ``gossip leave``.
 
         The latter shows only with `expect_back`, where a signal would have changed the tag.
         """
+        member = self._cluster.member(name)
+        if member and member.status not in {MemberStatus.LEAVING, MemberStatus.LEFT}:
+            return False  # one that has failed has the same tags
         seen = self._cluster.internals.last_seen(name)
         tag = tags_of(seen.meta).get(BACK_TAG, "") if seen else ""
         return tag.isdigit() or self.is_removed(name)

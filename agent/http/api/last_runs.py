@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from base64 import b64encode
-from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import urlencode
 
-from agent.events.absence import AWAY, status_of
+from agent.events.absence import status_of
 from agent.events.answers import NOT_JOINED, UNKNOWN_MEMBER
 from agent.events.deployments import MAX_COMPARED
 from agent.events.expectation import judge_expectation
@@ -62,13 +61,13 @@ async def last_runs(call: Call) -> Reply:
     _remove_guard(call)
     selector, question = read_selection(call)
     require_node_read(call, selector.members)
-    survey = Survey(agent.cluster, observer_for(call), question, partial(_is_retired, call))
+    survey = Survey(agent.cluster, observer_for(call), question, agent.lan.absences.is_retired)
     judging = _by_expectation(call, survey, expected) if expected else _by_deployments(call, survey)
     doubt, reason, members, details = await judging
     unknown = sorted(
         name
         for name in selector.members - members.keys()
-        if not (status_of(agent.cluster, name) or _is_retired(call, name))
+        if not (status_of(agent.cluster, name) or agent.lan.absences.is_retired(name))
     )
     reason = doubt or (UNKNOWN_MEMBER if unknown else reason)
     names = sorted((name for name in members if may_read(call, name)), key=name_order)
@@ -118,15 +117,6 @@ async def _by_expectation(call: Call, survey: Survey, expected: bytes) -> _Judge
     with call.agent.asking():
         members, reason = judge_expectation(await survey.answers(event_selector(call)), expected)
     return _Judged(doubt, reason, members, {"Expect": b64encode(expected).decode()})
-
-
-def _is_retired(call: Call, name: str) -> bool:
-    """Whether a member is gone for good. One that has failed has the same tags, but is not."""
-    absences = call.agent.lan.absences
-    status = status_of(call.agent.cluster, name)
-    if status in AWAY:
-        return absences.is_retired(name)
-    return not status and absences.is_removed(name)
 
 
 def _expected(call: Call) -> bytes | None:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from uuid import UUID
 
 from agent.decode import Body, DecodeError
-from agent.events.absence import AWAY, status_of
+from agent.events.absence import status_of
 from agent.events.firing import not_joined
 from agent.events.observer import Observer, is_in_maintenance
 from agent.events.parts import name_order
@@ -32,7 +32,6 @@ from agent.pools.absences import HOLD_TAG
 from gossip.api.reports import MAX_ASKED, NoReport
 from gossip.consul_events import FiredEvent, Step
 from gossip.errors import LimitError
-from gossip.events import MemberStatus
 from gossip.system.records import from_data, to_data
 from gossip.wire.report import Question, Report, Rollout, RolloutOptions
 from gossip.wire.retained import EventSelector, RetainedEvent
@@ -104,7 +103,7 @@ async def plan(call: Call) -> Reply:
         name
         for name in selector.member
         if not (name in members or status_of(cluster, name))
-        and not (name in had_turns and _is_retired(call, name))
+        and not (name in had_turns and call.agent.lan.absences.is_retired(name))
     ]
     answer = {
         "Members": members,
@@ -146,7 +145,8 @@ async def _planned(
     unconfirmed = {
         name
         for name in turns
-        if records.is_unconfirmed(call.rest, ident, name) and not _is_retired(call, name)
+        if records.is_unconfirmed(call.rest, ident, name)
+        and not call.agent.lan.absences.is_retired(name)
     }
     require_node_read(call, unconfirmed)
     question = Question(call.rest, service=selector.service, tag=selector.tag)
@@ -165,15 +165,9 @@ async def _planned(
                 "Sent": name in turns,
                 "Unconfirmed": name in unconfirmed,
             }
-            if _is_retired(call, name):
+            if call.agent.lan.absences.is_retired(name):
                 members[name]["Retired"] = True
     return members
-
-
-def _is_retired(call: Call, name: str) -> bool:
-    """Whether somebody has removed a member on purpose. After ``-prune``, it is not listed."""
-    has_left = status_of(call.agent.cluster, name) in {*AWAY, MemberStatus.NONE}
-    return has_left and call.agent.lan.absences.is_retired(name)
 
 
 async def _in_maintenance(call: Call, members: list[Member]) -> list[str]:

@@ -96,13 +96,16 @@ function remarks(pairs) {
   return hidden > 0 ? [...lines, html("p", {}, muted(`And ${number(hidden)} more.`))] : lines;
 }
 
-function selection({ Members, Unreachable, Away, AwayUnreachable, Unknown }) {
-  const omitted = [...Object.entries(Unreachable), ...Object.entries(AwayUnreachable)];
+function selection({ Members, Unreachable, Away, AwayUnreachable, Unknown, Retired = [] }) {
+  const mayReturn = (name) => !Retired.includes(name);
+  const away = Away.filter(mayReturn);
+  const reasons = [...Object.entries(Unreachable), ...Object.entries(AwayUnreachable)];
+  const omitted = reasons.filter(([name]) => mayReturn(name));
   return [
-    html("p", {}, `${plural(Members, Away.length ? "present member" : "member")} selected.`),
+    html("p", {}, `${plural(Members, away.length ? "present member" : "member")} selected.`),
     ...remarks(Unknown.map((name) => [name, "is not a known member"])),
     ...remarks(omitted.map(([name, reason]) => [name, `does not get the event: ${reason}`])),
-    ...remarks(Away.map((name) => [name, "is away, and will get the event on its return"])),
+    ...remarks(away.map((name) => [name, "is away, and will get the event on its return"])),
   ];
 }
 

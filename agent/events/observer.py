@@ -19,6 +19,7 @@ __all__ = ["Observer", "is_in_maintenance"]
 
 OLD_MEMBER = "release 0.5.0 cannot tell when its checks ran"
 NO_CHECK = "without a check, -healthy cannot see the application"
+CRITICAL_IN_MAINTENANCE = "a check is critical during maintenance, which -healthy does not count"
 UNKNOWN_CHECKS = "a member of 0.6.0 or earlier does not say whether it has a check, or has lost one"
 
 
@@ -82,7 +83,7 @@ class Observer(NamedTuple):
         )
 
     def _relapse(self, report: Report, period: float) -> str:
-        if critical := [check for check in report.critical if not is_maintenance(check.id)]:
+        if critical := _outside_maintenance(report):
             return self._critical(critical)
         recovered = report.recovered
         if report.critical or recovered is None or is_maintenance(recovered.id):
@@ -92,6 +93,8 @@ class Observer(NamedTuple):
         return f"{self._named(recovered)} was critical {int(report.healthy_for)}s ago"
 
     def _blind_spot(self, report: Report) -> str:
+        if not all(is_maintenance(check.id) for check in report.critical):
+            return CRITICAL_IN_MAINTENANCE  # any other critical check fails the gate
         if report.removed:
             return f"{self._named(report.removed)} was removed, so -healthy cannot see its result"
         if report.has_check is None:
@@ -115,3 +118,11 @@ class Observer(NamedTuple):
 def is_in_maintenance(report: Report) -> bool:
     """Whether the member, or one of its services, is in maintenance mode."""
     return any(is_maintenance(check.id) for check in report.critical)
+
+
+def _outside_maintenance(report: Report) -> list[CriticalCheck]:
+    """Return the critical checks that no maintenance explains. People stop what they maintain."""
+    maintained = {check.service for check in report.critical if is_maintenance(check.id)}
+    if "" in maintained:  # the whole node
+        return []
+    return [check for check in report.critical if check.service not in maintained]

@@ -1,7 +1,7 @@
 """Judges one member of a deployment. The rollout, ``gossip receipts`` and the web UI all use this.
 
 A member is right if it has handled the event that it should have, and is still there and healthy as
-far as that is demanded. The callers differ only in what they desired: see
+far as that is demanded. The callers differ only in what they demand: see
 `agent.commands.rollout.turn` and `agent.events.deployments`. This file does no I/O.
 """
 
@@ -57,7 +57,7 @@ class ObservedState(NamedTuple):
         awaited_ttl: the TTL of `unchecked`, if that is good and only waits for an update, or 0.
         awaited_warns: that check's status is ``warning`` rather than ``passing``.
         silence: what was observed when it gave no report, or an empty string.
-        relapse: names a check other than maintenance that is critical, or was so within the
+        relapse: names a check that is critical outside maintenance, or was so within the
             demanded period. This is all that counts against a member after its batch.
         blind_spot: what the health gate cannot see at this member, or an empty string.
     """

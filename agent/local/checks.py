@@ -86,7 +86,8 @@ class Check:
     @property
     def trace(self) -> Trace:
         """What `RemovedChecks` needs of it."""
-        return Trace(self.entry, self.added_at, self.good_at, self.critical_since is not None)
+        is_critical = self.critical_since is not None
+        return Trace(self.entry, self.added_at, self.good_at, is_critical, has_result=self.ran)
 
 
 class Checks:

@@ -26,6 +26,7 @@ class Trace(NamedTuple):
     added_at: float
     good_at: float
     is_critical: bool
+    has_result: bool
 
 
 class Loss(NamedTuple):
@@ -70,5 +71,8 @@ class RemovedChecks:
             service = check.entry.service_name
             if service not in replaced:
                 has_good_check = service in good_at and good_at[service] >= removed_at
-                losses.append(Loss(check.entry, check.is_critical and not has_good_check))
+                # A new check starts as critical. A handler may register one just to drain traffic.
+                is_unproven = check.added_at >= since and not check.has_result
+                is_failure = check.is_critical and not (has_good_check or is_unproven)
+                losses.append(Loss(check.entry, is_failure))
         return losses

@@ -68,6 +68,7 @@ class Batches:
         self._recheck = Recheck(remote, options, report, plan.size)
         self._failures: set[str] = set()
         self._has_too_many = False
+        self._waits_for_silent = True
         self._known_failures = plan.known_failures  # those that have not been met again yet
 
     def run(self) -> Waiting[None]:
@@ -213,7 +214,10 @@ class Batches:
         """Look ahead. A silent member may have just died, or only have its TCP port blocked."""
         observations = yield from self._look_ahead(batch)
         deadline = self._clock.now + min(DETECTION, batch_seconds(self._options))
-        while self._clock.now < deadline and any(map(_is_undecided, observations.values())):
+        while self._waits_for_silent and any(map(_is_undecided, observations.values())):
+            if self._clock.now >= deadline:
+                self._waits_for_silent = False  # a firewall would cost this time in every batch
+                break
             yield Pause(self._clock.now + LOOK_INTERVAL)
             observations = yield from self._look_ahead(batch)
         return observations

@@ -82,7 +82,7 @@ class Recheck:
     def _look(self, names: list[str]) -> Waiting[list[str]]:
         """Return those of some members that hold the rollout up."""
         self._remote.deadline = self._clock.now + batch_seconds(self._options)
-        observations = yield from self._remote.look(names, again=True)
+        observations = yield from self._remote.look(names)
         for name, observed in observations.items():
             turn = self._passed[name]
             turn.see_again(observed)

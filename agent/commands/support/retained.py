@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from agent.commands.support.base import CommandError, columns, printable
 from agent.commands.support.client import ApiError, segment
 from agent.commands.support.moments import local_moment
-from agent.commands.support.payloads import payload_text, quoted_payload
+from agent.commands.support.payloads import payload_text
 from agent.commands.support.requests import heading
 from agent.flags import UsageError
 
@@ -93,8 +93,10 @@ def forget(context: Context, name: str, args: list[str], query: dict[str, object
     if context.json:
         context.print_json(event)
     else:
-        payload = quoted_payload(event.get("Payload"))
-        context.print(printable(f"Forgotten: {name} {payload}".rstrip()))
+        payload = payload_text(event.get("Payload"))  # whole, so that it can be fired again
+        context.print(
+            printable(f'Forgotten: {name} "{payload}"' if payload else f"Forgotten: {name}")
+        )
     if warning := event.get("Warning"):
         context.note(printable(warning))
     return 0

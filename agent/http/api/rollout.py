@@ -37,7 +37,10 @@ from gossip.wire.report import Question, Report, Rollout, RolloutOptions
 from gossip.wire.retained import EventSelector, RetainedEvent
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from gossip.events import Member
+    from gossip.wire.report import Turn
 
 __all__ = ["observer_for", "routes"]
 
@@ -142,12 +145,8 @@ async def _planned(
     cluster = call.agent.cluster
     records = call.agent.rollouts
     turns = records.turns(call.rest, ident)
-    unconfirmed = {
-        name
-        for name in turns
-        if records.is_unconfirmed(call.rest, ident, name)
-        and not call.agent.lan.absences.is_retired(name)
-    }
+    unconfirmed = {name for name in turns if records.is_unconfirmed(call.rest, ident, name)}
+    unconfirmed -= _retired_after_turns(call, turns)
     require_node_read(call, unconfirmed)
     question = Question(call.rest, service=selector.service, tag=selector.tag)
     reports = await cluster.internals.reports.ask_all(
@@ -168,6 +167,21 @@ async def _planned(
             if call.agent.lan.absences.is_retired(name):
                 members[name]["Retired"] = True
     return members
+
+
+def _retired_after_turns(call: Call, turns: Mapping[str, Turn]) -> set[str]:
+    """Return the retired members that a resume need not wait for.
+
+    The event itself may run ``gossip leave``, and each resume would then take down one more
+    member. So for the member with the last turn, only ``force-leave`` counts.
+    """
+    absences = call.agent.lan.absences
+    last = max((turn.ltime for turn in turns.values()), default=0)
+    return {
+        name
+        for name, turn in turns.items()
+        if absences.is_retired(name) and (turn.ltime < last or absences.is_removed(name))
+    }
 
 
 async def _in_maintenance(call: Call, members: list[Member]) -> list[str]:
@@ -319,8 +333,6 @@ async def _look(call: Call, steps: Steps, body: Body, question: Question) -> dic
     if healthy:
         patience = stored.patience if stored else float(body.real("Patience"))
         question = question._replace(healthy=healthy, patience=patience, runs_checks=True)
-    if body.truth("Again"):  # after a member's batch, its maintenance is somebody else's work
-        question = question._replace(excuses_maintenance=True)
     try:
         looks = await steps.look(body.texts("Members"), min(body.real("Wait"), MAX_WAIT), question)
     except LimitError as error:

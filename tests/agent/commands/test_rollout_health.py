@@ -45,7 +45,7 @@ class Fleet:
         self.on_deploy = {}
         self.asked_again = []
 
-    async def start(self, name):
+    async def start(self, name, **settings):
         stack = self.stacks[name] = await self.stack.enter_async_context(AsyncExitStack())
         one = self.agents[name] = await stack.enter_async_context(
             running(
@@ -54,6 +54,7 @@ class Fleet:
                 tags={"app": name[0]},
                 data_dir=str(self.folder / name),
                 enable_script_checks=True,
+                **settings,
             )
         )
         if name != "ci":
@@ -111,7 +112,8 @@ class Fleet:
 
     async def _send(self, request):
         step = json.loads(request.body or "{}")
-        if step.get("Again"):
+        is_look = step.get("Step") == "look" and not step["Wait"]
+        if is_look and step["Members"] and set(step["Members"]) <= set(self.ran):
             self.asked_again.append(step["Members"])
         target = f"{request.path}?{urlencode(request.query, doseq=True)}"
         answer = await self.agents["ci"].ask(request.method, target, body=request.body)
@@ -310,3 +312,44 @@ async def test_a_retired_member_blocks_no_resume(bare, prune):
 
     assert (status, document["Retained"]) == (0, True), text
     assert text.splitlines()[-1] == "Done: 2 handled."
+
+
+async def test_a_member_that_its_event_has_told_to_leave_blocks_the_resume(bare):
+    async def leave():
+        await bare.agents["w2"].agent.leave()
+
+    for name in ("w1", "w2"):
+        await bare.kill(name)
+        await bare.start(name, expect_back=600.0)
+    bare.on_deploy["w2"] = leave
+    await bare.roll_out("")
+    await bare.agents["w1"].agent.leave()
+
+    status, text, _ = await bare.roll_out("")
+
+    assert (status, bare.ran) == (2, ["w1", "w2"])
+    assert "Stopped: 1 left, 1 not started." in text  # w1 was retired after its turn
+
+
+async def test_a_service_that_is_stopped_in_maintenance_only_warns(fleet):
+    async def maintain():
+        await fleet.agents["w1"].put("/v1/agent/service/maintenance/web?enable=true")
+        fleet.sicken("w1")
+
+    fleet.on_deploy["w2"] = maintain
+
+    status, text, _ = await fleet.roll_out(GATE)
+
+    assert status == 0
+    assert "Done: 3 handled. Warning: a check is critical during maintenance" in text
+
+
+async def test_a_check_that_the_handler_uses_to_drain_is_no_failure(fleet):
+    async def drain():
+        check = json.dumps({"Name": "deploying", "TTL": "1h"}).encode()
+        await fleet.agents["w1"].put("/v1/agent/check/register", check)
+        await fleet.agents["w1"].put("/v1/agent/check/deregister/deploying")
+
+    fleet.on_deploy["w1"] = drain
+
+    assert (await fleet.roll_out(GATE)).status == 0

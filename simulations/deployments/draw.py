@@ -18,7 +18,7 @@ from simulations.deployments import machines, people
 from simulations.deployments.history import ANCHOR, VERDICT_TIME, Check, Handler
 from simulations.deployments.story import Step, Story
 from simulations.deployments.troubles import HEALTHY, TROUBLES, Trouble
-from simulations.deployments.versions import BROKEN, SICK, SUFFIXES
+from simulations.deployments.versions import BROKEN, LATE, SICK, SUFFIXES
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator
@@ -77,8 +77,11 @@ def draw(seed: int, wanted: Collection[str] = ()) -> Story:
     if "two-apps" in features:
         apps[rng.randrange(len(apps))] = "api"
     author = _Author(rng, features, len(apps))
+    steps = list(author.write_rollouts(seed // 2) if is_troubled else author.write())
+    if any(isinstance(one, people.Deploy) and one.version.endswith(LATE) for one in steps):
+        features.add("ttl-checks")  # the gate can run a script, but has to wait for these
     return Story(
-        list(author.write_rollouts(seed // 2) if is_troubled else author.write()),
+        steps,
         apps=tuple(apps),
         checks=tuple(author.check() for _ in apps),
         check_interval=60.0 if "slow-checks" in features else 2.0,

@@ -61,64 +61,72 @@ _BATCHES = f"{_ROLLOUT}.batches:Batches"
 MUTANTS = (
     Mutant(
         "one failure more than -max-failures", f"{_BATCHES}._stop_if_too_many",
-        "> self._options.max_failures", "> self._options.max_failures + 1", seed=0,
+        "> self._options.max_failures", "> self._options.max_failures + 1", seed=1,
     ),
     Mutant(
         "a rollout with a failed member is retained", f"{_BATCHES}._go_through",
-        "states & BAD or ", "", seed=0,
+        "states & BAD or ", "", seed=7,
     ),
     Mutant(
         "a resume drops -healthy", f"{_ROLLOUT}.options:resumed",
-        "options._replace(healthy=stored.healthy)", "options", seed=0,
+        "options._replace(healthy=stored.healthy)", "options", seed=21,
     ),
     Mutant(
         "an interrupted run counts as handled", "gossip.api.handlers.run_table:RunTable.end_open_runs",
-        "state=ReceiptState.FAILED", "state=ReceiptState.HANDLED", seed=0,
+        "state=ReceiptState.FAILED", "state=ReceiptState.HANDLED", seed=3,
     ),
     Mutant(
         "the gate needs no result from the end of its period", "agent.local.report:_with_evidence",
-        "good_at >= period_ends_at", "good_at >= handler_ended_at", seed=0,
+        "good_at >= period_ends_at", "good_at >= handler_ended_at", seed=53,
     ),
     Mutant(
         "away members never get the event", f"{_BATCHES}._address_away",
-        "send(self._away,", "send([],", seed=0,
+        "send(self._away,", "send([],", seed=7,
     ),
     Mutant(
         "a member that leaves in its turn is excused", f"{_ROLLOUT}.turn:Turn.__init__",
-        "must_return=True", "must_return=False", seed=0,
+        "must_return=True", "must_return=False", seed=5,
     ),
     Mutant(
         "machines that join get no turn", f"{_BATCHES}._find_latecomers",
-        "for batch in plan.batches", "for batch in ()", seed=0,
+        "for batch in plan.batches", "for batch in ()", seed=9,
     ),
     Mutant(
         "dead members never get the event", f"{_BATCHES}._address_away",
-        "send(self._dead,", "send([],", seed=0,
+        "send(self._dead,", "send([],", seed=21,
     ),
     Mutant(
         "a dead member gets its event at once", f"{_BATCHES}._send",
-        "observed.status == MemberStatus.FAILED", "False", seed=0,
+        "observed.status == MemberStatus.FAILED", "False", seed=9,
     ),
     Mutant(
         "earlier batches are not looked at before the end", f"{_BATCHES}._look_ahead",
         "yield from self._recheck.run(of_all=not names)",
-        "(yield from self._recheck.run(of_all=False)) if names else []", seed=0,
+        "(yield from self._recheck.run(of_all=False)) if names else []", seed=7,
     ),
     Mutant(
         "a recovery need not last", "agent.events.observer:Observer._relapse",
-        "report.healthy_for >= period", "True", seed=0,
+        "report.healthy_for >= period", "True", seed=51,
     ),
     Mutant(
         "a check that is removed while critical is excused", "agent.local.report:_with_losses",
-        "if failed:", "if False:", seed=0,
+        "if failed:", "if False:", seed=3,
     ),
     Mutant(
         "a member without a check causes no warning", "agent.local.report:add_local_state",
-        "any(check.runner for check in checks)", "True", seed=0,
+        "any(check.runner for check in checks)", "True", seed=1,
     ),
     Mutant(
         "a resume drops -retain", f"{_ROLLOUT}.options:resumed",
-        "options._replace(retains=stored.retains)", "options", seed=0,
+        "options._replace(retains=stored.retains)", "options", seed=41,
+    ),
+    Mutant(
+        "-expect ignores critical checks", "agent.events.expectation:_judge",
+        "problem or answer.critical", "problem", seed=3,
+    ),
+    Mutant(
+        "-expect accepts a failed run", "agent.events.expectation:_judge",
+        "state == ReceiptState.HANDLED and ", "", seed=1,
     ),
 )  # fmt: skip
 

@@ -79,7 +79,7 @@ def draw(seed: int, wanted: Collection[str] = ()) -> Story:
     author = _Author(rng, features, len(apps))
     steps = list(author.write_rollouts(seed // 2) if is_troubled else author.write())
     if any(isinstance(one, people.Deploy) and one.version.endswith(LATE) for one in steps):
-        features.add("ttl-checks")  # the gate can run a script, but has to wait for these
+        features |= {"ttl-checks", "slow-checks"}  # a frequent check needs no help from the gate
     return Story(
         steps,
         apps=tuple(apps),

@@ -77,7 +77,7 @@ MUTANTS = (
     ),
     Mutant(
         "the gate needs no result from the end of its period", "agent.local.report:_with_evidence",
-        "good_at >= period_ends_at", "good_at >= handler_ended_at", seed=53,
+        "good_at >= period_ends_at", "good_at >= handler_ended_at", seed=5,
     ),
     Mutant(
         "away members never get the event", f"{_BATCHES}._address_away",
@@ -131,12 +131,18 @@ MUTANTS = (
 )  # fmt: skip
 
 
+def _new_violations(mutant: Mutant, seed: int) -> list[str]:
+    """A seed that also fails without the bug shows nothing."""
+    violations = mutant.violations(seed)
+    return violations if violations and not play(draw(seed)).violations else []
+
+
 def main() -> int:
     """Print a seed that catches each mutant, trying the recorded one first."""
     status = 0
     for mutant in MUTANTS:
         seeds = (mutant.seed, *range(1, CI_SEEDS + 1))
-        catches = (f"seed {seed}: {one}" for seed in seeds for one in mutant.violations(seed))
+        catches = (f"seed {seed}: {one}" for seed in seeds for one in _new_violations(mutant, seed))
         catch = next(catches, None)
         status |= catch is None
         print(f"{mutant.name}: {catch or 'NOT CAUGHT'}", flush=True)

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 __all__ = ["judge_calm", "judge_receipts"]
 
-CURE_TIME = 4.0
+CURE_TIME = 4.5
 """Seconds in which a check that a rollout watches shows that its application has recovered."""
 
 

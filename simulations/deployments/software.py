@@ -27,8 +27,8 @@ RUN_TIMES = (0.1, 0.5, 2.0, 4.0)
 """Seconds that a handler takes."""
 CHECK_SHARE = 0.02
 """The share of its interval that a check takes, so that one may span the end of a handler."""
-HEARTBEAT = 2.0
-"""Seconds between two updates of a TTL check."""
+HEARTBEAT = 4.0
+"""Seconds between two updates of a TTL check. A whole ``-healthy`` fits in between."""
 TTL = 20
 TICK = 0.25
 """Seconds that a machine's supervisor takes to remove a service, or to stop the machine."""

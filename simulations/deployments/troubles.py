@@ -82,7 +82,8 @@ class Trouble:
 
     def release(self, suffix: str) -> None:
         """The version misbehaves on every machine."""
-        self._rollout = replace(self._rollout, version=self._rollout.version + suffix)
+        number, _, _ = self._rollout.version.partition("-")
+        self._rollout = replace(self._rollout, version=number + suffix)
         if suffix != BROKEN:
             self._gate()
         self._resume(0.3)

@@ -82,7 +82,10 @@ class Verdict:
             return False
         if not event.is_unfinished or event in self._retained or machine.name in event.addressed:
             return True
-        return not all(self._has_moved_on(name, event) for name in event.addressed)
+        # Only members that can still be rolled back keep a stopped rollout in force.
+        reached = (self._history.machines[name] for name in event.addressed)
+        names = [one.name for one in reached if one.handler != "none" and not one.is_retired]
+        return not all(self._has_moved_on(name, event) for name in names or event.addressed)
 
     def _has_moved_on(self, name: str, rollout: Deployment) -> bool:
         run = self._history.last_run(self._history.machines[name])

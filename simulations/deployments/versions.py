@@ -27,9 +27,9 @@ HALTS = "-halts"
 """It stops its machine, once."""
 SUFFIXES = BROKEN, SICK, LATE, LATER, FLAPS, GONE, REAPED, HALTS
 
-_FAILS_AFTER = {SICK: 0.0, REAPED: 0.0, LATE: 2.0, LATER: 5.0}
+_FAILS_AFTER = {SICK: 0.0, REAPED: 0.0, LATE: 2.5, LATER: 5.0}
 _FLAPS = (0.4, 2.6), (7.0, 9.5), (14.0, 16.5)
-"""From when to when a flapping application fails. Each time is longer than a check's interval."""
+"""From when to when a flapping application fails. A frequent check sees each time."""
 
 
 def suffix_of(version: str) -> str:

@@ -319,7 +319,17 @@ def test_the_agent_does_not_reach_into_the_core() -> None:
 
 
 def test_the_judges_of_deployments_share_no_code_with_the_product() -> None:
-    names = "history", "retention", "rules", "verdict", "moves.rules", "moves.truth"
+    names = (
+        "history",
+        "retention",
+        "rules",
+        "turns",
+        "expected",
+        "versions",
+        "verdict",
+        "moves.rules",
+        "moves.truth",
+    )
     judges = {f"simulations.deployments.{name}" for name in names}
     imported = {target_of(item.imported) for item in all_imports() if item.importer in judges}
 

@@ -51,7 +51,7 @@ def _judge(answer: Answer, expected: bytes) -> LastRun:
         problem = f"it should have {quoted(expected)}"
     else:
         state = run.state
-        problem = _mismatch(run, expected) if report.has_handler else "it has no handler any more"
+        problem = _mismatch(run, expected)
     problem = problem or answer.critical
     is_right = state == ReceiptState.HANDLED and not problem
     return LastRun(Verdict(state, is_right, problem), run, critical=answer.critical)

@@ -53,7 +53,9 @@ class Observer(NamedTuple):
         observed = observed._replace(in_maintenance=is_in_maintenance(report))
         if question.healthy:
             observed = observed._replace(
-                relapse=self._relapse(report, question.healthy), blind_spot=self._blind_spot(report)
+                relapse=self._relapse(report, question.healthy),
+                blind_spot=self._blind_spot(report),
+                stale=self._named(report.stale),
             )
         if (
             question.excuses_maintenance and observed.in_maintenance
@@ -83,8 +85,10 @@ class Observer(NamedTuple):
         )
 
     def _relapse(self, report: Report, period: float) -> str:
-        if critical := _outside_maintenance(report):
+        if critical := _outside_maintenance(report, report.critical):
             return self._critical(critical)
+        if report.failing and _outside_maintenance(report, [report.failing]):
+            return f"{self._named(report.failing)} is failing"
         recovered = report.recovered
         if report.critical or recovered is None or is_maintenance(recovered.id):
             return ""
@@ -120,9 +124,9 @@ def is_in_maintenance(report: Report) -> bool:
     return any(is_maintenance(check.id) for check in report.critical)
 
 
-def _outside_maintenance(report: Report) -> list[CriticalCheck]:
-    """Return the critical checks that no maintenance explains. People stop what they maintain."""
+def _outside_maintenance(report: Report, checks: Iterable[CriticalCheck]) -> list[CriticalCheck]:
+    """Return the failed checks that no maintenance explains. People stop what they maintain."""
     maintained = {check.service for check in report.critical if is_maintenance(check.id)}
     if "" in maintained:  # the whole node
         return []
-    return [check for check in report.critical if check.service not in maintained]
+    return [check for check in checks if check.service not in maintained]

@@ -18,6 +18,7 @@ from agent.events.selectors import Selector
 from agent.events.verdict import ObservedState
 from gossip.api.reports import MAX_ASKED, NoReport
 from gossip.events import MemberStatus
+from gossip.swim.claims import ID_TAG
 from gossip.swim.evidence import State
 from gossip.wire.receipt import ReceiptState
 from gossip.wire.report import Question, Report
@@ -38,6 +39,7 @@ __all__ = ["Survey"]
 CHECK_WAIT = 5.0
 CHECK_PAUSE = 0.5
 """Seconds for which the result of a check is awaited, and between the questions about it."""
+NOT_BACK = "it has not been seen since this agent started"
 
 
 class Survey:
@@ -59,13 +61,27 @@ class Survey:
 
     async def answers(self, conditions: EventSelector) -> dict[str, Answer]:
         """Ask only the members that meet some valid conditions, and only for their reports."""
-        selected, _ = self._select(Selector.of_stored(conditions))
+        selector = Selector.of_stored(conditions)
+        selected, _ = self._select(selector)
+        unheard = ObservedState(MemberStatus.ALIVE, None, is_silent=True, silence=NOT_BACK)
+        answers = dict.fromkeys(self._not_back(selector), Answer(unheard))
         await self._ask(selected, [])
-        return {
-            member.name: self._answer_of(member)
-            for member in selected
-            if not self._is_without_service(member.name, None)
-        }
+        for member in selected:
+            if not self._is_without_service(member.name, None):
+                answers[member.name] = self._answer_of(member)
+        return answers
+
+    def _not_back(self, selector: Selector) -> list[str]:
+        """Return the selected peers of the last start that no list has yet, as after a power cut."""
+        cluster = self._cluster
+        known_ids = {one.tags.get(ID_TAG) for one in cluster.members()} - {None, ""}
+        return [
+            name
+            for name, tags in cluster.internals.awaited_tags().items()
+            if selector.selects(name, tags)
+            and tags.get(ID_TAG) not in known_ids  # it may have been renamed
+            and not (status_of(cluster, name) or self._is_retired(name))
+        ]
 
     async def findings(self, conditions: EventSelector, records: RolloutRecords) -> Findings:
         """Also gather the deployments, and the health that unfinished rollouts demand."""

@@ -39,6 +39,7 @@ _GOOD = {*(state for state in ReceiptState if state.is_good), NEVER_RAN}
 _JSON_KEYS = (
     "Status", "Receipt", "Silent", "HealthyFor", "Unhealthy", "Recovered", "Unchecked", "Doubt",
     "Maintenance", "Overdue", "AwaitedTTL", "AwaitedWarns", "Silence", "Relapse", "BlindSpot",
+    "Stale",
 )  # fmt: skip
 
 
@@ -60,6 +61,7 @@ class ObservedState(NamedTuple):
         relapse: names a check that is critical outside maintenance, or was so within the
             demanded period. This is all that counts against a member after its batch.
         blind_spot: what the health gate cannot see at this member, or an empty string.
+        stale: names a check that was asked to run again, and has no new result yet.
     """
 
     status: int
@@ -77,6 +79,7 @@ class ObservedState(NamedTuple):
     silence: str = ""
     relapse: str = ""
     blind_spot: str = ""
+    stale: str = ""
 
     def to_json(self) -> dict[str, Any]:
         """Return the JSON data for a rollout's command."""

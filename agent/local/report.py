@@ -29,6 +29,8 @@ MAX_CRITICAL = 8
 """Critical checks that a report names."""
 MAX_HEARTBEAT = 300.0
 """Seconds. A check with a TTL up to this is an application's heartbeat, whose update is always needed."""
+LOSS_SHOWN = 3600.0
+"""Seconds for which later rollouts warn of a removed check, as when a failed job is repeated."""
 
 
 def add_local_state(local: LocalState, question: Question, report: Report) -> Report:
@@ -46,6 +48,8 @@ def add_local_state(local: LocalState, question: Question, report: Report) -> Re
         recovered=_named(local.checks.recovered) if local.checks.recovered else None,
         has_check=any(check.runner for check in checks),
     )
+    if question.max_age:
+        report = _with_fresh_results(report, question.max_age, checks)
     if question.healthy and report.idle_for:
         report = _with_losses(report, local.checks)
         return _with_evidence(report, question, [check for check in checks if check.runner])
@@ -58,16 +62,34 @@ def _may_show_maintenance(check: Check) -> bool:
     return kind == MAINTENANCE or (kind == ALIAS and check.runner is None)
 
 
+def _with_fresh_results(report: Report, max_age: float, checks: list[Check]) -> Report:
+    """Run the checks whose status may be out of date, and name them."""
+    oldest = asyncio.get_running_loop().time() - max_age
+    for check in checks:
+        if not isinstance(check.runner, Periodic) or check.good_at >= oldest:
+            continue
+        check.runner.run_now()
+        if check.critical_since is not None:
+            continue
+        if check.failed:
+            report = report._replace(failing=_named(check.entry))
+        else:
+            report = report._replace(stale=_named(check.entry))
+    return report
+
+
 def _with_losses(report: Report, checks: Checks) -> Report:
-    """Add the checks that have disappeared since the last run began."""
+    """Add the checks that have disappeared. Only those since the last run began can fail it."""
     if report.last is None:
         return report
     # The run has only a time of day, and the clock may have been set back since.
-    losses = checks.losses(max(report.now - report.last.at, report.idle_for or 0.0))
+    run_age = max(report.now - report.last.at, report.idle_for or 0.0)
+    losses = checks.losses(run_age)
     failed = [_named(one.entry)._replace(is_removed=True) for one in losses if one.is_failure]
     if failed:  # as critical checks, they also stop a rollout at an agent of an earlier release
         critical = (*report.critical, *failed)[:MAX_CRITICAL]
         return report._replace(critical=critical, healthy_for=0.0)
+    losses = losses or checks.losses(LOSS_SHOWN)
     return report._replace(removed=_named(losses[-1].entry) if losses else None)
 
 

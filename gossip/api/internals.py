@@ -99,6 +99,10 @@ class Internals:
         """Return the peers of the previous start that are neither back nor presumed failed yet."""
         return self._failures.awaited if self._failures else []
 
+    def awaited_tags(self) -> dict[str, dict[str, str]]:
+        """Return the last tags of the `awaited` members."""
+        return self._failures.awaited_tags() if self._failures else {}
+
     def departure(self, name: str) -> Departure | None:
         """Return a member that is not listed, if it left before this one started or joined."""
         entry = self._failures.table.get(name) if self._failures else None

@@ -67,6 +67,10 @@ class Awaited:
     def __iter__(self) -> Iterator[str]:
         return iter(self._peers)
 
+    def tags(self) -> dict[str, dict[str, str]]:
+        """Return the last tags of each peer, by its name."""
+        return {name: dict(tags_of(peer.meta)) for name, peer in self._peers.items()}
+
     def begin(self, max_age: float, now: float) -> None:
         """Start to wait, unless this node was down for `max_age`, after which leaves are forgotten."""
         node = self._node

@@ -112,6 +112,10 @@ class Failures:
         """The peers of the previous start of which this one has no news yet."""
         return list(self._awaited or ())
 
+    def awaited_tags(self) -> dict[str, dict[str, str]]:
+        """Return the last tags of the `awaited` members."""
+        return self._awaited.tags() if self._awaited else {}
+
     # What this node sees
 
     @cached_property

@@ -28,6 +28,7 @@ class Question(NamedTuple):
         patience: the seconds after that for which the asker waits for a TTL check's update.
         runs_checks: the member should run the checks whose results are needed for that.
         excuses_maintenance: maintenance mode does not count as a critical check.
+        max_age: the member should run each check whose last result is older than these seconds.
     """
 
     name: str
@@ -39,6 +40,7 @@ class Question(NamedTuple):
     patience: float = 0.0
     runs_checks: bool = False
     excuses_maintenance: bool = False
+    max_age: float = 0.0
 
 
 class Run(NamedTuple):
@@ -212,8 +214,10 @@ class Report(NamedTuple):
             releases up to 0.6.0.
         awaited_warns: that check's status is ``warning`` rather than ``passing``.
         has_check: it has a check that gives results. Releases up to 0.6.0 do not report it.
-        removed: a check that has disappeared since the `last` run began, and is not in `critical`.
-            Removed checks are reported only for `Question.healthy`.
+        removed: a check that has disappeared recently, and is not in `critical`. Removed checks
+            are reported only for `Question.healthy`.
+        failing: a check whose last result was critical, although its status is not yet.
+        stale: a check whose last result is good, but older than `Question.max_age`.
     """
 
     now: float
@@ -240,6 +244,8 @@ class Report(NamedTuple):
     awaited_warns: bool = False
     has_check: bool | None = None
     removed: CriticalCheck | None = None
+    failing: CriticalCheck | None = None
+    stale: CriticalCheck | None = None
 
     def without_stderr(self) -> Report:
         """Return the report without what its handlers printed."""

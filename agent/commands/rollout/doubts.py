@@ -36,6 +36,8 @@ class Doubts:
     def see(self, name: str, observed: ObservedState) -> None:
         """Replace the doubts about a member, since a later look may find the check that it lacked."""
         blind_spot = observed.blind_spot if answers(observed) else NO_ANSWER
+        if observed.stale:
+            blind_spot = f"{observed.stale} gave no new result when -healthy asked again"
         if blind_spot and blind_spot not in self._by_member.get(name, ()):
             self._note(f"Warning: {blind_spot}: {name}")
         doubts = [blind_spot] if blind_spot else []

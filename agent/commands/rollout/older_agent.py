@@ -64,7 +64,9 @@ class OlderAgent(Remote):
         yield from ()
         return {}
 
-    def look(self, names: list[str], wait: float = 0.0) -> Waiting[dict[str, ObservedState]]:
+    def look(
+        self, names: list[str], wait: float = 0.0, **_: float
+    ) -> Waiting[dict[str, ObservedState]]:
         """With `wait`, ask for receipts. That would fire the events of members before their turn."""
         receipts = {}
         if wait:

@@ -1,7 +1,8 @@
 """Looks at the earlier batches again, because an application may die after its health gate.
 
-A member with a critical check holds the rollout up until it has been healthy for the whole period
-again. After ``-wait`` it is a failure. Maintenance does not count, and neither does silence.
+They run their checks for this, whatever the interval. A member with a critical check holds the
+rollout up until it has been healthy for the whole period again. After ``-wait`` it is a failure.
+Maintenance does not count, and neither does silence.
 
 Asking all earlier members before each batch would cost the square of their number. So they take
 turns, as many as fit one request or one batch, and all are asked only before the end.
@@ -14,7 +15,7 @@ from typing import TYPE_CHECKING
 
 from agent.commands.rollout.effects import Pause
 from agent.commands.rollout.options import batch_seconds
-from agent.commands.rollout.remote import LOOK_INTERVAL, MAX_MEMBERS
+from agent.commands.rollout.remote import LOOK_INTERVAL, MAX_MEMBERS, SHORT_WAIT
 from gossip.wire.receipt import ReceiptState
 
 if TYPE_CHECKING:
@@ -29,6 +30,8 @@ if TYPE_CHECKING:
 __all__ = ["Recheck"]
 
 TITLE = "earlier batches"
+RECENT = 1.0
+"""Seconds for which a check's result counts as new. An agent runs a check no more often."""
 
 
 class Recheck:
@@ -52,22 +55,21 @@ class Recheck:
         """Wait until earlier members are well, or a newer event comes. Return those that failed."""
         sample = self._take_sample(len(self._passed) if of_all else self._sample_size)
         noticed_at: dict[str, float] = {}  # never reset, so that flapping cannot hold it for ever
-        names = sample
-        while names and not self._remote.newer:
-            began = self._clock.now
-            unwell = yield from self._look(names)
+        unwell = yield from self._examine(sample)
+        while unwell and not self._remote.newer:
             if news := [name for name in unwell if name not in noticed_at]:
-                noticed_at |= dict.fromkeys(news, began)
+                noticed_at |= dict.fromkeys(news, self._clock.now)
                 self._report.print_states("waiting for", news)
-            if not unwell and names is sample:
-                break
-            if any(self._is_overdue(name, noticed_at[name]) for name in unwell):
-                unwell = yield from self._look(sample)  # others may have turned critical meanwhile
-                self._report.print_states(TITLE, unwell or list(noticed_at))
+            self._report.progress(TITLE, unwell)
+            yield Pause(self._clock.now + LOOK_INTERVAL)
+            overdue = {name for name in unwell if self._is_overdue(name, noticed_at[name])}
+            yield from self._look(unwell, RECENT)
+            unwell = self._open(unwell)
+            if overdue or not unwell:  # the others may have turned critical meanwhile
+                unwell = yield from self._examine(sample)
+            if overdue.intersection(unwell):
+                self._report.print_states(TITLE, unwell)
                 return unwell  # as at the deadline of a batch, every open state is a failure
-            self._report.progress(TITLE, names)
-            names = unwell or sample  # the others may have turned critical meanwhile
-            yield Pause(began + LOOK_INTERVAL)
         if noticed_at and not self._remote.newer:
             self._report.print_states(TITLE, list(noticed_at))
         return []
@@ -79,20 +81,42 @@ class Recheck:
         self._passed |= {name: taken[name] for name in good}
         return good
 
-    def _look(self, names: list[str]) -> Waiting[list[str]]:
-        """Return those of some members that hold the rollout up."""
+    def _examine(self, names: list[str]) -> Waiting[list[str]]:
+        """Have some members run their checks, and return those that hold the rollout up."""
+        began = self._clock.now
+        waiting = names
+        while waiting and not self._remote.newer:
+            waited = self._clock.now - began
+            is_last = waited >= batch_seconds(self._options)
+            waiting = yield from self._look(waiting, RECENT + waited, accepts_stale=is_last)
+            if waiting:
+                yield Pause(self._clock.now + SHORT_WAIT)
+        return self._open(names)
+
+    def _look(
+        self, names: list[str], max_age: float, *, accepts_stale: bool = False
+    ) -> Waiting[list[str]]:
+        """Update the turns of some members. Return those that seem well, but by an old result."""
         self._remote.deadline = self._clock.now + batch_seconds(self._options)
-        observations = yield from self._remote.look(names)
+        observations = yield from self._remote.look(names, max_age=max_age)
+        stale = []
         for name, observed in observations.items():
             turn = self._passed[name]
             turn.see_again(observed)
             self._report.receipts[name] = turn.receipt
-            if not turn.is_open:
-                self._report.doubts.see(name, observed)
             if observed.relapse and not observed.unhealthy:
                 self._recovering.add(name)
             else:
                 self._recovering.discard(name)
+            if turn.is_open:
+                continue
+            if observed.stale and not accepts_stale:
+                stale.append(name)
+            else:
+                self._report.doubts.see(name, observed)
+        return stale
+
+    def _open(self, names: list[str]) -> list[str]:
         return [name for name in names if self._passed[name].is_open]
 
     def _is_overdue(self, name: str, noticed_at: float) -> bool:

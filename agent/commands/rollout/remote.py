@@ -97,11 +97,19 @@ class Remote:
         self._state["Age"] = answer["Age"]
         return str(answer.get("Warning", ""))
 
-    def look(self, names: list[str], wait: float = 0.0) -> Waiting[dict[str, ObservedState]]:
-        """Look at some members, and for a newer event. With `wait`, their handlers get time to end."""
+    def look(
+        self, names: list[str], wait: float = 0.0, *, max_age: float = 0.0
+    ) -> Waiting[dict[str, ObservedState]]:
+        """Look at some members, and for a newer event.
+
+        With `wait`, their handlers get time to end. With `max_age`, they run the checks whose
+        results are older than that.
+        """
         if len(names) > MAX_MEMBERS:  # the groups of a large batch take turns
             wait = min(wait, SHORT_WAIT)
         gate = {"Healthy": self.options.healthy, "Patience": self.options.patience}
+        if max_age:
+            gate["MaxAge"] = max_age
         observations = {}
         for group in in_groups(names, MAX_MEMBERS) or [[]]:
             answer = yield from self._step("look", Members=group, Wait=wait, **gate)

@@ -332,7 +332,9 @@ async def _look(call: Call, steps: Steps, body: Body, question: Question) -> dic
     healthy = stored.healthy if stored else float(body.real("Healthy"))
     if healthy:
         patience = stored.patience if stored else float(body.real("Patience"))
-        question = question._replace(healthy=healthy, patience=patience, runs_checks=True)
+        question = question._replace(
+            healthy=healthy, patience=patience, runs_checks=True, max_age=float(body.real("MaxAge"))
+        )
     try:
         looks = await steps.look(body.texts("Members"), min(body.real("Wait"), MAX_WAIT), question)
     except LimitError as error:

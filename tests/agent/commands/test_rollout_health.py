@@ -112,8 +112,7 @@ class Fleet:
 
     async def _send(self, request):
         step = json.loads(request.body or "{}")
-        is_look = step.get("Step") == "look" and not step["Wait"]
-        if is_look and step["Members"] and set(step["Members"]) <= set(self.ran):
+        if step.get("MaxAge") == recheck.RECENT:  # the first look of a round
             self.asked_again.append(step["Members"])
         target = f"{request.path}?{urlencode(request.query, doseq=True)}"
         answer = await self.agents["ci"].ask(request.method, target, body=request.body)
@@ -353,3 +352,37 @@ async def test_a_check_that_the_handler_uses_to_drain_is_no_failure(fleet):
     fleet.on_deploy["w1"] = drain
 
     assert (await fleet.roll_out(GATE)).status == 0
+
+
+@pytest.mark.parametrize("check", [{"Interval": "10m"}, {"FailuresBeforeCritical": 100}])
+async def test_an_earlier_batch_runs_its_checks_again(fleet, check):
+    await fleet.register("w1", **check)
+    fleet.on_deploy["w2"] = lambda: fleet.sicken("w1")
+
+    status, text, _ = await fleet.roll_out(GATE)
+
+    assert (status, fleet.ran) == (2, ["w1", "w2"])
+    assert 'earlier batches  w1 unhealthy: check "service:web" is' in text
+
+
+async def test_a_check_that_an_earlier_job_has_lost_still_gives_a_warning(fleet):
+    await fleet.register("w1", "other")
+    await fleet.deregister("w1")
+    await asyncio.sleep(60)
+
+    _, text, _ = await fleet.roll_out(GATE)
+
+    assert 'Done: 3 handled. Warning: check "service:web" was removed' in text
+
+
+async def test_an_expectation_counts_a_member_that_is_not_back_from_a_power_cut(bare):
+    await bare.roll_out("")
+    await asyncio.sleep(5)
+    await asyncio.gather(*map(bare.kill, ("ci", *ALL)))
+    for name in ("ci", "w1", "w2"):
+        await bare.start(name)
+
+    answer = (await bare.agents["ci"].get("/v1/event/receipts/deploy?where=app=w&expect=v2")).json
+
+    wrong = [name for name, last in answer["Members"].items() if not last["Right"]]
+    assert (answer["Complete"], wrong) == (False, ["w3"])

@@ -156,7 +156,7 @@ EXPECTING_V2 = {
     "no run": (says(), "none", False, LACKS_V2),
     "no handler": (NO_HANDLER, "no handler", False, LACKS_V2),
     "a removed handler": (
-        says(run(5, "v2"), has_handler=False), "handled", False, "it has no handler any more"),
+        says(run(5, "v2"), has_handler=False), "handled", True, ""),
     "retained events do not matter": (
         says(run(5, "v2"), is_behind=True, set_aside="copied"), "handled", True, ""),
     "down": (DOWN, "down", False, ""),

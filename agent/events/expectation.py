@@ -45,7 +45,7 @@ def _judge(answer: Answer, expected: bytes) -> LastRun:
     if report is None:
         verdict = judge(answer.observed, DesiredState())._replace(is_right=False)
         return LastRun(verdict, remark=answer.remark_on(verdict) or _REMARKS.get(verdict.state, ""))
-    run = report.last
+    run = report.last or report.before_move  # in whichever pool, this is what it ran last
     if run is None:
         state = NEVER_RAN if report.has_handler else NO_HANDLER
         problem = f"it should have {quoted(expected)}"

@@ -155,6 +155,7 @@ EXPECTING_V2 = {
     "a critical check": (says(run(5, "v2"), critical=CRITICAL), "handled", False, CRITICAL),
     "no run": (says(), "none", False, LACKS_V2),
     "no handler": (NO_HANDLER, "no handler", False, LACKS_V2),
+    "a run from before a change of key": (says(before_move=run(5, "v2")), "handled", True, ""),
     "a removed handler": (
         says(run(5, "v2"), has_handler=False), "handled", True, ""),
     "retained events do not matter": (

@@ -78,12 +78,16 @@ def draw(seed: int, wanted: Collection[str] = ()) -> Story:
         apps[rng.randrange(len(apps))] = "api"
     author = _Author(rng, features, len(apps))
     steps = list(author.write_rollouts(seed // 2) if is_troubled else author.write())
+    checks = [author.check() for _ in apps]
     if any(isinstance(one, people.Deploy) and one.version.endswith(LATE) for one in steps):
-        features |= {"ttl-checks", "slow-checks"}  # a frequent check needs no help from the gate
+        # Only the gate notices such a failure at a check that cannot be run again.
+        features.add("slow-checks")
+        for index in range(len(checks) - 1):
+            checks[index] = "ttl"
     return Story(
         steps,
         apps=tuple(apps),
-        checks=tuple(author.check() for _ in apps),
+        checks=tuple(checks),
         check_interval=60.0 if "slow-checks" in features else 2.0,
         event_retention=15.0 if "short-retention" in features else 3600.0,
         expects_back="expect-back" in features,

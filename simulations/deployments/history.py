@@ -165,6 +165,7 @@ class History:
         states: all that each machine has had.
         readings: those of each machine's check.
         damaged: for each machine, the times at which its disk turned out to lack something.
+        moved_at: when a machine last got a key that its files did not know.
         calms: when all running agents had been in contact for a while.
         cuts: when news stopped spreading, as in a partition. Each counts until the next calm.
     """
@@ -176,6 +177,7 @@ class History:
         self.runs: list[Run] = []
         self.readings: dict[str, list[Reading]] = defaultdict(list)
         self.damaged: dict[str, list[float]] = defaultdict(list)
+        self.moved_at: dict[str, float] = {}
         self.calms: list[float] = []
         self.cuts: list[float] = []
 

@@ -203,6 +203,7 @@ class Rotate(Step):
                 stage.violations.append(f"D10 {method} of a key: {status} {answer!r}")
         for name in sorted(stage.history.machines.keys() - fleet.running):
             stage.retention.allow_loss(name)
+            stage.history.moved_at[name] = fleet.now
             (fleet.disks.folder(name) / "serf/local.keyring").unlink(missing_ok=True)
 
 

@@ -12,7 +12,7 @@ from agent.decode import Body
 from agent.model.definitions import service_definition
 from gossip.api.handlers.ids import part_id
 from simulations.deployments.history import EVENT, NEWS_TIME, Health, Reading, Run
-from simulations.deployments.versions import BROKEN, GONE, HALTS, REAPED, is_ill
+from simulations.deployments.versions import BROKEN, GONE, HALTS, LATE, REAPED, is_ill
 from simulations.incidents.record import Status
 
 if TYPE_CHECKING:
@@ -183,7 +183,16 @@ class Software:
                 status, _ = await self._fleet.request(name, "PUT", path)
                 if status == 200:
                     self._note(name, health)
-            await asyncio.sleep(HEARTBEAT)
+            await self._until_next_heartbeat(name)
+
+    async def _until_next_heartbeat(self, name: str) -> None:
+        """A version that fails late reports as soon as it has started, while it still works."""
+        before = self._installed(name)
+        for _ in range(round(HEARTBEAT / TICK)):
+            await asyncio.sleep(TICK)
+            run = self._installed(name)
+            if run and run is not before and run.version.endswith(LATE):
+                return
 
     def _note(self, name: str, health: Health) -> None:
         fleet = self._fleet

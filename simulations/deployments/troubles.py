@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from simulations.deployments import machines, people
 from simulations.deployments.history import ANCHOR, VERDICT_TIME
-from simulations.deployments.versions import BROKEN, SUFFIXES
+from simulations.deployments.versions import BROKEN, LATE, SUFFIXES
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -86,6 +86,8 @@ class Trouble:
         self._rollout = replace(self._rollout, version=number + suffix)
         if suffix != BROKEN:
             self._gate()
+        if suffix == LATE:  # with a failure to spare, the look at earlier batches would stop it too
+            self._rollout = replace(self._rollout, batch=1, max_failures=0)
         self._resume(0.3)
 
     # One member

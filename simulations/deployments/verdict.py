@@ -88,7 +88,13 @@ class Verdict:
         return not all(self._has_moved_on(name, event) for name in names or event.addressed)
 
     def _has_moved_on(self, name: str, rollout: Deployment) -> bool:
-        run = self._history.last_run(self._history.machines[name])
+        """Whether a member has run another version since, or a later rollout is to bring one."""
+        machine = self._history.machines[name]
+        begun = (one for one in self._history.deployments if one.flags.batch and one.addressed)
+        later = self._newest(machine, [one for one in begun if one.rank > rollout.rank])
+        if later and later.flags.version != rollout.flags.version:
+            return True
+        run = self._history.last_run(machine)
         if run is None:
             return False
         return run.deployment.rank > rollout.rank and run.version != rollout.flags.version
@@ -167,22 +173,29 @@ class Verdict:
             return True
         if machine.status is Status.LEFT:
             # Its leave may have gone unheard, or an event may have stopped it.
-            newest = self._newest(machine, events)
-            is_later = newest and self._history.horizon(newest.began_at) < machine.since
+            sent = [one for one in events if not one.flags.batch or machine.name in one.addressed]
+            newest = filter(None, (self._newest(machine, events), self._newest(machine, sent)))
+            is_later = any(self._history.horizon(one.began_at) < machine.since for one in newest)
             is_late = machine.since < self._overdue_at + OVERDUE_TIME
             return is_later or is_late or self._history.is_cut(machine.since)
         run = self._last.get(machine.name)
-        newest = self._newest(machine, events)
         if run is None:
             selecting = (one for one in events if self._selects(one, machine))
             return machine.handler == "user" and any(
                 self._may_owe(machine, one) for one in selecting
             )
+        if run.began_at < self._history.moved_at.get(machine.name, 0.0):
+            return True  # a run from before a move counts only while the pool knows its event
         gated = (one for one in events if one.is_unfinished and one.flags.healthy)
         is_gated = any(one.flags.version == run.version for one in gated)
         is_well = self._healths(machine) in ([Health.PASSING], [Health.NO_CHECK])
         is_well &= not machine.in_maintenance
-        return may_be_lost(self._history, run) or (is_gated and not is_well)
+        return may_be_lost(self._history, run) or (is_gated and not is_well) or self._undoes(run)
+
+    def _undoes(self, last: Run) -> bool:
+        """Whether a run has replaced one whose event was made later, as across a partition."""
+        runs = (run for run in self._history.runs_on(last.machine) if run.has_succeeded)
+        return any(run.deployment.began_at > last.deployment.began_at for run in runs)
 
     def _may_owe(self, machine: Machine, event: Deployment) -> bool:
         """A plain handler owes no single event from before its join, whatever the pattern."""

@@ -111,7 +111,7 @@ HELP = Flag("help", "Show this text.", aliases=("h",), hidden=True)
 SELECTORS = frozenset({
     "after", "datacenter", "filter", "id", "install", "key", "local-only", "modify-index", "name",
     "near", "node", "passing", "passingonly", "prefix", "recurse", "remove", "separator", "service",
-    "member", "session", "since", "state", "status", "tag", "type", "use", "wan",
+    "member", "session", "since", "state", "status", "tag", "type", "use", "wan", "expect",
 })  # fmt: skip
 """The flags that select who acts, or what is listed, changed or deleted."""
 

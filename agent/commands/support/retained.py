@@ -93,7 +93,7 @@ def forget(context: Context, name: str, args: list[str], query: dict[str, object
     if context.json:
         context.print_json(event)
     else:
-        payload = payload_text(event.get("Payload"))  # whole, so that it can be fired again
+        payload = payload_text(event.get("Payload"), strip=True)  # uncut, to fire it again
         context.print(
             printable(f'Forgotten: {name} "{payload}"' if payload else f"Forgotten: {name}")
         )

@@ -3,121 +3,260 @@
 The tests are the steps of one story, so each needs those before it.
 """
 
+import re
 import shlex
 import shutil
-from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.docs.systemd.machines import CHECKOUT, MAIN_PID, RUNNING, booted_machines
+from tests import ROOT
+from tests.docs.systemd.machines import CHECKOUT, MAIN_PID, RUNNING, booted_machines, host
 from tests.support.howto import receiver
 from tests.support.pages import blocks, section
 
 pytestmark = [pytest.mark.system, pytest.mark.timeout(900)]
 
 (INSTALL,) = blocks("sh", section("fleet", "Install"))
-(FOUND,) = blocks("sh", section("fleet", "Found the pool"))
-(ADD,) = blocks("sh", section("fleet", "Add machines"))
-COPY, JOB = blocks("sh", section("fleet", "Deploy from CI"))
+INIT, EVERYWHERE = blocks("sh", section("fleet", "Set up every machine"))
+SERVE_CI, JOB = blocks("sh", section("fleet", "Deploy from CI"))
+(USER_DATA,) = blocks("yaml", section("fleet", "Add machines"))
+(INVITE,) = blocks("sh", section("fleet", "Add machines"))
 (OPERATE,) = blocks("sh", section("fleet", "Operate it"))
-ALL_ALIVE = "test $(gossip members | grep -c alive) = 3"
+(ROTATE,) = blocks("sh", section("fleet", "Rotate the key"))
+(UPGRADE,) = blocks("sh", section("fleet", "Upgrade"))
+
+RELEASE_0_6_0 = "151019d0"
+INIT_OF_0_6_0 = """sudo gossip init -invitation=/root/invitation -ci=deploy -tag=app=web \\
+  -event-handler=latest:deploy=/usr/local/bin/deploy-web -may-write=/srv/web -may-restart=web.service"""
+NAMES = "".join(f"10.0.0.{number} pool.example.com\n" for number in (1, 2, 3))
+NAMES += "10.0.0.1 deploy.example.com\n"
 TRACES = "find /etc /var/lib -name '*gossip*'; grep gossip /etc/passwd /etc/group || true"
+STATE = f"{MAIN_PID}; find /etc -path '*gossip*' -type f -printf '%p %C@\\n'"
+CHAT = "journalctl -u chat"
 
 
 @pytest.fixture(scope="module")
 def machines(tmp_path_factory):
-    """Three web servers, and one machine for CI and the chat. They have the wheel, but no source."""
-    folder = tmp_path_factory.mktemp("fleet")
-    with booted_machines(folder, {"web-1": 1, "web-2": 2, "web-3": 3, "ci": 9}) as machines:
-        ci = machines[-1]
+    """Four web servers, and the reader's own machine, which also runs CI and the chat."""
+    numbers = {"web-1": 1, "web-2": 2, "web-3": 3, "web-4": 4, "ci": 9}
+    with booted_machines(tmp_path_factory.mktemp("fleet"), numbers, NAMES) as machines:
+        *web, ci = machines
         ci.run("python3 -m venv /root/venv; /root/venv/bin/pip wheel -q --no-deps -w /root .")
-        ci.run("ssh-keygen -q -t ed25519 -N '' -f /root/key")
-        (wheel,) = ci.root.glob("root/*.whl")
-        for machine in machines:
-            machine.run("install docs/examples/systemd/deploy-web /usr/local/bin/; rm -r ./*")
-            machine.run("systemctl enable web; mkdir -p /root/.ssh")
-            shutil.copy(wheel, machine.root / CHECKOUT)
-            ssh = machine.root / "root/.ssh"
-            shutil.copy(ci.root / "root/key", ssh / "id_ed25519")
-            shutil.copy(ci.root / "root/key.pub", ssh / "authorized_keys")
-            (ssh / "config").write_text("StrictHostKeyChecking accept-new\n")
+        ci.run("mkdir -p /root/.ssh; ssh-keygen -q -t ed25519 -N '' -f /root/.ssh/id_ed25519")
+        (ci.root / "root/.ssh/config").write_text("StrictHostKeyChecking accept-new\n")
+        (ci.root / "root/setup.sh").write_text(INSTALL + INIT)
         ci.run(f"systemd-run --unit=chat python3 -c {shlex.quote(receiver('10.0.0.9'))}")
-        with ThreadPoolExecutor() as pool:
-            list(pool.map(lambda machine: machine.run(INSTALL), machines))
+        ci.run(f"rm -r ./*; cp /root/*.whl .\n{INSTALL}")
+        for machine in web:
+            add_application(machine, ci)
         yield machines
 
 
-def test_ten_commands_set_up_three_machines(machines):
-    one, two, *_ = machines
+def add_application(machine, ci):
+    """Give a fresh machine what the guide expects, and remove the source."""
+    machine.run("install docs/examples/systemd/deploy-web /usr/local/bin/; rm -r ./*")
+    machine.run("systemctl enable web; mkdir -p /root/.ssh")
+    shutil.copy(ci.root / "root/.ssh/id_ed25519.pub", machine.root / "root/.ssh/authorized_keys")
 
-    one.run(f"umask 077\n{FOUND}{ADD}{COPY}")
 
-    two.until(ALL_ALIVE)
-    assert len((3 * INSTALL + FOUND + ADD + COPY).replace("\\\n", "").splitlines()) <= 10
+def on_hosts(hosts):
+    """The guide's loop, with the key that exists."""
+    return "cd /root\n" + EVERYWHERE.split("\n", 1)[1].replace("web-1 web-2 web-3", hosts)
+
+
+def job(version):
+    return "cd /root\n" + JOB.replace("30s", "2s").replace("v2", version)
+
+
+def alive(count):
+    return f"test $(gossip members | grep -c alive) = {count}"
+
+
+def count_commands(script):
+    """Count what the reader writes: once if it runs on every machine, and a pipeline as one.
+
+    Both sides of `&&` count. The words of a loop and `umask` do not, nor does preparing the
+    wheel, the DNS names and the application.
+    """
+    parts = re.split(r"\n|&&|;", script.replace("\\\n", ""))
+    return sum(not re.match(r"\s*($|for |do$|done|wait|\(umask)", part) for part in parts)
+
+
+def test_the_same_command_sets_up_three_machines(machines):
+    _, two, _, _, ci = machines
+
+    output = ci.run(f"cd /root\n{EVERYWHERE}{SERVE_CI}")
+
+    assert all(f'web-{number} runs in "prod"' in output for number in (1, 2, 3))
+    two.until(alive(3))
+    assert count_commands(INSTALL + INIT + EVERYWHERE + SERVE_CI) <= 10
     assert two.run("stat -c '%a %U:%G' /etc/gossip-agent/encrypt.hcl") == "640 root:gossip-agent\n"
 
 
 def test_ci_rolls_out_a_version(machines):
-    *web, ci = machines
+    *web, _, ci = machines
 
-    ci.run(f"cd /root\n{JOB.replace('30s', '1s')}")
+    ci.run(job("v2"))
 
     assert [machine.run(RUNNING) for machine in web] == 3 * ["v2\n"]
 
 
+def test_a_crashing_version_stops_at_the_first_machine(machines):
+    one, two, three, _, ci = machines
+
+    output = ci.run(job("crash").replace("5m", "20s"), status=2)
+
+    assert re.search(r"web-1 unhealthy.*web\.service", output)
+    assert one.run("systemctl is-active web", status=3) == "failed\n"
+    assert [machine.run(RUNNING) for machine in (two, three)] == 2 * ["v2\n"]
+    ci.run(job("v2"))
+    assert one.run(RUNNING) == "v2\n"
+
+
+def test_only_root_can_read_the_key(machines):
+    two = machines[1]
+
+    assert "403" in two.run("sudo -u nobody gossip keyring -list", status=1)
+    assert "denied" in two.run("sudo -u nobody cat /etc/gossip-agent/encrypt.hcl", status=1)
+    assert two.run("cat /root/key").strip() in two.run("sudo gossip keyring -list")
+
+
+def test_a_tunnel_opens_the_web_ui(machines):
+    (tunnel,) = re.findall(r"`ssh (-L .*?)`", section("fleet", "Operate it"))
+    fetch = "import sys, urllib.request as r; [r.urlopen(url) for url in sys.argv[1:]]"
+    urls = "http://127.0.0.1:8500/ui/ http://127.0.0.1:8500/v1/agent/overview"
+    ci = machines[-1]
+
+    ci.run(f"systemd-run --unit=tunnel ssh -N {tunnel}")
+
+    ci.until(f"python3 -c '{fetch}' {urls}")
+    ci.run("systemctl stop tunnel")
+
+
 def test_the_chat_hears_of_a_failure(machines):
-    _, two, three, ci = machines
+    _, two, three, _, ci = machines
 
     three.run("systemctl kill --signal=STOP gossip-agent")
-    ci.until("journalctl -u chat | grep 'Open in prod: web-3'")
+    ci.until(f"{CHAT} | grep 'Open in prod: web-3'")
 
     three.run("systemctl kill --signal=CONT gossip-agent")
-    ci.until("journalctl -u chat | grep 'Resolved in prod: web-3'")
-    two.until(ALL_ALIVE)
+    ci.until(f"{CHAT} | grep 'Resolved in prod: web-3'")
+    two.until(alive(3))
 
 
 def test_the_key_is_rotated(machines):
-    two = machines[1]
-    old = two.run("cut -s -d'\"' -f2 /etc/gossip-agent/encrypt.hcl").strip()
-    assert old in two.run("gossip keyring -list")
+    _, two, *_, ci = machines
+    old = ci.run("cat /root/key").strip()
 
-    two.run(OPERATE)
+    ci.run(f"cd /root\n{ROTATE}")
 
-    assert old not in two.run("gossip keyring -list")
+    keys = two.run("sudo gossip keyring -list")
+    assert old not in keys
+    assert ci.run("cat /root/key").strip() in keys
 
 
 def test_the_first_machine_returns_from_a_reboot(machines):
-    one, two, three, ci = machines
+    one, two, *_ = machines
 
     one.run("touch /run/old-boot; systemctl --no-block reboot")
 
     one.until("test ! -e /run/old-boot; systemctl is-active gossip-agent")
-    two.until(ALL_ALIVE)
-    ci.run(f"cd /root\n{JOB.replace('30s', '1s').replace('v2', 'v3')}")
+    one.until(alive(3))
+    two.until(alive(3))
+
+
+def test_the_rebuilt_first_machine_is_in_the_same_pool(machines):
+    one, two, three, _, ci = machines
+    one.build()
+    add_application(one, ci)
+
+    ci.run(on_hosts("web-1"))
+
+    one.until(f"{RUNNING} | grep v2; gossip receipts -expect=v2 deploy")
+    ci.run(f"cd /root\n{SERVE_CI}")
+    one.until(alive(3))
+    ci.run(job("v3"))
     assert [machine.run(RUNNING) for machine in (one, two, three)] == 3 * ["v3\n"]
 
 
-def test_the_same_commands_change_nothing(machines):
-    *web, _ = machines
-    state = f"{MAIN_PID}; find /etc -path '*gossip*' -type f -printf '%p %C@\\n'"
+def test_a_machine_comes_and_goes_without_an_alert(machines):
+    _, two, _, four, ci = machines
+    ci.run("cd /root; ssh web-4 mkdir /opt/setup; scp setup.sh *.whl web-4:/opt/setup")
+    ci.run("scp /root/key web-4:/run/secret")
+    # cloud-init joins the entries of runcmd into one script.
+    commands = "\n".join(re.findall(r"(?m)^  - (.*)", USER_DATA))
+    four.run(commands.replace("your-secret-store get gossip-key", "cat /run/secret"))
+    four.until(f"{RUNNING} | grep v3")
+
+    four.shut_down()
+
+    two.until("gossip members | grep 'web-4.*left'")
+    # An alert would take 10 minutes, but a rotation stops at once for a member that is expected.
+    ci.run(f"cd /root\n{ROTATE}")
+    ci.run(job("v4"))
+    two.run(OPERATE)
+    assert "web-4" not in ci.run(CHAT)
+
+
+def test_the_same_command_changes_nothing(machines):
+    *web, _, ci = machines
     web[0].run("echo '# a comment' >>/etc/gossip-agent/agent.hcl")
-    before = [machine.run(state) for machine in web]
+    before = [machine.run(STATE) for machine in web]
 
-    web[0].run(FOUND + ADD)
+    output = ci.run(on_hosts("web-1 web-2 web-3"))
 
-    assert [machine.run(state) for machine in web] == before
+    assert output.count("none was changed") == 3
+    assert [machine.run(STATE) for machine in web] == before
 
 
-def test_a_removed_machine_keeps_nothing_and_can_be_invited_again(machines):
-    one, _, three, _ = machines
+def test_a_removed_machine_keeps_nothing_and_can_be_invited(machines):
+    _, _, three, _, ci = machines
     for heading in ("Retire a machine", "Remove it all"):
         three.run(*blocks("sh", section("systemd", heading)))
     assert three.run(TRACES) == ""
-    three.run("systemctl stop web; rm -r /srv/web")
 
-    one.run(ADD)
+    ci.run(INVITE.replace("web-4", "web-3"))
 
-    three.until(f"{RUNNING} | grep v3")
+    three.until(alive(3))
+
+
+def test_a_machine_of_0_6_0_is_upgraded(machines):
+    *_, four, ci = machines
+    four.build()
+    add_application(four, ci)
+    host("git", "-C", ROOT, "archive", f"--output={ci.root}/root/old.tar", RELEASE_0_6_0)
+    ci.run(
+        "cd /root; mkdir old; tar -xf old.tar -C old; venv/bin/pip wheel -q --no-deps -w old ./old"
+    )
+    ci.run(f"scp /root/old/*.whl web-4:/{CHECKOUT}")
+    ci.run("ssh web-2 gossip invite | ssh web-4 'cat >invitation'")
+    four.run(INSTALL + INIT_OF_0_6_0)
+    four.until(f"{RUNNING} | grep v4; gossip version | grep -F v0.6.0")
+    four.run("rm *.whl")
+    ci.run(f"scp /root/*.whl web-4:/{CHECKOUT}")
+    application = "systemctl show --property=MainPID web"
+    process = four.run(application)
+
+    four.run(UPGRADE)
+
+    assert four.run("gossip version") == ci.run("gossip version")
+    four.until(alive(4))
+    before = four.run(STATE)
+    assert "none was changed" in four.run(INIT_OF_0_6_0)
+    assert four.run(STATE) == before
+    assert four.run(application) == process
+
+
+def test_the_upgraded_machine_gets_a_check(machines):
+    *_, four, ci = machines
+
+    four.run(f"{INIT_OF_0_6_0} -check=web.service -root-only; systemctl restart gossip-agent")
+
+    four.until(alive(4))
+    output = ci.run(
+        job("crash").replace("5m", "20s").replace("-where=app=web -retain", "-member=web-4"), 2
+    )
+    assert "web-4 unhealthy" in output
 
 
 @pytest.mark.parametrize(
@@ -183,4 +322,33 @@ def test_ci_can_be_added_later(machines):
 
     assert "systemctl restart gossip-agent" in ci.run("gossip init -ci=deploy")
 
-    assert "403" in ci.run("systemctl restart gossip-agent; gossip event deploy", status=1)
+    assert "403" in ci.run(
+        "systemctl restart gossip-agent; sudo -u nobody gossip event deploy", status=1
+    )
+
+
+def handle(machine, script):
+    (machine.root / "srv/try").write_text(script)
+    machine.run("gossip event -handled -wait=1m try")
+
+
+def test_a_handler_has_a_home_apart_from_the_agents_files(machines):
+    ci = machines[-1]
+
+    handle(ci, 'mkdir "$HOME/.cache"')
+
+    ci.run("test -d /var/lib/gossip-agent-home/.cache")
+
+
+def test_a_handler_may_restart_and_reload_a_unit_by_its_alias(machines):
+    ci = machines[-1]
+    unit = "[Service]\nExecStart=sleep infinity\nExecReload=touch /run/reloaded\n"
+    (ci.root / "etc/systemd/system/real.service").write_text(
+        f"{unit}[Install]\nAlias=app.service\n"
+    )
+    ci.run("systemctl enable real; rm /etc/polkit-1/rules.d/50-gossip-*.rules")
+
+    ci.run("gossip init -datacenter=test -may-restart=app")
+
+    handle(ci, "systemctl restart app && systemctl reload app")
+    ci.run("test -e /run/reloaded")

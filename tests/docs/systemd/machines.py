@@ -9,6 +9,7 @@ import signal
 import subprocess
 import threading
 import time
+import uuid
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -29,12 +30,15 @@ DynamicUser=yes
 RuntimeDirectory=web
 ExecStartPre=grep -qv broken /srv/web/version
 ExecStartPre=cp /srv/web/version /run/web/running
-ExecStart=sleep infinity
+ExecStart=sh -c 'grep -qv crash /run/web/running && exec sleep infinity'
 
 [Install]
 WantedBy=multi-user.target
 """
-"""The reader's own service. It shows the version with which it started."""
+"""The reader's own service. It shows the version with which it started.
+
+With the version "broken", `systemctl restart` fails. With "crash" it succeeds, and the program exits.
+"""
 RUNNING = "cat /run/web/running"
 MAIN_PID = "systemctl show --value --property=MainPID gossip-agent"
 
@@ -45,11 +49,15 @@ def host(*command: str | Path) -> str:
 
 
 @contextmanager
-def booted_machines(folder: Path, numbers: dict[str, int]) -> Iterator[list[Machine]]:
-    """Boot a fresh machine for each name, at the address 10.0.0.NUMBER."""
-    cache = Path(os.environ["GOSSIP_SYSTEMD_CACHE"])
-    machines = [Machine(name, folder / name) for name in numbers]
+def booted_machines(
+    folder: Path, numbers: dict[str, int], more_hosts: str = ""
+) -> Iterator[list[Machine]]:
+    """Boot a fresh machine for each name, at the address 10.0.0.NUMBER.
+
+    `more_hosts` has further lines for /etc/hosts.
+    """
     hosts = "".join(f"10.0.0.{number} {name}\n" for name, number in numbers.items())
+    machines = [Machine(name, folder / name, hosts + more_hosts) for name in numbers]
     with ExitStack() as stack:
         host("ip", "link", "add", "lan", "up", "type", "bridge")
         stack.callback(host, "ip", "link", "delete", "lan")
@@ -63,16 +71,8 @@ def booted_machines(folder: Path, numbers: dict[str, int]) -> Iterator[list[Mach
             host("ip", "-n", name, "address", "add", f"10.0.0.{number}/24", "dev", "eth0")
             host("ip", "-n", name, "link", "set", "eth0", "up")
             host("ip", "-n", name, "link", "set", "lo", "up")
-            host("cp", "--archive", "--reflink=auto", cache / "debian", machine.root)
-            etc = machine.root / "etc"
-            (etc / "hostname").write_text(f"{name}\n")
-            (etc / "hosts").write_text(f"127.0.0.1 localhost\n{hosts}")
-            (etc / "machine-id").write_text(f"{number:032}\n")
-            (etc / "resolv.conf").write_text("")
-            (etc / "pip.conf").write_text("[global]\nno-index = true\nfind-links = /wheels\n")
-            (etc / "systemd/system/web.service").write_text(WEB_SERVICE)
-            _copy_checkout(machine.root / CHECKOUT)
-            stack.enter_context(machine.booted(cache / "wheels"))
+            stack.callback(machine.shut_down)
+            machine.build()
         yield machines
 
 
@@ -87,26 +87,40 @@ def _copy_checkout(target: Path) -> None:
 class Machine:
     """A container in the network namespace of the same name."""
 
-    def __init__(self, name: str, root: Path) -> None:
+    def __init__(self, name: str, root: Path, hosts: str) -> None:
         self.name = name
         self.root = root
         self.boots = 0
+        self._hosts = hosts
         self._nspawn: subprocess.Popen[bytes] | None = None
+        self._supervisor: threading.Thread | None = None
 
-    @contextmanager
-    def booted(self, wheels: Path) -> Iterator[None]:
-        """Keep the machine running, through its reboots, and then shut it down."""
-        supervisor = threading.Thread(target=self._supervise, args=(wheels,))
-        supervisor.start()
-        try:
-            self.until("systemctl is-active multi-user.target")
-            yield
-        finally:
-            while supervisor.is_alive():
-                if self._nspawn is not None:
-                    # The first signal shuts the container down, and the second kills it.
-                    self._nspawn.send_signal(signal.SIGTERM)
-                supervisor.join(PATIENCE)
+    def build(self) -> None:
+        """Boot from a fresh disk, and keep running through reboots. Any earlier disk is lost."""
+        self.shut_down()
+        if self.root.exists():
+            shutil.rmtree(self.root)
+        cache = Path(os.environ["GOSSIP_SYSTEMD_CACHE"])
+        host("cp", "--archive", "--reflink=auto", cache / "debian", self.root)
+        etc = self.root / "etc"
+        (etc / "hostname").write_text(f"{self.name}\n")
+        (etc / "hosts").write_text(f"127.0.0.1 localhost\n{self._hosts}")
+        (etc / "machine-id").write_text(f"{uuid.uuid4().hex}\n")
+        (etc / "resolv.conf").write_text("")
+        (etc / "pip.conf").write_text("[global]\nno-index = true\nfind-links = /wheels\n")
+        (etc / "systemd/system/web.service").write_text(WEB_SERVICE)
+        _copy_checkout(self.root / CHECKOUT)
+        self._supervisor = threading.Thread(target=self._supervise, args=(cache / "wheels",))
+        self._supervisor.start()
+        self.until("systemctl is-active multi-user.target")
+
+    def shut_down(self) -> None:
+        """Shut the machine down, if it runs."""
+        while self._supervisor is not None and self._supervisor.is_alive():
+            if self._nspawn is not None:
+                # The first signal shuts the container down, and the second kills it.
+                self._nspawn.send_signal(signal.SIGTERM)
+            self._supervisor.join(PATIENCE)
 
     def run(self, script: str, status: int = 0) -> str:
         """Run shell commands as root in the checkout, and return their output."""

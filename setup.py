@@ -19,7 +19,12 @@ PATH_FILE = "zz-gossip-agent.pth"
 """These files are read in alphabetical order. Type checkers should see other projects first."""
 EXAMPLES = ("*.py", "*/*.py", "*/*.sh", "*/*.toml")
 """Not all of docs/examples: following the manual leaves reports and a gossip key there."""
-TEMPLATES = ("gossip-agent.service", "systemd/deploy.conf", "systemd/50-gossip-deploy.rules")
+TEMPLATES = (
+    "gossip-agent.service",
+    "systemd/deploy.conf",
+    "systemd/home.conf",
+    "systemd/50-gossip-deploy.rules",
+)
 """What agent/commands/setup/service.py reads."""
 
 

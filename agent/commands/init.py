@@ -10,10 +10,11 @@ from typing import TYPE_CHECKING
 
 from agent.commands.setup import service
 from agent.commands.setup.checks import check_same_pool, check_start, handler_warnings
-from agent.commands.setup.ci import ci_files
+from agent.commands.setup.ci import ci_files, ci_warnings
 from agent.commands.setup.files import create, missing_files
+from agent.commands.setup.guards import checked_units, gate_warnings, plan_guards
 from agent.commands.setup.invitation import read_invitation
-from agent.commands.setup.running import await_agent, client_for, read_config
+from agent.commands.setup.running import await_agent, client_for, https_problem, read_config
 from agent.commands.setup.settings import plan_settings, settings_without_ci
 from agent.commands.support.base import Command, CommandError
 from agent.config.consul_keys import CONSUL_FLAGS
@@ -101,6 +102,8 @@ def _plan(flags: ParsedFlags, folder: Path) -> tuple[list[File], AgentConfig, st
     invitation = read_invitation(flags.text("invitation")) if flags.text("invitation") else None
     files, config = plan_settings(flags, invitation, folder, data_dir)
     check_same_pool(config)
+    guards, config = plan_guards(flags, files, config, folder)
+    files += guards
     ci, job = ci_files(flags.text("ci"), config, folder) if flags.text("ci") else ([], "")
     files += ci
     if is_service:
@@ -115,6 +118,10 @@ def _warnings(flags: ParsedFlags, config: AgentConfig, *, installs: bool) -> Ite
     if installs:
         for unit in service.unknown_units(flags.list("may-restart")):
             yield f"flag -may-restart: this machine has no {unit} yet"
+        for unit in service.unknown_units(checked_units(flags.list("check"))):
+            yield f"flag -check: this machine has no {unit} yet, so its check is critical"
+        yield from service.service_warnings(flags.list("may-restart"))
+    yield from gate_warnings(config)
     event = flags.text("ci")
     handled = [name for plan in config.all_watches for name in plan.latest]
     if event and handled and not any(name.startswith(event) for name in handled):
@@ -134,6 +141,8 @@ def _set_up(context: Context) -> None:
     has_seeds = bool(config.retry_join or config.start_join or config.discover)
     has_pools_key = "invitation" in flags.values or "encrypt" in flags.values
     for warning in _warnings(flags, config, installs=installs):
+        context.note(warning)
+    for warning in ci_warnings(files, config):
         context.note(warning)
     if has_seeds and not has_pools_key and folder / "encrypt.hcl" in {f.path for f in missing}:
         context.note("this founds a pool with a new key; to join an existing one, use -invitation")
@@ -172,7 +181,7 @@ def _write(context: Context, files: Sequence[File], group: str | None) -> None:
 
 def _start(context: Context, files: Sequence[File], config: AgentConfig, *, must_join: bool) -> str:
     """Start the service, and describe the agent once it answers."""
-    if service.start(files):
+    if is_older := service.start(files):
         context.note(
             "the running agent is older than some of its files, so these may not apply yet."
             " When no deployment runs: sudo systemctl restart gossip-agent"
@@ -181,8 +190,16 @@ def _start(context: Context, files: Sequence[File], config: AgentConfig, *, must
             not config.http_config.trusts_local_tcp
             and not Path(config.data_dir, handler_socket.NAME).exists()
         ):
-            return "Until that restart, the agent does not serve CI, and it trusts local users."
+            no_ci = "does not serve CI, and it " if config.ports.https > 0 else ""
+            return f"Until that restart, the agent {no_ci}trusts local users."
     alive = await_agent(config, must_join=must_join)
+    if context.flags.text("ci") and (problem := https_problem(config)):
+        if is_older:  # it has not tried the new files yet
+            return f"Until that restart, the agent does not serve CI. {problem}."
+        raise CommandError(
+            f"The agent runs, but CI cannot reach it. {problem}.\n"
+            "Mend that, run `sudo systemctl restart gossip-agent`, and run this again."
+        )
     return f'{config.node_name} runs in "{config.datacenter}". Live members: {alive}.'
 
 
@@ -252,7 +269,16 @@ COMMAND = Command(
     flags=(
         Flag("invitation", "File with the line of `gossip invite`, or - for stdin.", value="path"),
         Flag("may-write", "Directory that handlers may write to.", value="dir", many=True),
-        Flag("may-restart", "Unit that handlers may restart.", value="unit", many=True),
+        Flag("may-restart", "Unit that handlers may restart or reload.", value="unit", many=True),
+        Flag(
+            "check",
+            "Unit that must be active, or URL that must answer with 2xx. A deployment with "
+            "-healthy stops at a machine where it is not so.",
+            value="unit|url",
+            many=True,
+            secret=True,
+        ),
+        Flag("root-only", "Let only root and handlers use the agent without a token, as -ci does."),
         Flag("ci", "Let a CI job fire this event here, over HTTPS with a token.", value="event"),
         Flag(
             "dir",

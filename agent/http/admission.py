@@ -44,10 +44,11 @@ FOR_ANY_TOKEN = frozenset({"/v1/openapi.json"})
 _ANSWERED_HERE = frozenset({Forwards.NEVER, Forwards.DATACENTER, Forwards.LEADER_IF_ANY})
 
 NEEDS_TOKEN = f"{DENIED}: a client on another machine, or behind a proxy, needs one of http_tokens"
-_SOCKET = "-http-addr=unix://DATA_DIR/http.sock"
-NEEDS_TOKEN_OR_SOCKET = (
-    f"{DENIED}: every client needs one of http_tokens, except the agent's own user with {_SOCKET}"
+_SOCKET = (
+    "the agent's socket: use sudo if the agent is the service gossip-agent, or else"
+    " -http-addr=unix:// followed by the path of http.sock in its data directory"
 )
+NEEDS_TOKEN_OR_SOCKET = f"{DENIED}: every client needs one of http_tokens, except on {_SOCKET}"
 NEEDS_HTTPS = (
     f"{DENIED}: a token from another machine counts only over HTTPS, or through a proxy on the"
     " agent's machine if http_config.trust_local is false."
@@ -55,7 +56,7 @@ NEEDS_HTTPS = (
 )
 _CLOSED = (
     f"{DENIED}: none of http_tokens opens {{}}. Ask on the agent's machine without a token,"
-    f" and with {_SOCKET} if http_config.trust_local is false"
+    f" and if http_config.trust_local is false, on {_SOCKET}"
 )
 NOT_FORWARDED = _CLOSED.format("what needs a server or another datacenter")
 NO_KEYRING = _CLOSED.format("the keyring, because a gossip key allows more than any token")

@@ -179,6 +179,11 @@ def _is_for_servers(leaf: x509.Certificate) -> bool:
     return ExtendedKeyUsageOID.SERVER_AUTH in purposes
 
 
+def names_in(chain: bytes) -> frozenset[str]:
+    """Return the names of the first certificate in PEM text, or raise `ValueError`."""
+    return _names(x509.load_pem_x509_certificate(chain))
+
+
 def _names(leaf: x509.Certificate) -> frozenset[str]:
     """Return the subject alternative names or, as curl does if there are none, the common name."""
     found: list[object] = []

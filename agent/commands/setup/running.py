@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 from agent.commands.setup.service import CONFIG_DIR, DATA_DIR
 from agent.commands.support.base import CommandError
 from agent.commands.support.client import ApiError, Client
+from agent.commands.support.requests import heading
 from agent.config.addresses import UNIX
 from agent.config.parse import parse
 from agent.config.schema import AgentConfigError
@@ -22,12 +23,20 @@ from gossip.wire.address import join_host_port
 if TYPE_CHECKING:
     from agent.config.schema import AgentConfig
 
-__all__ = ["await_agent", "client_for", "describe_agent", "read_config", "socket_address"]
+__all__ = [
+    "await_agent",
+    "client_for",
+    "describe_agent",
+    "https_problem",
+    "read_config",
+    "socket_address",
+]
 
 JOIN_TIMEOUT = 45.0
 """Seconds for the agent to answer and to join. They cover one retry at the default interval."""
 POLL_INTERVAL = 0.2
 ANSWER_TIMEOUT = 10.0
+_NO_HTTPS = "HTTPS is not served"
 _LOOPBACK = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # noqa: S104 - nothing is bound here
 
 
@@ -82,6 +91,16 @@ def describe_agent(client: Client, config: AgentConfig) -> dict[str, Any]:
         case {"Config": {"NodeID": node_id} as found} if node_id == own_id.strip().lower():
             return dict(found)
     raise ApiError(f"{client.address} answers, but is not the agent of {config.data_dir}")
+
+
+def https_problem(config: AgentConfig) -> str:
+    """Return why the running agent serves no HTTPS, or "" if it does. Raise `CommandError`."""
+    with heading("The agent does not answer"):
+        own = client_for(config).get("/v1/agent/self", timeout=ANSWER_TIMEOUT).json()
+    if own["Config"]["Ports"]["HTTPS"] > 0:
+        return ""
+    reason = own["Stats"]["agent"]["warnings"].partition(f"{_NO_HTTPS}: ")[2]
+    return f"{_NO_HTTPS}: {reason or 'the agent started without ports.https'}"
 
 
 def await_agent(config: AgentConfig, *, must_join: bool) -> int:

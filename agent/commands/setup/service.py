@@ -1,6 +1,6 @@
 """Installs the agent as a service of systemd, as docs/systemd.md does by hand.
 
-The unit, the drop-in and the polkit rule are the manual's examples, with the user's names in place
+The unit, the drop-ins and the polkit rule are the manual's examples, with the user's names in place
 of the examples' names. `service_files` and `check_machine` change nothing. `create_user` and
 `start` skip what is already done, so an interrupted ``gossip init`` can be repeated.
 """
@@ -17,15 +17,16 @@ import sys
 import sysconfig
 import textwrap
 import time
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from agent.commands.setup.files import File
+from agent.commands.setup.files import File, missing_files
 from agent.commands.support.base import CommandError
 from agent.config.files import config_files
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterable, Iterator, Sequence
 
 __all__ = [
     "CONFIG_DIR",
@@ -34,7 +35,9 @@ __all__ = [
     "check_machine",
     "create_user",
     "service_files",
+    "service_warnings",
     "start",
+    "unit_name",
     "unknown_units",
     "user_may",
 ]
@@ -43,15 +46,21 @@ USER = "gossip-agent"
 """The service's user, and its group."""
 CONFIG_DIR = Path("/etc/gossip-agent")
 DATA_DIR = Path("/var/lib/gossip-agent")
+HOME = Path("/var/lib/gossip-agent-home")
+"""The home of handlers. It is outside `DATA_DIR`, so that their tools never meet the keys."""
 
 _UNIT = "gossip-agent.service"
 _UNITS = Path("/etc/systemd/system")
+_RUNS_SYSTEMD = Path("/run/systemd/system")
 _RULES = Path("/etc/polkit-1/rules.d")
 _IN_WHEEL = Path(__file__).parents[2] / "examples"
 _IN_CHECKOUT = Path(__file__).parents[3] / "docs" / "examples"
 _PRIVATE_TMP = ("/tmp", "/var/tmp")  # noqa: S108 - only compared
 _UNIT_NAME = re.compile(r"\w[\w:.@\\-]*", re.ASCII)
 _UNIT_TYPES = (".service", ".socket", ".target", ".timer", ".path", ".mount", ".automount")
+_VERBS = '/^(reload|(reload-or-)?(try-)?restart)$/.test(action.lookup("verb"))'
+_ONLY_RESTART = 'action.lookup("verb") == "restart"'
+"""What release 0.6.0 wrote in place of `_VERBS`."""
 _WITHOUT_SERVICE = "-dir=DIR sets up an agent in one folder, without a service"
 
 
@@ -66,16 +75,65 @@ def service_files(may_write: Sequence[str], may_restart: Sequence[str]) -> list[
         paths = " ".join(_quoted(f"-{folder}") for folder in folders)
         drop_in = _example("systemd/deploy.conf").replace("-/srv/web", paths)
         files.append(File(_UNITS / f"{_UNIT}.d" / "deploy.conf", drop_in))
-    if names := sorted({_unit_name(text) for text in may_restart}):
-        rule = _example("systemd/50-gossip-deploy.rules")
-        rules = [rule.replace("web.service", json.dumps(name)[1:-1]) for name in names]
-        files.append(File(_RULES / "50-gossip-deploy.rules", "\n".join(rules)))
+    if may_restart:
+        files.append(_rules_in_place(may_restart) or _rules(map(_main_name, may_restart)))
+    if _home() == HOME:
+        files.append(File(_UNITS / f"{_UNIT}.d" / "home.conf", _example("systemd/home.conf")))
     return files
+
+
+def service_warnings(may_restart: Sequence[str]) -> Iterator[str]:
+    """Say how to get the rights that an earlier run did not grant."""
+    kept = _rules_in_place(may_restart) if may_restart else None
+    if kept and kept != _rules(map(_main_name, may_restart)):
+        yield (
+            f"{kept.path} is kept, although it does not cover reloads or aliases."
+            " If handlers need these, remove it and run this again"
+        )
+    if (home := _home()) != HOME and not home.is_dir():
+        yield (
+            f"handlers have no home, as {home} does not exist. If they need one, stop the agent,"
+            f" run `sudo usermod --home {HOME} {USER}`, and run this again"
+        )
+
+
+def _rules(units: Iterable[str], verbs: str = _VERBS) -> File:
+    rule = _example("systemd/50-gossip-deploy.rules").replace(_VERBS, verbs)
+    names = sorted(set(map(unit_name, units)))
+    rules = [rule.replace("web.service", json.dumps(name)[1:-1]) for name in names]
+    return File(_RULES / "50-gossip-deploy.rules", "\n".join(rules))
+
+
+def _rules_in_place(may_restart: Sequence[str]) -> File | None:
+    """Return the rules with the names as typed, if an earlier run has written them.
+
+    Release 0.6.0 did, and so does a run before an alias is installed.
+    """
+    for file in (_rules(may_restart), _rules(may_restart, _ONLY_RESTART)):
+        with suppress(CommandError):  # it differs
+            if not missing_files([file]):
+                return file
+    return None
+
+
+def _main_name(text: str) -> str:
+    """Resolve an alias, because systemd tells polkit only a unit's main name."""
+    name = unit_name(text)
+    if not _RUNS_SYSTEMD.is_dir():  # a dry run
+        return name
+    shown = _run("systemctl", "show", "--value", "--property=Id", name)
+    found = shown.stdout.strip()
+    return found if not shown.returncode and _UNIT_NAME.fullmatch(found) else name
+
+
+def _home() -> Path:
+    """Return the home that the service's user has, or will get. An existing user keeps its own."""
+    return Path(pwd.getpwnam(USER).pw_dir) if _has_user() else HOME
 
 
 def check_machine(may_write: Sequence[str], may_restart: Sequence[str]) -> None:
     """Raise `CommandError` if the service could not be installed, or could not run."""
-    if not Path("/run/systemd/system").is_dir():
+    if not _RUNS_SYSTEMD.is_dir():
         raise CommandError(f"this machine does not run systemd; {_WITHOUT_SERVICE}")
     if os.geteuid() != 0:
         raise CommandError(f"installing the service needs root, so use sudo; {_WITHOUT_SERVICE}")
@@ -107,22 +165,25 @@ def user_may(test: str, path: Path) -> bool:
 
 def unknown_units(names: Sequence[str]) -> list[str]:
     """Return the units that are misspelt, or not installed yet."""
-    return [name for name in map(_unit_name, names) if _run("systemctl", "cat", name).returncode]
+    return [name for name in map(unit_name, names) if _run("systemctl", "cat", name).returncode]
 
 
 def create_user(may_write: Sequence[str]) -> list[str]:
-    """Create the service's user and its missing folders, and return warnings.
+    """Create the service's user, its home and its missing folders, and return warnings.
 
     An existing folder keeps its owner, because other programs may depend on that.
     """
     if not _has_user():
         _require("groupadd", "--system", "--force", USER)
         no_login = ("--no-create-home", "--shell=/usr/sbin/nologin")
-        _require("useradd", "--system", f"--gid={USER}", *no_login, USER)
+        _require("useradd", "--system", f"--gid={USER}", f"--home-dir={HOME}", *no_login, USER)
+    owned = (f"--owner={USER}", f"--group={USER}")
+    if _home() == HOME and not HOME.exists():
+        _require("install", "--directory", "--mode=0700", *owned, str(HOME))
     warnings = []
     for folder in sorted({str(_folder(text)) for text in may_write}):
         if not Path(folder).exists():
-            _require("install", "--directory", f"--owner={USER}", f"--group={USER}", folder)
+            _require("install", "--directory", *owned, folder)
         if not user_may("-w", Path(folder)):
             warnings.append(
                 f"Handlers cannot write to {folder} yet: its permissions, or those of a parent, "
@@ -185,7 +246,7 @@ def _folder(text: str) -> Path:
     return folder
 
 
-def _unit_name(text: str) -> str:
+def unit_name(text: str) -> str:
     """Check a value of -may-restart, and complete it as systemctl does before it asks polkit."""
     if not _UNIT_NAME.fullmatch(text):
         raise CommandError(f"flag -may-restart: {text!r} is not one unit's name, like web.service")

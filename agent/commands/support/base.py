@@ -48,7 +48,8 @@ HTTP_FLAGS = (
     Flag(
         "http-addr",
         "Address of the agent: host:port, http://host:port, https://host:port or unix:///path. "
-        "Also read from CONSUL_HTTP_ADDR (default 127.0.0.1:8500). CONSUL_HTTP_SSL=true means "
+        "Also read from CONSUL_HTTP_ADDR (default 127.0.0.1:8500, or under sudo the socket of the "
+        "service, if it has one). CONSUL_HTTP_SSL=true means "
         "https. For a proxy, a URL may end in a path, and CONSUL_HTTP_AUTH may hold user:password.",
         value="address",
     ),
@@ -220,6 +221,7 @@ class Context:
         """
         # This import takes half of the start time, and not all commands need it.
         from agent.commands.support.client import Client, TlsSettings  # noqa: PLC0415
+        from agent.commands.support.service_socket import service_address  # noqa: PLC0415
 
         tls = TlsSettings(
             always=_env_bool("CONSUL_HTTP_SSL", default=False),
@@ -231,7 +233,8 @@ class Context:
             verify=_env_bool("CONSUL_HTTP_SSL_VERIFY", default=True),
         )
         auth = os.environ.get("CONSUL_HTTP_AUTH", "")
-        return Client(self._setting("http-addr", "CONSUL_HTTP_ADDR"), self._token(), tls, auth)
+        address, token = self._setting("http-addr", "CONSUL_HTTP_ADDR"), self._token()
+        return Client(address or service_address(has_token=bool(token)), token, tls, auth)
 
     def _setting(self, flag: str, variable: str) -> str:
         """Return the flag's value or else the environment variable's, stripped."""

@@ -8,9 +8,9 @@ from tests import ROOT
 
 
 def test_the_manuals_names_give_the_manuals_files():
-    _, drop_in, rule = service_files(["/srv/web/", "/srv/web"], ["web", "web.service"])
+    _, drop_in, rule, home = service_files(["/srv/web/", "/srv/web"], ["web", "web.service"])
 
-    for file in (drop_in, rule):
+    for file in (drop_in, rule, home):
         assert file.text == (ROOT / "docs/examples/systemd" / file.path.name).read_text()
 
 
@@ -20,14 +20,14 @@ def test_the_unit_runs_this_installation_and_leaves_expect_back_to_the_files(tmp
     (folder / "gossip").touch()
     monkeypatch.setattr("sysconfig.get_path", lambda _: str(folder))
 
-    (unit,) = service_files([], [])
+    unit, _ = service_files([], [])
 
     assert f'\nExecStart="{tmp_path}/100%% mine/gossip" agent -config-dir' in unit.text
     assert "expect-back" not in unit.text
 
 
 def test_names_stay_text():
-    _, drop_in, rule = service_files(['/srv/a" /etc %h\\', "/b"], [r"a\x2db@1", "c.socket"])
+    _, drop_in, rule, _ = service_files(['/srv/a" /etc %h\\', "/b"], [r"a\x2db@1", "c.socket"])
 
     assert r'ReadWritePaths=-/b "-/srv/a\" /etc %%h\\"' in drop_in.text.splitlines()
     assert r'== "a\\x2db@1.service"' in rule.text

@@ -2,21 +2,15 @@
 
 from __future__ import annotations
 
-import os
 import shlex
-import sys
 from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
 
-from simulations.local.process import Process
-from tests.support.howto import receiver, script
-from tests.support.pages import ROOT, blocks, section
-from tests.support.prerequisites import require, require_namespaces, require_program
-
-LIMIT = 200
-"""Timeout of one how-to, in seconds. Most take ten."""
+from tests.support.howto import LIMIT, follow, receiver
+from tests.support.pages import blocks, section
+from tests.support.prerequisites import require
 
 
 @dataclass(frozen=True)
@@ -87,38 +81,8 @@ nsenter -t ${namespace[$host]} -n -m nginx -e stderr -p "$PWD" -c "$PWD/nginx.co
 before_long 30 listens 10.0.0.1 8443
 """
 
-FLEET_JOB = blocks("sh", section("fleet", "Deploy from CI"))[1].replace("30s", "1s")
-(FLEET_OPERATION,) = blocks("sh", section("fleet", "Operate it"))
-FLEET_LIFE = f"""# on 10.0.0.3
-gossip init -dir=web-3 -node=web-3 -invitation=- -tag=app=web -event-handler='latest:deploy=cat >web-3.version' <invitation
-gossip agent -config-dir=web-3
-third=$!
-before_long 60 at_least 3 "unix://$PWD/web-1/data/http.sock"
-# on 10.0.0.9
-(cd web-1/ci; {FLEET_JOB})
-test "$(cat web-?.version | grep -c v2)" = 3
-# on 10.0.0.2
-before_long 60 at_least 3 127.0.0.1:8500
-{FLEET_OPERATION}
-# on 10.0.0.1
-first=$(jobs -p '%gossip agent -config-dir=web-1'); kill $first; wait $first
-gossip agent -config-dir=web-1
-before_long 60 at_least 3 "unix://$PWD/web-1/data/http.sock"
-# on 10.0.0.9
-(cd web-1/ci; {FLEET_JOB.replace("v2", "v3")})
-test "$(cat web-?.version | grep -c v3)" = 3
-kill -9 $third
-before_long 90 grep -q 'Open in prod: web-3' posted
-"""
-"""The story of systemd/fleet.py: a rollout from CI, a rotation, a restart and an alert."""
-
 HOW_TOS = [
-    HowTo(
-        "fleet",
-        "Without root or systemd",
-        before=f"# on 10.0.0.9\n{RECEIVER.replace('127.0.0.1', '10.0.0.9')}# on 10.0.0.1\n",
-        after=FLEET_LIFE,
-    ),
+    HowTo("fleet", "Without root or systemd", shows={"gossip members": "(?s)web-1.*alive.*web-2"}),
     HowTo("README", "Try it", before=ONE, shows={"curl http": '"Payload":"djI="'}),
     HowTo(
         "README",
@@ -495,31 +459,10 @@ before_long 60 at_least 2 127.0.0.1:8500
 @pytest.mark.parametrize("how_to", HOW_TOS, ids=lambda how_to: f"{how_to.section} {how_to.number}")
 async def test_a_how_to_does_what_it_says(how_to: HowTo, tmp_path: Path) -> None:
     folders = [str(Path(require(peer)).parent) for peer in how_to.peers]
-    file = tmp_path / "script"
     commands = blocks("sh", section(how_to.page, how_to.section))[how_to.number]
     if how_to.follows:
         lines = enumerate(commands.splitlines())
         # Errors go there too: a follower reports the agent's end, after the script's last line.
         commands = "".join(f"{{ {line}\n}} &>followed-{number} &\n" for number, line in lines)
     commands = how_to.before + commands + how_to.after
-    require_program("bash", "curl", "ip", "mount", "nsenter", "unshare")
-    require_namespaces("ip", "link", "add", "type", "bridge", ipv6="::1" in commands)
-    require_namespaces("ip", "link", "add", "type", "veth")
-    file.write_text(script(commands, how_to.shows))
-    process = Process(
-        "the how-to",
-        [sys.executable, "-m", "tests.support.howto", str(file)],
-        log=tmp_path / "output",
-        environment={
-            "PYTHONPATH": str(ROOT),
-            "TMPDIR": str(tmp_path),
-            "PATH": os.pathsep.join(
-                [*folders, str(Path(sys.executable).parent), os.environ["PATH"]]
-            ),
-        },
-    )
-    async with process:
-        status = await process.wait(LIMIT)
-
-    output = (tmp_path / "output").read_text(errors="replace")
-    assert (status, output.splitlines()[-1:]) == (0, ["!! done"]), output
+    await follow(commands, how_to.shows, tmp_path, folders)

@@ -13,9 +13,19 @@ import os
 import re
 import shlex
 import sys
+from pathlib import Path
+from typing import TYPE_CHECKING
 
 from simulations.local.namespace import isolate
+from simulations.local.process import Process
+from tests import ROOT
+from tests.support.prerequisites import require_namespaces, require_program
 
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+LIMIT = 200
+"""Timeout of one how-to, in seconds. Most take ten."""
 FIRST_HOST = "10.0.0.1"
 _ON = re.compile(r"# on (10\.\d+\.\d+\.\d+)\b")
 _ADDRESS = re.compile(r"\b10\.\d+\.\d+\.\d+\b")
@@ -96,6 +106,32 @@ def receiver(address: str) -> str:
         "h.send_response(200), h.end_headers())}); "
         f"s.HTTPServer(({address!r}, 8065), H).serve_forever()"
     )
+
+
+async def follow(
+    commands: str, shows: dict[str, str], folder: Path, path: Sequence[str] = ()
+) -> None:
+    """Run the commands in `folder`, as `script` describes. `path` has further folders of programs."""
+    require_program("bash", "curl", "ip", "mount", "nsenter", "unshare")
+    require_namespaces("ip", "link", "add", "type", "bridge", ipv6="::1" in commands)
+    require_namespaces("ip", "link", "add", "type", "veth")
+    file = folder / "script"
+    file.write_text(script(commands, shows))
+    process = Process(
+        "the how-to",
+        [sys.executable, "-m", "tests.support.howto", str(file)],
+        log=folder / "output",
+        environment={
+            "PYTHONPATH": str(ROOT),
+            "TMPDIR": str(folder),
+            "PATH": os.pathsep.join([*path, str(Path(sys.executable).parent), os.environ["PATH"]]),
+        },
+    )
+    async with process:
+        status = await process.wait(LIMIT)
+
+    output = (folder / "output").read_text(errors="replace")
+    assert (status, output.splitlines()[-1:]) == (0, ["!! done"]), output
 
 
 def script(commands: str, shows: dict[str, str]) -> str:

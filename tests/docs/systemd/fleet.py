@@ -247,16 +247,17 @@ def test_a_machine_of_0_6_0_is_upgraded(machines):
     assert four.run(application) == process
 
 
-def test_the_upgraded_machine_gets_a_check(machines):
+def test_the_upgraded_machine_gets_what_is_new(machines):
     *_, four, ci = machines
+    (usermod,) = re.findall(r"`(sudo usermod .*?)`", section("fleet", "Upgrade"))
+    outdated = re.findall(r"delete `(.*?)`", section("fleet", "Upgrade"))
+    four.run(f"rm {' '.join(outdated)}; systemctl stop gossip-agent; {usermod}")
 
-    four.run(f"{INIT_OF_0_6_0} -check=web.service -root-only; systemctl restart gossip-agent")
+    four.run(f"{INIT_OF_0_6_0} -check=web.service -root-only")
 
-    four.until(alive(4))
-    output = ci.run(
-        job("crash").replace("5m", "20s").replace("-where=app=web -retain", "-member=web-4"), 2
-    )
-    assert "web-4 unhealthy" in output
+    four.run("test -d ~gossip-agent; systemctl cat gossip-agent | grep gossip-agent-home")
+    crash = job("crash").replace("5m", "20s").replace("-where=app=web -retain", "-member=web-4")
+    assert "web-4 unhealthy" in ci.run(crash, status=2)
 
 
 @pytest.mark.parametrize(

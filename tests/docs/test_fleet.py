@@ -31,6 +31,12 @@ def without_systemd(command):
     return command.replace("web.service", "http://127.0.0.1:8080/")
 
 
+def with_parameters(job):
+    """The guide's job as the body of `deploy VERSION [WAIT [FLAG OF RECEIPTS]]`."""
+    job = job.replace("-expect=v2", "${3--expect=$1}").replace("v2", "$1")
+    return job.replace("30s", "1s").replace("5m", "${2:-1m}")
+
+
 HELPERS = f"""
 printf '%s pool.example.com\\n' 10.0.0.1 10.0.0.2 10.0.0.3 >hosts
 echo '10.0.0.1 deploy.example.com' >>hosts
@@ -53,7 +59,7 @@ runs() {{ before_long 60 grep -qx $1 $name.version; }}
 rotate() {{ gossip keygen >key.new; ask keyring -rotate - <key.new; mv key.new key; }}
 deploy() (
   on 9; cd web-1/ci
-  {JOB.replace("30s", "1s").replace("5m", "${2:-1m}").replace("v2", "$1")}
+  {with_parameters(JOB)}
 )
 """
 
@@ -80,7 +86,8 @@ set_up; gossip init -dir=$name -ci=deploy; start; sees 3; runs v2
 # 10.0.0.4 comes and goes. A rotation would stop for a member that is expected back.
 on 4; set_up -expect-back=0; start; runs v2; stop
 on 1; before_long 60 shows 'web-4.*left' 'ask members'; rotate
-deploy v3
+deploy v3 1m ''
+ask force-leave web-4; ask receipts -expect=v3 deploy
 test "$(cat web-[123].version | xargs)" = 'v3 v3 v3'
 ask notify -test
 test "$(grep -c web-4 posted)" = 0

@@ -140,9 +140,7 @@ def _set_up(context: Context) -> None:
     missing = missing_files(files)
     has_seeds = bool(config.retry_join or config.start_join or config.discover)
     has_pools_key = "invitation" in flags.values or "encrypt" in flags.values
-    for warning in _warnings(flags, config, installs=installs):
-        context.note(warning)
-    for warning in ci_warnings(files, config):
+    for warning in (*_warnings(flags, config, installs=installs), *ci_warnings(files, config)):
         context.note(warning)
     if has_seeds and not has_pools_key and folder / "encrypt.hcl" in {f.path for f in missing}:
         context.note("this founds a pool with a new key; to join an existing one, use -invitation")

@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from agent.config.blocks import HttpsSettings
     from gossip.system.tasks import Tasks
 
-__all__ = ["Certificate", "HttpsCertificates"]
+__all__ = ["Certificate", "HttpsCertificates", "names_in"]
 
 
 @dataclass(frozen=True, slots=True)

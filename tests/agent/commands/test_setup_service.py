@@ -1,10 +1,46 @@
 """The service's files. tests/docs/systemd/fleet.py installs them under real systemd."""
 
+import re
+from subprocess import CompletedProcess
+from types import SimpleNamespace
+
 import pytest
 
-from agent.commands.setup.service import service_files
+from agent.commands.setup import service
+from agent.commands.setup.files import missing_files
+from agent.commands.setup.service import service_files, service_warnings
 from agent.commands.support.base import CommandError
 from tests import ROOT
+
+RULE_OF_0_6_0 = """\
+// A polkit rule: the agent's user may restart cache.service, and gains no other right.
+polkit.addRule(function (action, subject) {
+    if (subject.user == "gossip-agent" &&
+        action.id == "org.freedesktop.systemd1.manage-units" &&
+        action.lookup("unit") == "cache.service" &&
+        action.lookup("verb") == "restart") {
+        return polkit.Result.YES;
+    }
+});
+"""
+
+
+@pytest.fixture(autouse=True)
+def machine(tmp_path, monkeypatch):
+    """A machine without the service's user, on which cache.service is an alias."""
+    state = SimpleNamespace(homes={}, commands=[])
+
+    def run(*command):
+        state.commands.append(command)
+        if command[0] == "useradd":
+            state.homes[command[-1]] = re.search(r"--home-dir=(\S+)", " ".join(command))[1]
+        return CompletedProcess(command, 0, command[-1].replace("cache.", "cache-server."))
+
+    monkeypatch.setattr(service, "_run", run)
+    monkeypatch.setattr("pwd.getpwnam", lambda name: SimpleNamespace(pw_dir=state.homes[name]))
+    for name in ("_RULES", "_RUNS_SYSTEMD"):
+        monkeypatch.setattr(service, name, tmp_path)
+    return state
 
 
 def test_the_manuals_names_give_the_manuals_files():
@@ -44,3 +80,37 @@ def test_an_unusable_folder_is_refused(folder):
 def test_an_invalid_unit_is_refused(name):
     with pytest.raises(CommandError, match="-may-restart"):
         service_files([], [name])
+
+
+def test_the_rule_has_the_main_name_and_allows_reloads_but_no_stop():
+    _, rule, _ = service_files([], ["cache"])
+
+    assert '== "cache-server.service"' in rule.text
+    verbs = re.search(r"/(\^.*\$)/\.test", rule.text)[1]
+    allowed = ["restart", "try-restart", "reload", "reload-or-restart", "reload-or-try-restart"]
+    assert [v for v in (*allowed, "start", "stop", "kill") if re.search(verbs, v)] == allowed
+    assert not list(service_warnings(["cache"]))
+
+
+def test_a_machine_of_0_6_0_keeps_its_files_and_learns_how_to_get_more(machine, tmp_path):
+    machine.homes[service.USER] = str(tmp_path / "missing")
+    (tmp_path / "50-gossip-deploy.rules").write_text(RULE_OF_0_6_0)
+
+    _, rule = service_files([], ["cache"])
+    service.create_user([])
+
+    assert missing_files([rule]) == []
+    assert {command[:2] for command in machine.commands} <= {("systemctl", "show")}
+    of_rule, of_home = service_warnings(["cache"])
+    assert "remove it" in of_rule
+    assert "usermod --home /var/lib/gossip-agent-home gossip-agent" in of_home
+
+
+def test_a_new_user_gets_a_private_home_that_the_sandbox_opens(machine, tmp_path, monkeypatch):
+    assert f"ReadWritePaths=-{service.HOME}\n" in service_files([], [])[-1].text
+    monkeypatch.setattr(service, "HOME", tmp_path / "home")
+
+    service.create_user([])
+
+    assert machine.homes == {service.USER: str(service.HOME)}
+    assert {"install", "--mode=0700", str(service.HOME)} <= set(machine.commands[-1])

@@ -1,0 +1,149 @@
+"""``gossip init``: checks, closed local access, and what CI may see and call."""
+
+import os
+import subprocess
+
+import pytest
+
+from agent.commands import init as command
+from agent.commands.setup import service
+from agent.commands.support.base import CommandError, Context
+from agent.config.parse import parse
+from agent.flags import parse_flags
+from agent.tls.https import names_in
+from tests.agent.commands.fake_agent import Answer
+
+POOL = ("-datacenter=prod", "-bind=127.0.0.1")
+READS_CHECKS = r" service \"\" { policy = \"read\" }"
+
+
+@pytest.fixture
+def folder(tmp_path_factory):
+    return tmp_path_factory.mktemp("g")  # short enough for a socket
+
+
+@pytest.fixture
+def init(gossip, folder):
+    return lambda *flags: gossip("init", f"-dir={folder}", *flags)
+
+
+def read(folder):
+    return parse([f"-config-dir={folder}"])
+
+
+@pytest.mark.parametrize(("status", "result"), [(0, 0), (1, 2), (3, 2)])
+def test_a_unit_that_is_not_active_is_critical(init, folder, tmp_path, status, result):
+    (tmp_path / "systemctl").write_text(f'#!/bin/sh\necho "$@"; exit {status}\n')
+    (tmp_path / "systemctl").chmod(0o755)
+
+    assert "no check" not in init(*POOL, r"-check=a\x2db", r"-check=a\x2db.service").err
+
+    config = read(folder)
+    (check,) = config.checks
+    environment = os.environ | {"PATH": str(tmp_path)}
+    done = subprocess.run(check.args, env=environment, capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stdout.split()[0]) == (result, "is-active")
+    assert check.args[-1] == r"a\x2db.service"
+    assert (config.enable_local_script_checks, config.enable_script_checks) == (True, False)
+
+
+def test_a_url_stays_secret(init, folder):
+    urls = ["http://u:hush@127.0.0.1:9/hush", "http://127.0.0.1:9/?hush"]
+    flags = (*POOL, *(f"-check={url}" for url in urls))
+
+    results = [init(*flags, "-dry-run"), init(*flags), init(*flags)]
+
+    assert [result.code for result in results] == [0, 0, 0]
+    assert "hush" not in "".join(result.out + result.err for result in results)
+    assert [check.url for check in read(folder).checks] == urls
+    assert not read(folder).enable_local_script_checks
+    assert {path.stat().st_mode & 0o777 for path in folder.glob("check-*")} == {0o600}
+
+
+@pytest.mark.parametrize("value", ["htp://a/hush", "hush:8080", "../hush", "hush;x", "hush" * 99])
+def test_a_bad_check_writes_nothing(init, folder, value):
+    result = init(*POOL, f"-check={value}")
+
+    assert (result.code, list(folder.iterdir())) == (1, [])
+    assert "flag -check: takes a unit" in result.err
+    assert "hush" not in result.err
+
+
+def test_a_check_that_the_agent_would_refuse_writes_nothing(init, folder):
+    (folder / "own.hcl").write_text("enable_local_script_checks = false")
+
+    assert "enable_local_script_checks" in init(*POOL, "-check=web").err
+    assert [path.name for path in folder.iterdir()] == ["own.hcl"]
+
+
+def test_only_settings_without_any_check_get_the_warning(init, folder):
+    assert "no check" in init(*POOL).err
+    (folder / "web.hcl").write_text('service { name = "web" check { ttl = "1m" } }')
+    assert "no check" not in init(*POOL).err
+
+
+@pytest.mark.parametrize("later", [("-ci=deploy",), (*POOL, "-root-only", "-ci=deploy")])
+def test_root_only_closes_local_access_and_admits_ci_later(init, folder, later):
+    assert init(*POOL, "-root-only").code == 0
+    assert (read(folder).http_tokens, read(folder).http_config.trust_local) == ((), False)
+
+    assert init(*later).code == 0
+    assert [token.name for token in read(folder).http_tokens] == ["ci"]
+    assert init(*POOL, "-root-only").code == 0
+
+
+def test_root_only_does_not_override_explicit_trust(init):
+    result = init(*POOL, "-root-only", "-hcl=http_tokens=[] http_config { trust_local=true }")
+
+    assert "flag -root-only: cannot be combined" in result.err
+
+
+def test_allowed_hosts_go_into_a_new_certificate(init, folder):
+    hosts = ("Deploy.example.com.", "192.0.2.1", "2001:db8:0::1", "*.example.com")
+    init(*POOL, *(f"-allow-host={host}" for host in hosts))
+
+    assert "not valid for" not in init("-ci=deploy").err
+    assert names_in((folder / "ci/agent-key.pem").read_bytes()) == {
+        "localhost", "127.0.0.1", "deploy.example.com", "192.0.2.1", "2001:db8::1",
+    }  # fmt: skip
+
+    (folder / "own.hcl").write_text('http_config { allow_hosts = ["new.example.com"] }')
+    kept = init("-ci=deploy")
+    assert kept.code == 0
+    assert "is not valid for new.example.com." in kept.err
+
+
+def test_a_new_token_reads_checks_and_one_of_0_6_0_is_kept(init, folder):
+    assert "not told which check" not in init(*POOL, "-ci=deploy").err
+    text = (folder / "ci.hcl").read_text()
+    assert READS_CHECKS in text
+    (folder / "ci.hcl").write_text(text.replace(READS_CHECKS, ""))
+
+    result = init(*POOL, "-ci=deploy")
+
+    assert "none was changed" in result.out
+    assert "not told which check" in result.err
+
+
+@pytest.fixture
+def start(fake, monkeypatch):
+    """Runs the last step of ``init -ci``, at an agent that reports this HTTPS port."""
+
+    def run(port, *, is_older=False):
+        warnings = "" if port > 0 else "HTTPS is not served: cannot bind ports.https: in use"
+        own = {"Config": {"Ports": {"HTTPS": port}}, "Stats": {"agent": {"warnings": warnings}}}
+        fake.answer("/v1/agent/self", Answer.of(own))
+        monkeypatch.setattr(service, "start", lambda _: is_older)
+        monkeypatch.setattr(command, "await_agent", lambda *_, **__: 1)
+        config = parse(["-dev", f"-http-port={fake.server.server_address[1]}"])
+        context = Context(parse_flags(command.COMMAND.flags, ["-ci=deploy"]), [])
+        return command._start(context, [], config, must_join=False)  # noqa: SLF001 - needs no root
+
+    return run
+
+
+def test_init_fails_if_https_is_not_served(start):
+    assert "Live members: 1" in start(8501)
+    assert "Until that restart, the agent does not serve CI" in start(-1, is_older=True)
+    with pytest.raises(CommandError, match=r"HTTPS is not served: cannot bind ports\.https"):
+        start(-1)

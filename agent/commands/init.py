@@ -9,10 +9,19 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from agent.commands.setup import service
-from agent.commands.setup.checks import check_same_pool, check_start, handler_warnings
+from agent.commands.setup.address import address_warnings, announced, is_first
+from agent.commands.setup.checks import (
+    check_same_pool,
+    check_start,
+    flag_warnings,
+    handler_warnings,
+    owner_warnings,
+)
 from agent.commands.setup.ci import ci_files
-from agent.commands.setup.files import create, missing_files
+from agent.commands.setup.files import create
+from agent.commands.setup.inherited import inherited_warnings, missing_for_pool
 from agent.commands.setup.invitation import read_invitation
+from agent.commands.setup.pool_flags import pool_flags
 from agent.commands.setup.running import await_agent, client_for, read_config
 from agent.commands.setup.settings import plan_settings, settings_without_ci
 from agent.commands.support.base import Command, CommandError
@@ -41,7 +50,10 @@ _REFUSED = {
     **dict.fromkeys(("snapshot", *CONSUL_FLAGS), "this agent has no such setting"),
 }
 """The agent's flags that cannot be written to a file."""
-_SHOWN = {"bind", "event-handler", "format", "hcl", "node", "notify", "notify-file", "tag"}
+_SHOWN = {
+    *("bind", "encrypt-file", "event-handler", "event-handler-timeout", "expect-back", "format"),
+    *("hcl", "node", "notify", "notify-file", "retry-join", "tag"),
+}
 """The agent's flags that the help repeats."""
 
 
@@ -130,15 +142,24 @@ def _set_up(context: Context) -> None:
     if installs:
         service.check_machine(may_write, flags.list("may-restart"))
     files, config, job = _plan(flags, folder)
-    missing = missing_files(files)
+    missing = missing_for_pool(files, config, folder)
     has_seeds = bool(config.retry_join or config.start_join or config.discover)
     has_pools_key = "invitation" in flags.values or "encrypt" in flags.values
-    for warning in _warnings(flags, config, installs=installs):
+    for warning in (
+        *_warnings(flags, config, installs=installs),
+        *flag_warnings(flags, config),
+        *address_warnings(config),
+        *inherited_warnings(files, config, folder, has_key=has_pools_key),
+        *(() if is_service else owner_warnings(missing, folder)),
+    ):
         context.note(warning)
     if has_seeds and not has_pools_key and folder / "encrypt.hcl" in {f.path for f in missing}:
-        context.note("this founds a pool with a new key; to join an existing one, use -invitation")
+        context.note(
+            "this founds a pool with a new key; to join an existing one, use -invitation"
+            " or -encrypt-file"
+        )
     if flags.on("dry-run"):
-        _show(context, files, missing)
+        _show(context, files, missing, announced(config))
         return
 
     if is_service:
@@ -146,20 +167,36 @@ def _set_up(context: Context) -> None:
             context.note(warning)
     _write(context, missing, service.USER if is_service else None)
     config = read_config(folder)
+    address = announced(config)
     lines = [] if missing else ["All files are in place, and none was changed."]
+    lines += [f"This machine announces {address} to the other members."] if address else []
     if is_service:
-        lines.append(_start(context, files, config, must_join=has_seeds and has_pools_key))
+        must_join = has_seeds and has_pools_key and _expects_members(context, config)
+        lines.append(_start(context, files, config, must_join=must_join))
     elif missing and Path(config.data_dir, "node-id").exists():
         step = "reload" if all(file.path.suffix == ".pem" for file in missing) else "restart"
         context.note(f"if the agent runs, {step} it to apply the new files")
     steps = _next_steps(config, None if is_service else folder, flags)
     if context.json:
         written = [str(file.path) for file in missing]
-        context.print_json({"Written": written, "Next": list(steps.values()), "CI": job})
+        context.print_json(
+            {"Written": written, "Address": address, "Next": list(steps.values()), "CI": job}
+        )
     else:
         lines += [f"\n{job.strip()}"] if job else []
         lines += (f"\n{purpose}:\n  {command}" for purpose, command in steps.items())
         context.print("\n".join(lines))
+
+
+def _expects_members(context: Context, config: AgentConfig) -> bool:
+    """With the same command on every machine, one of them is the first and finds nobody."""
+    if "invitation" in context.flags.values or not is_first(config):
+        return True
+    context.note(
+        "-retry-join leads to no other machine yet, so this does not wait for a member."
+        " The agent keeps trying. Unless this is the pool's first machine, check that flag"
+    )
+    return False
 
 
 def _write(context: Context, files: Sequence[File], group: str | None) -> None:
@@ -186,46 +223,50 @@ def _start(context: Context, files: Sequence[File], config: AgentConfig, *, must
     return f'{config.node_name} runs in "{config.datacenter}". Live members: {alive}.'
 
 
-def _show(context: Context, files: Sequence[File], missing: Sequence[File]) -> None:
+def _show(context: Context, files: Sequence[File], missing: Sequence[File], address: str) -> None:
     shown = [
         {"Path": str(f.path), "Exists": f not in missing, "Text": None if f.is_secret else f.text}
         for f in files
     ]
     if context.json:
-        context.print_json({"Files": shown})
+        context.print_json({"Files": shown, "Address": address})
         return
     for file in shown:
         context.print(f"==> {file['Path']}{' (exists)' if file['Exists'] else ''}")
         context.print(str(file["Text"] or "(secret)\n"))
+    if address:
+        context.print(f"This machine would announce {address} to the other members.")
     context.print("This was a dry run, so nothing was written.")
 
 
 def _next_steps(config: AgentConfig, folder: Path | None, flags: ParsedFlags) -> dict[str, str]:
     """The commands to type next, by purpose. `folder` is that of ``-dir``."""
-    shared = {"tag", "event-handler", "event-handler-timeout", "may-write", "may-restart"}
-    same = [f"-{name}={value}" for name, value in flags.given if name in shared]
     place = [f"-dir={folder}"] if folder else []
     gossip = ["gossip"] if folder else ["sudo", "gossip"]
     steps = {}
     if folder:
         steps["Start the agent"] = shlex.join(["gossip", "agent", f"-config-dir={folder}"])
     invite = shlex.join([*gossip, "invite", *place])
-    remote = shlex.join([*gossip, "init", "-invitation=-", *place, *same])
+    remote = shlex.join([*gossip, "init", "-invitation=-", *place, *pool_flags(flags)])
     if "'" in remote:  # ssh passes the words through a second shell
         remote = shlex.quote(remote)
     if not _is_only_ci(flags):  # which has none of the flags to repeat
-        steps["Invite a machine with the same tags and handlers"] = f"{invite} | ssh HOST {remote}"
+        steps["Invite a machine with the same settings"] = f"{invite} | ssh HOST {remote}"
 
     address = client_for(config).address
     event = [*(gossip if address.startswith("unix:") else ["gossip"]), "event"]
     if address.removeprefix("http://") != "127.0.0.1:8500":
         event.append(f"-http-addr={address}")
-    event += (f"-where={name}={value}" for name, value in config.tags.items() if value)
+    # Only the first tag: further ones, such as a zone, would leave out most machines.
+    typed = [pair.partition("=")[0] for pair in flags.list("tag")]
+    tags = [f"{key}={config.tags[key]}" for key in (*typed, *config.tags) if config.tags.get(key)]
+    event += (f"-where={tag}" for tag in tags[:1])
+    machines = f"the machines with {tags[0]}" if tags else "all machines"
     event += ("-retain", "-batch=1", "-healthy=30s", "-wait=5m")
     names = [name for plan in config.all_watches for name in plan.latest]
     purpose = "Deploy" if names else "Once members have a handler latest:deploy=COMMAND, deploy"
     name = flags.text("ci") or next(iter(names), "deploy")
-    steps[f"{purpose} to one machine at a time"] = shlex.join([*event, name, "VERSION"])
+    steps[f"{purpose} to {machines}, one at a time"] = shlex.join([*event, name, "VERSION"])
     return steps
 
 
@@ -233,6 +274,11 @@ def _agent_flags() -> Iterator[Flag]:
     for flag in map(copy, AGENT_FLAGS):
         if flag.name == "datacenter":
             flag.text = "Name of a new pool, such as prod. Members of other pools are rejected."
+        elif flag.name == "expect-back":
+            flag.text = (
+                "Report this machine as missing if it stays down for longer (default 10m)."
+                " Use 0 for machines that come and go, as with autoscaling."
+            )
         else:
             flag.hidden = flag.name not in _SHOWN
         yield flag
@@ -245,6 +291,10 @@ COMMAND = Command(
     "the flags of `gossip agent`, checks them, and writes them to /etc/gossip-agent, with a gossip "
     "key, -expect-back=10m and -rejoin. It then creates the service's user, starts the systemd "
     "unit, and waits until the agent answers and has joined.\n\n"
+    "In scripts, run the same command on every machine, with -datacenter, -encrypt-file (a key "
+    "from `gossip keygen`) and -retry-join. No machine is then special, so each can be rebuilt. "
+    "Invitations are for people at a terminal. Without -bind, the first run takes the address "
+    "that leads to the seeds.\n\n"
     "It is safe to repeat, because it replaces or removes no file and restarts no agent. If a file "
     "differs, it writes nothing and exits with 1. To change a setting later, edit its file. Your "
     "own files in the folder are checked and kept. With -ci alone, it only adds the missing files "
@@ -264,8 +314,12 @@ COMMAND = Command(
     ),
     examples=(
         (
+            "gossip init -datacenter=prod -encrypt-file=key -retry-join=pool.example.com",
+            "In a script, as root: the same on every machine.",
+        ),
+        (
             "gossip init -datacenter=prod -tag=app=web -event-handler=latest:deploy=/opt/deploy",
-            "Found a pool, as root.",
+            "At a terminal, as root: found a pool with a new key.",
         ),
         ("gossip init -invitation=- -tag=app=web", "Join it, with `gossip invite` piped in."),
         ("gossip init -datacenter=test -dir=pool", "Prepare `gossip agent -config-dir=pool`."),

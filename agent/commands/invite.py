@@ -6,6 +6,7 @@ import json
 from ipaddress import ip_address
 from pathlib import Path
 from typing import TYPE_CHECKING
+from urllib.parse import urlsplit
 
 from agent.commands.setup.invitation import Invitation, is_portable, receiver_entry
 from agent.commands.setup.running import client_for, describe_agent, read_config
@@ -48,18 +49,39 @@ def run(context: Context) -> int:
     context.print_result(line, {"Invitation": line})
     context.note(
         f"This invitation is a secret: its holder can join {own['Datacenter']} and fire any event."
-        " It is valid until the key is rotated (`gossip keyring -rotate`)."
+        " It is valid until the key is rotated (`gossip keyring -rotate`),"
+        " or its seeds are gone."
     )
     if other_keys:
         context.note("The pool has several keys. If a rotation is under way, invite after its end.")
-    if all(ip_address(host).is_loopback for host, _ in seeds):
+    is_local = all(_is_loopback(host) for host, _ in seeds)
+    if is_local:
         context.note("Its seeds are loopback addresses, so it works only on this machine.")
     for receiver in config.notify:
         if not is_portable(receiver):
             context.note(
                 f"It lacks the receiver {receiver.host}, which uses a local file or program."
             )
+        elif not is_local and _is_loopback(_host_of(receiver.url)):
+            context.note(
+                f"Its receiver {receiver.host} is at a loopback address, so each invited machine"
+                " will notify itself. Give the receiver an address that all members reach."
+            )
     return 0
+
+
+def _host_of(url: str) -> str:
+    try:
+        return urlsplit(url).hostname or ""
+    except ValueError:  # Apprise has forms of its own
+        return ""
+
+
+def _is_loopback(host: str) -> bool:
+    try:
+        return ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"
 
 
 def _folder(context: Context) -> Path:

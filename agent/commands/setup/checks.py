@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import os
 import re
+import shlex
 import shutil
 import socket
 from pathlib import Path
@@ -15,12 +17,13 @@ from gossip.api.directory.owner import Owner
 from gossip.system.records import from_data, read_line
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Sequence
 
+    from agent.commands.setup.files import File
     from agent.config.schema import AgentConfig
     from agent.flags import ParsedFlags
 
-__all__ = ["check_same_pool", "check_start", "handler_warnings"]
+__all__ = ["check_same_pool", "check_start", "flag_warnings", "handler_warnings", "owner_warnings"]
 
 
 def check_same_pool(config: AgentConfig) -> None:
@@ -63,6 +66,35 @@ def check_start(config: AgentConfig, flags: ParsedFlags) -> None:
                 f"flag -{flag}: the service can write only to {service.DATA_DIR}"
                 " and to the folders of -may-write"
             )
+
+
+def flag_warnings(flags: ParsedFlags, config: AgentConfig) -> Iterator[str]:
+    """Warn of flags that are valid, but hardly what their author meant."""
+    for name in dict.fromkeys(name for name, value in flags.given if str(value).endswith("\r")):
+        yield f"flag -{name}: ends with a carriage return; save the script with LF line endings"
+    tags = [pair.partition("=")[0] for pair in dict.fromkeys(flags.list("tag"))]
+    for name in dict.fromkeys(name for name in tags if tags.count(name) > 1):
+        yield (
+            f"flag -tag: {name} has one value, so only the last counts. For several roles, use"
+            " a tag for each, as in -tag=web=yes -tag=api=yes"
+        )
+    has_limit = config.event_handler_timeout or "event-handler-timeout" in flags.values
+    if any("latest:" in entry for entry in flags.list("event-handler")) and not has_limit:
+        yield (
+            "handlers have no time limit, so one that hangs also blocks the rollback;"
+            " set one, as with -event-handler-timeout=10m"
+        )
+
+
+def owner_warnings(missing: Sequence[File], folder: Path) -> Iterator[str]:
+    """Warn if root writes secrets to a user's folder, whose agent could then not start."""
+    secrets = [str(file.path) for file in missing if file.is_secret]
+    if secrets and os.geteuid() == 0 and folder.exists() and (owner := folder.stat().st_uid):
+        command = shlex.join(["chown", str(owner), *secrets])
+        yield (
+            f"{folder} belongs to another user, whose agent cannot read the secrets that root"
+            f" writes. Before that agent starts or reloads: {command}"
+        )
 
 
 def handler_warnings(config: AgentConfig, *, as_service: bool) -> Iterator[str]:

@@ -8,10 +8,12 @@ from __future__ import annotations
 
 import os
 import shutil
+from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
 from agent.commands.support.base import CommandError
 from gossip.system.files import create_private, remove_unfinished, sync_folder
+from gossip.system.texts import decode_text
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -39,7 +41,12 @@ def missing_files(files: Sequence[File]) -> list[File]:
 
 def _differences(file: File) -> Iterator[str]:
     """Describe how the disk differs, without quoting it: somebody may have added a secret."""
-    found = _statements(file.path.read_text("utf-8", "replace"))
+    text = file.path.read_text("utf-8", "replace")
+    if text == file.text:  # such as a token that is kept, in whatever encoding
+        return
+    with suppress(ValueError):  # an editor may have added a byte order mark
+        text = decode_text(file.path.read_bytes())
+    found = _statements(text)
     wanted = list(_statements(file.text).values())
     if list(found.values()) == wanted:
         return

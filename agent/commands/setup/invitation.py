@@ -94,7 +94,7 @@ def read_invitation(source: str) -> Invitation:
     versions = set(re.findall(rf"{PREFIX}([0-9]+)\.", text))
     if not versions:
         raise _refusal("found no invitation; `gossip invite` prints one on a member of the pool")
-    if versions != {str(VERSION)}:
+    if str(VERSION) not in versions:  # other matches may be names of files
         raise _refusal("the invitation is from a newer release; upgrade gossip-agent here")
     lines = set(_LINE.findall(text))
     if len(lines) > 1:

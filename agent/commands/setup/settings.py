@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from agent.commands.keygen import new_key
+from agent.commands.setup.address import address_towards_seeds, check_leads_elsewhere
 from agent.commands.setup.files import File
 from agent.commands.setup.hcl_text import to_hcl
 from agent.commands.support.base import CommandError
@@ -85,7 +86,26 @@ def plan_settings(
 
     config = parse(_sources(others, files))
     _check_effect(values, wanted, config, folder)
-    return files, config
+    if (folder / "agent.hcl").exists() or Path(config.data_dir, "node-id").exists():
+        return files, config  # a repeat changes nothing, whatever the routes are by now
+    if invitation and not values.keys() & {"retry-join", "join", "discover"}:
+        check_leads_elsewhere(invitation.seeds, config)
+    if _values_in(others, files).keys() & {"bind_addr", "serf_lan", "advertise_addr"}:
+        return files, config
+    # It comes before agent.hcl, so that the repeat of an interrupted run still writes it.
+    files = [*_address_file(config, folder), *files]
+    return files, parse(_sources(others, files))
+
+
+def _address_file(config: AgentConfig, folder: Path) -> list[File]:
+    """A file of its own, so that agent.hcl depends only on the flags. Its name sorts earlier."""
+    address = address_towards_seeds(config)
+    if not address or (folder / "address.hcl").exists():
+        return []
+    # A server's WAN pool may use the other network.
+    key = "serf_lan" if config.server and ":" not in address else "bind_addr"
+    text = f"{_HEADER}\n# This machine's address towards its seeds.\n{to_hcl({key: address})}"
+    return [File(folder / "address.hcl", text)]
 
 
 def settings_without_ci(folder: Path) -> AgentConfig:

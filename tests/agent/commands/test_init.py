@@ -16,6 +16,7 @@ from agent.commands.setup.invitation import Invitation
 from agent.config.files import read_document
 from agent.config.parse import parse
 from gossip.system.records import checked_line
+from tests.support.own_network import run_in_own_network
 
 KEY = new_key()
 URL = "http://127.0.0.1:9/hush"
@@ -230,3 +231,88 @@ def test_the_next_commands_survive_both_shells(init):
     assert shlex.split(" ".join(shlex.split(invite.partition(" HOST ")[2])))[-1] == handler
     assert deploy.endswith("-where=app=web -retain -batch=1 -healthy=30s -wait=5m ship VERSION")
     assert "give its full path" in result.err
+
+
+def test_the_help_shows_the_command_for_every_machine(gossip):
+    result = gossip("init", "-help")
+
+    for text in ("-encrypt-file=key -retry-join=", "-encrypt-file=<", "-expect-back=<"):
+        assert text in result.out + result.err
+
+
+def test_the_next_commands_repeat_the_pools_settings_and_one_tag(init):
+    shared = ["-retry-join=127.0.0.1:1", "-expect-back=0", "-log-json", "-rejoin=false"]
+    shared += ["-tag=tier=web", "-tag=area=a"]
+    own = ["-node=a", "-bind=127.0.0.1", "-server", f"-encrypt={KEY}", "-retry-join=exec=echo hush"]
+
+    result = init(PROD, *shared, *own, f"-notify={URL}", "-format=json")
+
+    _, invite, deploy = json.loads(result.out)["Next"]
+    assert shlex.split(invite.partition("-invitation=- ")[2])[1:] == shared
+    assert [word for word in deploy.split() if "-where" in word] == ["-where=tier=web"]
+
+
+def test_the_announced_address_is_printed(init):
+    assert "would announce 127.0.0.7" in init(PROD, "-bind=127.0.0.7", "-dry-run").out
+    assert "announces 127.0.0.7" in init(PROD, "-bind=127.0.0.7").out
+
+
+def test_an_invitation_to_the_agent_itself_is_refused(init, folder, invited):
+    invitation = invited(seed="127.0.0.1:8301")
+
+    assert "only to this machine" in init(invitation).err
+    assert not folder.exists()
+    assert init(invitation, "-serf-lan-port=8311", "-dry-run").code == 0
+    assert init(invitation, "-bind=127.0.0.2").code == 0
+
+
+def test_a_new_pool_names_the_secrets_of_an_image(init, folder, invited):
+    flags = ("-bind=127.0.0.1", "-ci=deploy")
+    assert "Kept" not in init(invited(), *flags).err + init(invited(), *flags).err
+
+    refusal = init("-datacenter=staging", *flags)
+    (folder / "agent.hcl").unlink()
+    second = init("-datacenter=staging", *flags)
+
+    assert (refusal.code, second.code) == (1, 0)
+    for name in ("encrypt.hcl", "notify.hcl", "join.hcl", "ci/ci.token", "ci/agent-key.pem"):
+        assert str(folder / name) in refusal.err
+        assert f"Kept {folder / name}" in second.err
+    assert KEY not in refusal.err + second.err
+
+
+@pytest.mark.parametrize(
+    ("flags", "warning"),
+    [
+        (("-event-handler=user:a=/bin/true\r",), "carriage return"),
+        (("-tag=app=web", "-tag=app=api"), "only the last counts"),
+        (("-event-handler=latest:deploy=/bin/true",), "no time limit"),
+    ],
+)
+def test_doubtful_flags_get_a_warning(init, flags, warning):
+    result = init(PROD, *flags)
+
+    assert result.code == 0
+    assert warning in result.err
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_an_editors_encoding_is_no_difference(init, folder, encoding):
+    init(PROD)
+    (folder / "agent.hcl").write_text((folder / "agent.hcl").read_text(), encoding)
+
+    assert init(PROD).code == 0
+
+
+def test_root_is_warned_in_a_users_folder(init, folder, monkeypatch):
+    folder.mkdir()
+    if os.geteuid() == 0:
+        os.chown(folder, 1234, -1)
+    monkeypatch.setattr(os, "geteuid", lambda: 0)
+
+    assert f"chown {folder.stat().st_uid} {folder}/encrypt.hcl" in init(PROD, "-dry-run").err
+
+
+@pytest.mark.system
+def test_a_machine_with_two_networks_takes_the_one_of_its_seeds():
+    run_in_own_network("hosts", "tests/agent/commands/two_networks_cases.py", within=100)

@@ -195,3 +195,14 @@ def test_ci_can_be_interrupted_after_each_file(folder):
 def test_ci_refuses_a_name_that_would_change_the_rules(folder, event):
     with pytest.raises(CommandError, match="name one event"):
         ci_files(event, read_config(folder), folder)
+
+
+def test_a_files_name_beside_an_invitation_is_no_newer_release(read):
+    assert read(json.dumps({"Name": "gossip-invitation-2026.txt", "Value": LINE})) == SAMPLE
+
+
+def test_invite_warns_of_a_receiver_at_loopback(folder, fake, gossip):
+    assert "notify itself" not in gossip("invite", f"-dir={folder}").err
+    fake.set_members(member("web-9", 1) | {"Addr": "10.0.0.9"})
+
+    assert "notify itself" in gossip("invite", f"-dir={folder}").err

@@ -1,0 +1,144 @@
+"""Which address the agent will announce, and which one leads to its seeds.
+
+Nothing is sent to a seed: connecting a UDP socket only asks the routing table.
+"""
+
+from __future__ import annotations
+
+import socket
+from contextlib import suppress
+from ipaddress import IPv4Address, IPv6Address, ip_address
+from typing import TYPE_CHECKING, TypeAlias
+
+from agent.commands.support.base import CommandError
+from gossip.errors import ConfigError
+from gossip.system.discovery.forms import Source, split_seed
+from gossip.system.interfaces import interface_addresses, is_own
+from gossip.system.sockets import own_ip
+from gossip.wire.address import parse_seed, plain_ip
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from agent.config.schema import AgentConfig
+
+__all__ = [
+    "address_towards_seeds",
+    "address_warnings",
+    "announced",
+    "check_leads_elsewhere",
+    "is_first",
+]
+
+_Ip: TypeAlias = IPv4Address | IPv6Address
+_ADDR_PREFERENCES, _PREFER_PUBLIC = 72, 2
+"""Linux's socket option that avoids temporary IPv6 addresses (RFC 5014)."""
+
+
+def announced(config: AgentConfig) -> str:
+    """Return the address that the agent would announce now; empty if it cannot choose one."""
+    try:
+        return plain_ip(config.advertise_addr or own_ip(config.lan_bind))
+    except ConfigError:
+        return ""
+
+
+def address_towards_seeds(config: AgentConfig) -> str:
+    """Return the address that leads to the seeds; empty if the agent's default does, or none."""
+    seeds = [
+        ip
+        for seed in (*config.retry_join, *config.start_join)
+        for ip in _resolve(seed)
+        if not (ip.is_loopback or ip.is_link_local or ip.is_unspecified)
+    ]
+    # A seed that is this machine counts only if there is no other: the others will call it there.
+    targets = [ip for ip in seeds if not is_own(ip)] or list(filter(_is_on_a_network, seeds))
+    # IPv4 comes first, because members listen only to it by default.
+    sources = list(filter(None, map(_source, sorted(targets, key=lambda ip: ip.version))))
+    return sources[0] if sources and announced(config) not in sources else ""
+
+
+def check_leads_elsewhere(seeds: Sequence[str], config: AgentConfig) -> None:
+    """Refuse an invitation whose every seed would be the new agent itself."""
+    if any(_may_be_another(seed, config) for seed in seeds):
+        return
+    raise CommandError(
+        f"the invitation leads only to this machine ({', '.join(seeds)}), so the agent would join"
+        " itself. Nothing was written. On the inviting machine, set bind_addr to an address that"
+        " others reach, restart its agent, and invite again. A second agent on one machine needs"
+        " its own -bind or -serf-lan-port"
+    )
+
+
+def is_first(config: AgentConfig) -> bool:
+    """Whether the agent has nobody to join yet: each seed is itself, or a name without address."""
+    if config.start_join or config.discover or not config.retry_join:
+        return False
+    return not any(_may_be_another(seed, config) for seed in config.retry_join)
+
+
+def address_warnings(config: AgentConfig) -> Iterator[str]:
+    """Warn if the agent has no address to announce, or one that will expire."""
+    address = announced(config)
+    if not address:
+        yield "this machine has several addresses and no default route; choose one with -bind"
+    elif config.lan_bind == "::" and not config.advertise_addr and ":" in address:
+        stable = _source(ip_address("2001:db8::1"))  # stands for the default route
+        if stable not in {"", address}:
+            yield (
+                f"{address} is a temporary address, which invitations and certificates would"
+                f" outlast; use -bind={stable}"
+            )
+
+
+def _may_be_another(seed: str, config: AgentConfig) -> bool:
+    """Whether a seed may lead to another agent, which can be one on this machine."""
+    if split_seed(seed)[0] is not Source.HOST:
+        return True
+    _, _, port = parse_seed(seed, config.ports.serf_lan)
+    bind = ip_address(plain_ip(config.lan_bind))
+    for ip in _resolve(seed):
+        is_covered = bind.is_unspecified and bind.version >= ip.version
+        listens_there = ip == bind or (is_covered and (ip.is_loopback or is_own(ip)))
+        if port != config.ports.serf_lan or not listens_there:
+            return True
+    return False
+
+
+def _resolve(seed: str) -> list[_Ip]:
+    """A name may not exist yet. Commands and SRV records are left to the agent."""
+    source, text = split_seed(seed)
+    if source is not Source.HOST:
+        return []
+    try:
+        _, host, _ = parse_seed(text, default_port=1)
+        with suppress(ConfigError):
+            return [ip_address(plain_ip(host))]
+        found = socket.getaddrinfo(host, None, type=socket.SOCK_DGRAM)
+    except (ConfigError, OSError, UnicodeError):
+        return []
+    return [ip_address(plain_ip(str(entry[4][0]))) for entry in found]
+
+
+def _is_on_a_network(ip: _Ip) -> bool:
+    """An own address without a network (/32) may be a floating one, which moves away."""
+    try:
+        own = [address.ip for address in interface_addresses()]
+    except OSError:  # a sandbox may forbid it
+        return False
+    return any(one.ip == ip and one.network.num_addresses > 1 for one in own)
+
+
+def _source(target: _Ip) -> str:
+    """Return the lasting address from which this machine reaches `target`; empty without one."""
+    family = socket.AF_INET if target.version == 4 else socket.AF_INET6
+    try:
+        with socket.socket(family, socket.SOCK_DGRAM) as probe:
+            if family == socket.AF_INET6:
+                probe.setsockopt(socket.IPPROTO_IPV6, _ADDR_PREFERENCES, _PREFER_PUBLIC)
+            probe.connect((str(target), 9))
+            source = ip_address(plain_ip(probe.getsockname()[0]))
+    except OSError:
+        return ""
+    is_local = source.is_loopback or source.is_link_local or source.is_unspecified
+    return "" if is_local else str(source)

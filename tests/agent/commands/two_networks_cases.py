@@ -1,0 +1,96 @@
+"""``gossip init`` with a default route and a second network, as in Vagrant. Run by test_init.py."""
+
+from pathlib import Path
+
+import pytest
+
+from agent.commands.keygen import new_key
+from agent.commands.setup.address import is_first
+from agent.commands.setup.invitation import Invitation
+from agent.config.parse import parse
+from tests.support.agents import eventually
+from tests.support.own_network import ip
+
+KEY = new_key()
+POOL = ("-datacenter=prod", f"-encrypt={KEY}")
+
+
+@pytest.fixture(autouse=True)
+def _networks():
+    ip("addr add 10.0.2.15/24 dev eth0", "addr add 10.0.0.2/24 dev eth1")
+    ip("route add default via 10.0.2.2")
+    yield
+    ip("addr flush dev eth0", "addr flush dev eth1")
+
+
+@pytest.fixture
+def init(gossip, tmp_path):
+    return lambda *flags: gossip("init", f"-dir={tmp_path}", *flags)
+
+
+@pytest.mark.parametrize(
+    ("seeds", "address"),
+    [
+        (["10.0.0.1"], "10.0.0.2"),
+        (["10.0.2.15", "10.0.0.1:8301"], "10.0.0.2"),
+        (["10.0.0.2"], "10.0.0.2"),
+        (["10.0.2.7"], "10.0.2.15"),
+        (["10.0.0.1", "10.0.2.7"], "10.0.2.15"),
+        (["127.0.0.1", "pool.invalid", "fd00::1"], "10.0.2.15"),
+    ],
+)
+def test_the_address_leads_to_the_seeds(init, tmp_path, seeds, address):
+    flags = (*POOL, *(f"-retry-join={seed}" for seed in seeds))
+
+    assert f"announces {address} " in init(*flags).out
+    assert (tmp_path / "address.hcl").exists() == (address != "10.0.2.15")
+    assert "none was changed" in init(*flags).out
+
+
+@pytest.mark.parametrize("flag", ["-bind=0.0.0.0", "-advertise=10.0.2.15"])
+def test_a_given_address_stands(init, flag):
+    assert "announces 10.0.2.15 " in init(*POOL, "-retry-join=10.0.0.1", flag).out
+
+
+def test_a_machine_that_was_set_up_without_an_address_gets_none(init, tmp_path):
+    init(*POOL, "-retry-join=10.0.0.1")
+    (tmp_path / "address.hcl").unlink()
+
+    assert "none was changed" in init(*POOL, "-retry-join=10.0.0.1").out
+
+
+def test_an_invitation_must_lead_to_another_machine(init, stdin):
+    stdin(Invitation("prod", KEY, ("10.0.2.15:8301",)).encode().encode())
+    assert "only to this machine" in init("-invitation=-").err
+
+    stdin(Invitation("prod", KEY, ("10.0.0.1:8301",)).encode().encode())
+    assert "announces 10.0.0.2 " in init("-invitation=-").out
+
+
+@pytest.mark.parametrize(
+    ("seed", "expected"),
+    [
+        ("10.0.0.2", True),
+        ("pool.invalid", True),
+        ("10.0.0.1", False),
+        ("10.0.0.2:8311", False),
+        ("exec=true", False),
+    ],
+)
+def test_only_a_machine_without_another_seed_is_the_first(tmp_path, seed, expected):
+    assert is_first(parse([f"-data-dir={tmp_path}", f"-retry-join={seed}"])) == expected
+
+
+def enable_temporary_addresses():
+    for name, value in (("use_tempaddr", "2"), ("accept_dad", "0")):
+        Path("/proc/sys/net/ipv6/conf/eth1", name).write_text(value)
+
+
+async def test_a_temporary_address_is_not_taken(init, tmp_path):
+    enable_temporary_addresses()
+    ip("addr add fd00::2/64 dev eth1 mngtmpaddr nodad", "route add default via fd00::9")
+    await eventually(lambda: "temporary address" in init(*POOL, "-bind=::", "-dry-run").err)
+
+    init(*POOL, "-retry-join=fd00::1")
+
+    assert parse([f"-config-dir={tmp_path}"]).bind_addr == "fd00::2"

@@ -1,6 +1,9 @@
 """The next step after a join that was refused, for the overview and ``gossip join``."""
 
-__all__ = ["join_advice"]
+__all__ = ["IF_LAST", "join_advice"]
+
+IF_LAST = "If it is the last machine of its pool, remove join.hcl or its retry_join, and restart it"
+"""The step for an agent whose seeds do not answer."""
 
 _KEY = "give both agents the same gossip key (-encrypt); after a missed rotation, see encryption.md"
 _CLOSED = "check that a member has this gossip port, with the same label and key, and read its log"

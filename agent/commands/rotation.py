@@ -30,6 +30,14 @@ __all__ = ["rotate", "warn_of_lockout"]
 
 FAILED = 4  # Serf's status code, as the API shows it
 KEY_BYTES = 32  # AES-256
+OUTDATED = """\
+The agents keep the new key in their data directories. Copies of an earlier key are now outdated:
+  * the key file of scripts and user data: put the new key there (`gossip keyring -list` shows it)
+  * encrypt.hcl and its backups: remove it, and repeat `gossip init` with the new key
+  * images that hold a key: build them again
+  * saved invitations: make new ones with `gossip invite`
+A new machine that starts from one of those cannot join.
+A script can rotate and keep the key: gossip keygen >key; gossip keyring -rotate - <key"""
 
 
 def rotate(context: Context, query: dict[str, object]) -> int:
@@ -76,6 +84,8 @@ async def _rotate(context: Context, keys: _HttpKeys, key: bytes) -> int:
         context.print_json(result)
     elif problem:
         context.note("the cluster goes on with the keys it has; rotate again once this is solved")
+    if not problem:
+        context.note(OUTDATED)
     return 1 if problem else 0
 
 

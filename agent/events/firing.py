@@ -20,7 +20,7 @@ from agent.events.rendering import render_event
 from agent.events.retained import retain, sole_payload, unretained_warning
 from agent.events.selection import select
 from agent.events.sending import Fired, Refusal, RefusedError
-from agent.join_advice import join_advice
+from agent.join_advice import IF_LAST, join_advice
 from agent.overload import BusyError
 from gossip.errors import GossipError, LimitError
 from gossip.serf.event_log.receipts import Receipts
@@ -130,10 +130,12 @@ class FirstJoin(Protocol):
 
 
 def not_joined(cluster: Cluster) -> str:
-    """Return `NOT_JOINED`, with the remedy if a member has refused the join."""
+    """Return `NOT_JOINED`, with the remedy if a member has refused the join or none answers."""
     refusal = cluster.last_refusal()
     step = join_advice(refusal.reason) if refusal and refusal.dialed else ""
-    return f"{NOT_JOINED}: {step}" if step else NOT_JOINED
+    if step:
+        return f"{NOT_JOINED}: {step}"
+    return f"{NOT_JOINED}. {IF_LAST}" if cluster.joiner.misses_seeds else NOT_JOINED
 
 
 async def await_join(seeds: FirstJoin, options: FireOptions) -> FireOptions:

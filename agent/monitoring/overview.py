@@ -12,7 +12,7 @@ from agent.monitoring.conclusions import unseen_since_restart
 from agent.monitoring.critical import render_check
 from agent.monitoring.duplicates import copied_ids, second_site
 from agent.monitoring.outages import MAX_NAMED, Finding, Outages
-from agent.monitoring.reach import Reach, with_cause
+from agent.monitoring.reach import Reach, with_callers, with_cause
 from agent.pools.phrases import counted, members_that, roughly, some_names
 from gossip.serf.coordinates import distance
 from gossip.stories import blame, packet_loss
@@ -265,7 +265,10 @@ class Overview:
         return self._with_cause(finding)
 
     def _with_cause(self, finding: Finding) -> Finding:
-        return with_cause(finding, self._pool, may_name=self._shows is None)
+        finding = with_cause(finding, self._pool, may_name=self._shows is None)
+        if self._shows is None and finding.state in {"alone", "isolated"}:
+            return with_callers(finding, self._pool)
+        return finding
 
     def _well(self) -> Finding:
         alive, leaving = self._counts[State.ALIVE], self._counts[State.LEAVING]

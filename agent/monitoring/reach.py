@@ -6,7 +6,7 @@ import time
 from functools import cached_property
 from typing import TYPE_CHECKING
 
-from agent.join_advice import join_advice
+from agent.join_advice import IF_LAST, join_advice
 from agent.monitoring.conclusions import (
     PARTITION_WINDOW,
     cut_off,
@@ -21,15 +21,18 @@ from gossip.swim.evidence import Path, State
 from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:
+    from agent.agent import Agent
     from agent.pools.census import Census
     from agent.pools.pool import Pool
 
-__all__ = ["Reach", "lone_warning", "with_cause"]
+__all__ = ["Reach", "deployment_warning", "lone_warning", "with_callers", "with_cause"]
 
 REFUSAL_SHOWN = 90.0
 """Seconds beyond the retry interval for which a refusal is named. Each attempt repeats it."""
 MAX_REFUSAL = 400
 """Characters of its reason, which a peer may have written."""
+CALLER_SHOWN = 300.0
+"""Seconds for which a caller that could not be decrypted is named."""
 
 
 def with_cause(finding: Finding, pool: Pool, *, may_name: bool) -> Finding:
@@ -60,6 +63,39 @@ def with_cause(finding: Finding, pool: Pool, *, may_name: bool) -> Finding:
         reasons.insert(0, "It uses its stored keyring, which lacks the configured key.")
         steps.insert(0, step)
     return finding._replace(reason=" ".join(reasons).rstrip(), next=" ".join(steps).rstrip())
+
+
+def _callers(pool: Pool) -> list[str]:
+    return pool.cluster.internals.undecryptable_callers(time.monotonic() - CALLER_SHOWN)
+
+
+def with_callers(finding: Finding, pool: Pool) -> Finding:
+    """Name the callers that a lone agent cannot decrypt. They prove nothing, so its state stays."""
+    if not (callers := _callers(pool)):
+        return finding
+    reason = f"It cannot decrypt recent messages from {', '.join(callers)}."
+    step = (
+        "If those callers are its pool, it has another gossip key: "
+        "give it the pool's current key and seeds (see encryption.md)."
+    )
+    return finding._replace(
+        reason=f"{finding.reason} {reason}".lstrip(), next=f"{step} {finding.next}"
+    )
+
+
+def deployment_warning(agent: Agent) -> str:
+    """Return a warning if the agent has never met a member, as on a rebuilt first machine.
+
+    A deployment succeeds there, and reaches nobody else. An agent that is still joining says that.
+    """
+    if agent.config.dev or agent.seeds.is_joining:
+        return ""
+    if not all(pool.seeds.has_never_met for pool in agent.pools):
+        return ""
+    warning = "This agent has never met another member, so this covers only its own machine."
+    if _callers(agent.lan):
+        warning += " It gets messages that it cannot decrypt, so its pool may have another key."
+    return f"{warning} If there are other machines, see `gossip top`."
 
 
 def lone_warning(pool: Pool, *, may_name: bool) -> str:
@@ -190,11 +226,14 @@ class Reach:
             f"has lost {counted(self._lost, 'member')}" if self._lost else "cannot reach its pool"
         )
         trying = f" Trying {counted(len(seeds), 'seed')}." if seeds else ""
+        step = f"Check the network of {self._own}, then whether the other agents run."
+        if seeds and not self._lost and self._pool.seeds.is_joining:
+            step += f" {IF_LAST}."
         return Finding(
             "isolated",
             f"{self._own} is alone: it {loss}",
             f"Either its network is gone, or it is the only one left.{trying}",
-            f"Check the network of {self._own}, then whether the other agents run.",
+            step,
         )
 
     def _partition(self) -> Finding | None:

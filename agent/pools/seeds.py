@@ -115,6 +115,15 @@ class Seeds:
             return True
         return self._is_first_join_open or cluster.joiner.misses_seeds or cluster.rejoining
 
+    @property
+    def has_never_met(self) -> bool:
+        """Whether nothing shows that the agent has ever known another member."""
+        cluster = self._cluster
+        internals = cluster.internals
+        if cluster.joiner.has_history or internals.has_joined or internals.has_former_pool:
+            return False
+        return len(cluster.members()) <= 1
+
     async def joined(self, seconds: float) -> bool:
         """Wait until `is_joining` is false. Return False if `seconds` pass first."""
         clock = asyncio.get_running_loop().time

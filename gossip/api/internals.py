@@ -90,6 +90,11 @@ class Internals:
         """Whether it has exchanged its state with another member since its start."""
         return self._pool.node.has_joined
 
+    def undecryptable_callers(self, since: float) -> list[str]:
+        """Return a few hosts whose messages could not be decrypted since this monotonic time."""
+        callers = self._pool.node.membership.undecryptable_callers
+        return sorted(host for host, at in callers if at >= since)
+
     @property
     def has_former_pool(self) -> bool:
         """Whether it left a pool before this start, and has met none since."""

@@ -120,6 +120,11 @@ class Joiner:
             self._changed.set()
 
     @property
+    def has_history(self) -> bool:
+        """Whether this node has been in a pool, also before its start if it has a snapshot."""
+        return self._history.known
+
+    @property
     def misses_seeds(self) -> bool:
         """Whether a seed has no address, or one that leads neither to a member nor to this node."""
         return self._is_seeking and bool(self._seeker.missing())

@@ -178,6 +178,7 @@ class Membership(Outbox):
         except WireError as error:
             self.stats[f"packets_refused_{error.layer}"] += 1
             if error.layer == "encrypt":
+                self.note_undecryptable(source[0], self.driver_time(now))
                 self.notice_undecryptable(error, source, now)
             return
         finally:

@@ -29,6 +29,8 @@ REFUSAL_NOTICE_INTERVAL = 600.0
 own notice."""
 MAX_REFUSALS = 64
 """Most rejection reasons remembered."""
+MAX_CALLERS = 4
+"""Most hosts remembered whose messages could not be decrypted."""
 
 
 class Routine(str):
@@ -57,9 +59,12 @@ class Outbox:
     Attributes:
         stats: counters of the whole membership.
         last_refusal: for monitoring, which would otherwise blame the network.
+        undecryptable_callers: the last hosts whose packets or connections could not be decrypted,
+            each with the driver's time. Anybody can cause an entry, or forge a packet's sender.
     """
 
     last_refusal: Refusal | None = None  # older flight records lack this field
+    undecryptable_callers: tuple[tuple[str, float], ...] = ()  # and this one
 
     def __init__(self, packet_codec: PacketCodec) -> None:
         self.packet_codec = packet_codec
@@ -108,6 +113,11 @@ class Outbox:
             self.last_refusal = Refusal(at, refusal, address)
         elif self.last_refusal and self.last_refusal.dialed == address:
             self.last_refusal = None
+
+    def note_undecryptable(self, host: str, at: float) -> None:
+        """Remember a caller that may have another key."""
+        others = [caller for caller in self.undecryptable_callers if caller[0] != host]
+        self.undecryptable_callers = (*others, (host, at))[-MAX_CALLERS:]
 
     def notice_refusal(self, reason: str, now: float) -> None:
         """Queue a notice about a rejected member, unless it repeats a recent one.

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from agent.commands.rotation import OUTDATED
 from agent.http.api.key_operations import NOT_OURS
 from gossip.wire.keyring import decode_key, encode_key, fingerprint
 from simulations.local.http_requests import request
@@ -113,7 +114,7 @@ async def test_r47_our_rotate_works_through_a_genuine_server(
     async with joined(start_consul, folder) as (server, ours):
         address = "{}:{}".format(*server.http)
         code, out, err = await run([*OURS, "keyring"], address, "-rotate", NEW)
-        assert (code, err) == (0, ""), out
+        assert (code, err) == (0, f"{OUTDATED}\n"), out
         assert NEW not in out
         assert ring(ours) == kept(folder) == [NEW]
         mine = await run([*OURS, "keyring"], address, "-list")

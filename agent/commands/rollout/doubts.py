@@ -1,4 +1,4 @@
-"""Collects what ``-healthy`` could not see, so that "Done" is never printed without it."""
+"""Collects doubts, such as what ``-healthy`` could not see, so that "Done" never lacks them."""
 
 from __future__ import annotations
 

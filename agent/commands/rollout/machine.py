@@ -160,6 +160,8 @@ class RolloutMachine:
         if "Earlier" not in answer and any(one.was_sent for one in plan.members.values()):
             self._note_unknown_options()
         self._report = Report(self._lines.append, self._ident, plan, self._options)
+        for warning in answer.get("Warnings", ()):
+            self._report.doubts.add_general(str(warning).removesuffix("."))
         if self._flags.on("dry-run"):
             self.document = self._report.print_plan()
             self.status = 0 if plan.batches and not plan.unknown else INCOMPLETE

@@ -135,8 +135,9 @@ class Report:
         self._show(Line(LineKind.PROGRESS, f"{title}  {self._counts(names)}"))
 
     def note(self, text: str) -> None:
-        """Print a warning."""
-        self._show(Line(LineKind.NOTE, text))
+        """Print a warning, unless it was printed as a doubt."""
+        if text.removesuffix(".") not in self.doubts.warnings():
+            self._show(Line(LineKind.NOTE, text))
 
     def print_states(self, title: str, names: list[str]) -> None:
         """Print the line of a batch."""
@@ -176,7 +177,7 @@ class Report:
             "Reason": reason,
             "Members": self.receipts,
         }
-        if self._options.healthy:
+        if self._options.healthy or self.doubts.warnings():
             result["Warnings"] = self.doubts.warnings()
         if self._options.retains:
             result["Retained"] = self.is_retained

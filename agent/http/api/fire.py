@@ -29,6 +29,7 @@ from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
 from agent.http.error_responses import HttpError, TooLargeError
 from agent.http.keep_alive import STREAM_HEADERS
 from agent.http.unsupported import REMOTE_EXEC
+from agent.monitoring.reach import deployment_warning
 from gossip.errors import LimitError
 from gossip.wire.user_event import LARGE_MAX
 
@@ -124,7 +125,10 @@ async def _fire_here(call: Call, options: FireOptions) -> Outcome:
         on_unlisted=agent.events.on_event,
     )
     with firing.sender.large_slot() if options.large else nullcontext():  # before the body is read
-        return await firing.fire(_request(call, options, await _payload(call)))
+        outcome = await firing.fire(_request(call, options, await _payload(call)))
+    if (options.retain or options.handled) and (warning := deployment_warning(agent)):
+        outcome.notes["Warning"] = f"{warning} {outcome.notes.get('Warning', '')}".rstrip()
+    return outcome
 
 
 def _request(call: Call, options: FireOptions, payload: bytes) -> Request:

@@ -25,6 +25,7 @@ from agent.http.api.rollout import observer_for
 from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
 from agent.http.error_responses import HttpError
 from agent.http.query import parse_parameters
+from agent.monitoring.reach import deployment_warning
 from gossip.wire.user_event import MILLISECONDS_MAX
 
 if TYPE_CHECKING:
@@ -64,6 +65,8 @@ async def last_runs(call: Call) -> Reply:
     survey = Survey(agent.cluster, observer_for(call), question, agent.lan.absences.is_retired)
     judging = _by_expectation(call, survey, expected) if expected else _by_deployments(call, survey)
     doubt, reason, members, details = await judging
+    if warning := deployment_warning(agent):
+        details["Warnings"] = [*details.get("Warnings", ()), warning]
     unknown = sorted(
         name
         for name in selector.members - members.keys()

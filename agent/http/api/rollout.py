@@ -27,6 +27,7 @@ from agent.http.api.fire_options import event_selector, read_selection, tag_sele
 from agent.http.api.fire_selection import matching, may_read, require_node_read
 from agent.http.endpoint import Call, Methods, Reply, Route
 from agent.http.error_responses import HttpError
+from agent.monitoring.reach import deployment_warning
 from agent.overload import BusyError
 from agent.pools.absences import HOLD_TAG
 from gossip.api.reports import MAX_ASKED, NoReport
@@ -118,6 +119,8 @@ async def plan(call: Call) -> Reply:
             call, [one for one in selected if one.name in members]
         ),
     }
+    if warning := deployment_warning(call.agent):
+        answer["Warnings"] = [warning]
     if call.has("retain"):
         await _check_room(call, b"", selector)
     if call.rights is None or call.rights.reads("event", call.rest):
@@ -282,7 +285,8 @@ async def _start(
         }
     if options or (known and known.is_finished):  # an older command may be widening it
         await steps.store(options)
-    return {"Age": age}
+    warning = deployment_warning(call.agent)  # commands up to 0.6.0 ignore that of the plan
+    return {"Age": age} | ({"Warning": warning} if warning else {})
 
 
 async def _check_room(call: Call, payload: bytes, selector: EventSelector) -> None:

@@ -7,8 +7,10 @@ from enum import StrEnum, auto
 from hashlib import sha256
 from typing import TYPE_CHECKING, NamedTuple
 
+from agent.monitoring.incidents.incident import Kind
+
 if TYPE_CHECKING:
-    from agent.monitoring.incidents.incident import Ending, Kind
+    from agent.monitoring.incidents.incident import Ending
     from gossip.swim.evidence import Change
 
 __all__ = ["LONE_START", "MAX_MEMBERS", "Entry", "Gap", "Horizon", "Mark", "Symptom", "identify"]
@@ -79,6 +81,7 @@ class Entry:
         side: our side of a partition, if it is the smaller one.
         gone: the members that did not return, with the reason.
         left_behind: those that were still down at the end. They have moved to other entries.
+        lockout: the reason and the next step while `is_lockout`. They are not stored.
     """
 
     id: str
@@ -98,6 +101,12 @@ class Entry:
     gone: dict[str, Ending] = field(default_factory=dict)
     left_behind: list[str] = field(default_factory=list)
     ending: Ending | None = None
+    lockout: tuple[str, str] | None = None
+
+    @property
+    def is_lockout(self) -> bool:
+        """Whether it is the lone start of an agent that knows only seeds, and no names."""
+        return self.kind is Kind.PARTITION and self.subject == LONE_START and not self.members
 
 
 def identify(kind: Kind, *facts: object) -> str:

@@ -169,6 +169,8 @@ class Grouping:
         self._follow_absences(schedule)
         self._follow_roll_call(schedule)
         self._settle(schedule)
+        if self._met_at is None and not self._lan:
+            self._lone_start.follow_seeds(schedule)
         self._impaired.update(schedule, is_cut_off=self._partitions.is_outnumbered(schedule))
 
     # Changes

@@ -96,6 +96,11 @@ def _has(entry: Entry, member: str, shows: Callable[[str], bool] | None) -> bool
 
 def _narrowed(entry: Entry, shows: Callable[[str], bool] | None, member: str) -> list[Entry]:
     """Return a copy without hidden members, or nothing if it has no others."""
+    if entry.is_lockout:
+        if shows is None:
+            return [replace(entry)]
+        # The reason may name members and their addresses.
+        return [replace(entry, lockout=None)] if all(map(shows, entry.side)) else []
     members = {name: entry.members[name] for name in filter(shows, entry.members)}
     if not members and entry.kind not in {Kind.NOT_SEEN, Kind.LEADERLESS, Kind.DATACENTER}:
         return []

@@ -2,6 +2,9 @@
 
 All that it knows of the others is from its disk. They may run well behind a firewall, or with another
 key. So instead of calling them failed or missing, it opens a partition whose smaller side is itself.
+
+A new machine knows no names, but only seeds. If those do not admit it, that is a *lockout*: the same
+entry without members.
 """
 
 from __future__ import annotations
@@ -10,14 +13,22 @@ from typing import TYPE_CHECKING
 
 from agent.monitoring.incidents.entry import LONE_START, MAX_MEMBERS
 from agent.monitoring.incidents.incident import Ending, Kind
+from agent.monitoring.reach import Reach, with_callers, with_cause
+from gossip.events import MemberStatus
 from gossip.swim.evidence import State
 
 if TYPE_CHECKING:
     from agent.monitoring.incidents.entry import Entry
     from agent.monitoring.incidents.open_entries import OpenEntries
+    from agent.monitoring.incidents.schedule import Schedule
     from agent.pools.pool import Pool
 
 __all__ = ["LoneStart"]
+
+LOCKOUT_AFTER = 300.0
+"""Seconds until a lockout is reported. The first machine of a new fleet waits for the others."""
+GIVE_UP_AFTER = 60.0
+"""Seconds after a start in which a pool may still find an agent whose seeds were removed."""
 
 
 class LoneStart:
@@ -27,6 +38,7 @@ class LoneStart:
         self._pool = pool
         self._entries = entries
         self._started_at = started_at
+        self._had_entry = False
 
     @property
     def entry(self) -> Entry | None:
@@ -37,15 +49,56 @@ class LoneStart:
         """Note members that this agent should have met by now."""
         if not names:
             return
-        if (entry := self.entry) is None:
-            own = self._pool.cluster.config.name
-            key = self._entries.identify(Kind.PARTITION, own, LONE_START)
-            entry = self._entries.begin(Kind.PARTITION, key, self._started_at)
-            entry.subject = LONE_START
-            entry.side = [own]
+        entry = self.entry or self._begin()
         for name in names:
             if name not in entry.down and len(entry.members) < MAX_MEMBERS:
                 self._entries.add_member(entry, name, self._started_at)
+
+    def follow_seeds(self, schedule: Schedule) -> None:
+        """Open, explain or close a lockout. Call it while the agent has met nobody."""
+        entry = self.entry
+        self._had_entry |= entry is not None
+        if entry is None:
+            if self._had_entry or schedule.waits_until(self._started_at + LOCKOUT_AFTER):
+                return
+            if not self._pool.cluster.joiner.misses_seeds or self._awaits_members():
+                return
+            entry = self._begin()
+            self._entries.changed(entry)
+        if not entry.is_lockout:
+            return
+        if self._pool.seeds.is_joining:
+            entry.lockout = self._explanation()
+        elif not schedule.waits_until(self._started_at + GIVE_UP_AFTER):  # its seeds were removed
+            self._entries.end(entry, schedule.now)
+            entry.ending = Ending.GIVEN_UP
+            self._entries.changed(entry)
+
+    def _awaits_members(self) -> bool:
+        """Tell whether the agent knows names. Their absence is planned, or is reported by name."""
+        cluster = self._pool.cluster
+        return bool(
+            self._pool.absences.expected()
+            or cluster.internals.awaited()
+            or cluster.count(MemberStatus.FAILED)
+        )
+
+    def _explanation(self) -> tuple[str, str] | None:
+        """Return the reason and the next step of the overview."""
+        pool = self._pool
+        if (finding := Reach(pool, pool.history.census()).finding) is None:
+            return None
+        finding = with_callers(with_cause(finding, pool, may_name=True), pool)
+        return finding.reason, finding.next
+
+    def _begin(self) -> Entry:
+        own = self._pool.cluster.config.name
+        key = self._entries.identify(Kind.PARTITION, own, LONE_START)
+        entry = self._entries.begin(Kind.PARTITION, key, self._started_at)
+        entry.subject = LONE_START
+        entry.side = [own]
+        self._had_entry = True
+        return entry
 
     def release_forgotten(self, now: float) -> None:
         """Release those that nobody expects any more. Unlisted members go without a change."""

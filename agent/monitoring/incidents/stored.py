@@ -13,6 +13,7 @@ A mark without tokens has only three items, as in version 1.
 
 Release 0.5.0 takes an unknown kind for damage, but skips a `left` entry without members. So an
 `impaired` entry is stored as one of those, with its member in `side`.
+Release 0.6.0 cannot describe a partition without members, so a lockout is stored with a stand-in.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ import re
 from dataclasses import asdict, fields, replace
 from typing import TYPE_CHECKING, Any
 
-from agent.monitoring.incidents.entry import Entry, Gap, Horizon, Mark
+from agent.monitoring.incidents.entry import LONE_START, Entry, Gap, Horizon, Mark
 from agent.monitoring.incidents.incident import Ending, Kind
 from gossip.swim.evidence import Change, Probe, State, Tcp, Way
 from gossip.system.records import checked_line, read_line
@@ -36,6 +37,7 @@ VERSION = 2
 HEADER = b"gossip-history %d\n" % VERSION
 MAX_FILE_BYTES = 4 << 20
 """The file is rewritten instead of growing beyond this size."""
+_STAND_IN = "its pool"
 _ANY_HEADER = re.compile(rb"gossip-history ([0-9]{1,9})\n")
 
 
@@ -53,7 +55,9 @@ def entry_line(entry: Entry) -> bytes:
     """Encode an entry."""
     if entry.kind is Kind.IMPAIRED:
         entry = replace(entry, kind=Kind.LEFT, members={}, side=list(entry.members))
-    data = {one.name: getattr(entry, one.name) for one in fields(entry)}
+    if entry.is_lockout:
+        entry = replace(entry, members={_STAND_IN: entry.start})
+    data = {one.name: getattr(entry, one.name) for one in fields(entry) if one.name != "lockout"}
     data = {name: value for name, value in data.items() if value or name in {"id", "pool", "start"}}
     evidence = [
         {key: value for key, value in asdict(one).items() if value or key in {"at", "member"}}
@@ -137,6 +141,8 @@ def _entry(data: dict[str, Any]) -> Entry:
     if entry.kind is Kind.LEFT and entry.side:
         members = dict.fromkeys(entry.side, entry.start)
         entry = replace(entry, kind=Kind.IMPAIRED, members=members, side=[])
+    if entry.subject == LONE_START:
+        entry.members.pop(_STAND_IN, None)
     entry.down = set(entry.down)
     entry.gone = {name: Ending(ending) for name, ending in entry.gone.items()}
     entry.ending = entry.ending and Ending(entry.ending)

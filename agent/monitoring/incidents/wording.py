@@ -130,7 +130,7 @@ def _texts(entry: Entry, names: list[str], own: str, now: float) -> _Texts:
         case Kind.MISSING:
             texts = _missing(entry, names)
         case Kind.PARTITION:
-            texts = _partition(entry, names, own)
+            texts = _lockout(entry, own) if entry.is_lockout else _partition(entry, names, own)
         case Kind.FLAPPING:
             texts = _flapping(entry, names, now)
         case Kind.DATACENTER:
@@ -206,6 +206,16 @@ def _missing(entry: Entry, names: list[str]) -> _Texts:
         f"Check whether {down[0]} has booted and its agent has started. "
         f"If it is gone for good: gossip force-leave {argument}"
     )
+    return _Texts(text, reason, step, f"{text}. {reason}")
+
+
+def _lockout(entry: Entry, own: str) -> _Texts:
+    if entry.end is not None:
+        outcome = "has joined" if entry.ending is Ending.RETURNED else "no longer looks for"
+        news = f"{own} {outcome} its pool {_after(entry)}."
+        return _Texts(f"{own} could not join its pool", news, news=news)
+    text = f"{own} cannot join its pool"
+    reason, step = entry.lockout or ("No seed has admitted it.", f"Run `gossip top` on {own}.")
     return _Texts(text, reason, step, f"{text}. {reason}")
 
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from agent.commands.rotation import OUTDATED
 from gossip.wire.keyring import decode_key, encode_key, fingerprint
 from tests.agent.commands.fake_agent import Answer, member
 
@@ -156,7 +157,8 @@ def test_a_rotation_covers_all_pools_and_says_so(fake: FakeAgent, gossip: Any) -
 
     code, out, err = gossip("keyring", "-rotate", NEW)
 
-    assert (code, err) == (0, ""), out
+    assert (code, err) == (0, f"{OUTDATED}\n"), out
+    assert all(copy in err for copy in ("encrypt.hcl", "user data", "images", "invitations"))
     assert out.splitlines()[0] == "pools    WAN, dc1 (LAN), dc2 (LAN)"
     assert [line.split()[0] for line in out.splitlines()[1:]] == [
         "install", "use", "verify", "remove",

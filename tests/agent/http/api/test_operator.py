@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from agent.commands.rotation import OUTDATED
 from agent.http.api.key_operations import PoolKeys, error_text
 from gossip.api.keys import KeyResult
 from gossip.events import MemberStatus
@@ -296,7 +297,7 @@ def test_members_that_do_not_answer_are_named() -> None:
 async def test_r47_rotate_moves_everybody_and_shows_fingerprints_only(tmp_path: Path) -> None:
     async with pair(tmp_path) as (server, client):
         code, out, err = await cli(server, "keyring", "-rotate", "-", stdin=f"{NEW}\n")
-        assert (code, err) == (0, "")
+        assert (code, err) == (0, f"{OUTDATED}\n")
         assert ring(server) == ring(client) == [NEW]
         code, listed, _ = await cli(server, "keyring", "-list", "-local-only")
     pools, *steps = out.splitlines()

@@ -97,10 +97,7 @@ def _has(entry: Entry, member: str, shows: Callable[[str], bool] | None) -> bool
 def _narrowed(entry: Entry, shows: Callable[[str], bool] | None, member: str) -> list[Entry]:
     """Return a copy without hidden members, or nothing if it has no others."""
     if entry.is_lockout:
-        if shows is None:
-            return [replace(entry)]
-        # The reason may name members and their addresses.
-        return [replace(entry, lockout=None)] if all(map(shows, entry.side)) else []
+        return _narrowed_lockout(entry, shows)
     members = {name: entry.members[name] for name in filter(shows, entry.members)}
     if not members and entry.kind not in {Kind.NOT_SEEN, Kind.LEADERLESS, Kind.DATACENTER}:
         return []
@@ -126,6 +123,13 @@ def _narrowed(entry: Entry, shows: Callable[[str], bool] | None, member: str) ->
         if entry.kind is Kind.PARTITION or (is_partial and entry.kind is not Kind.MISSING):
             copy.count = 0
     return [copy]
+
+
+def _narrowed_lockout(entry: Entry, shows: Callable[[str], bool] | None) -> list[Entry]:
+    """Its reason may name members and their addresses, so only a reader of all gets that."""
+    if shows is None:
+        return [replace(entry)]
+    return [replace(entry, lockout=None)] if all(map(shows, entry.side)) else []
 
 
 def _rolled_up(entries: list[Entry]) -> list[Entry]:

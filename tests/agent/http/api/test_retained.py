@@ -6,6 +6,7 @@ import logging
 import pytest
 
 from agent.events.sending import EventSender
+from agent.pools.seeds import Seeds
 from gossip.api.retained import keeper
 from gossip.system import record_file
 from tests.agent.acl.test_own_tokens import CI, STRONG, TOKENS
@@ -20,6 +21,12 @@ FORGET = "/v1/event/retained/deploy"
 def no_waits(monkeypatch):
     monkeypatch.setattr(keeper, "SETTLE", 0)
     monkeypatch.setattr(keeper, "ALWAYS_ALONE_WAIT", 0)
+
+
+@pytest.fixture(autouse=True)
+def was_in_a_pool(monkeypatch):
+    """Lone agents stand for members here, so they do not warn that they have never met one."""
+    monkeypatch.setattr(Seeds, "has_never_met", False)
 
 
 async def listed(agent):

@@ -24,9 +24,11 @@ def no_waits(monkeypatch):
 
 
 @pytest.fixture(autouse=True)
-def was_in_a_pool(monkeypatch):
+def was_in_a_pool():
     """Lone agents stand for members here, so they do not warn that they have never met one."""
-    monkeypatch.setattr(Seeds, "has_never_met", False)
+    with pytest.MonkeyPatch.context() as patch:  # a test may undo its own `monkeypatch`
+        patch.setattr(Seeds, "has_never_met", False)
+        yield
 
 
 async def listed(agent):

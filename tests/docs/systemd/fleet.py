@@ -152,7 +152,12 @@ def test_the_key_is_rotated(machines):
 
     keys = two.run("sudo gossip keyring -list")
     assert old not in keys
-    assert ci.run("cat /root/key").strip() in keys
+    new = ci.run("cat /root/key").strip()
+    assert new in keys
+
+    two.run("rm /etc/gossip-agent/encrypt.hcl")
+    ci.run(on_hosts("web-2"))
+    assert new in two.run("cat /etc/gossip-agent/encrypt.hcl")
 
 
 def test_the_first_machine_returns_from_a_reboot(machines):

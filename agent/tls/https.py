@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from agent.config.blocks import HttpsSettings
     from gossip.system.tasks import Tasks
 
-__all__ = ["Certificate", "HttpsCertificates"]
+__all__ = ["Certificate", "HttpsCertificates", "names_in"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -177,6 +177,11 @@ def _is_for_servers(leaf: x509.Certificate) -> bool:
     except x509.ExtensionNotFound:
         return True
     return ExtendedKeyUsageOID.SERVER_AUTH in purposes
+
+
+def names_in(chain: bytes) -> frozenset[str]:
+    """Return the names of the first certificate in PEM text, or raise `ValueError`."""
+    return _names(x509.load_pem_x509_certificate(chain))
 
 
 def _names(leaf: x509.Certificate) -> frozenset[str]:

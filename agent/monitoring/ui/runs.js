@@ -7,8 +7,9 @@
 import { request } from "./api.js";
 import { $, bdi, fill, html, list, muted, status, wordsIn } from "./dom.js";
 import { clock, number, payload, plural, sentence, short } from "./format.js";
+import { renderHeadline } from "./headline.js";
 import { byState, group, isBad, tally } from "./receipts.js";
-import { changed, state } from "./state.js";
+import { state } from "./state.js";
 import { routineNames } from "./timeline.js";
 
 const TIMEOUT = 120_000; // milliseconds; 1,000 silent members take the agent 96 s
@@ -172,7 +173,15 @@ async function ask(name, tags) {
   state.runsAlarm = text ? { text, name, at: own.at } : null;
   fill($("runs-result"), content);
   renderRuns();
-  changed();
+  showAlarm();
+}
+
+/** An alarm makes the headline taller, which must not move the answer that the user waits for. */
+function showAlarm() {
+  const top = () => $("runs").getBoundingClientRect().top;
+  const before = top();
+  renderHeadline();
+  scrollBy(0, top() - before);
 }
 
 export function askForRuns() {

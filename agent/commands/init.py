@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from agent.commands.setup import service
-from agent.commands.setup.address import address_warnings, announced, is_first
+from agent.commands.setup.address import LEADS_HERE, address_warnings, announced, is_first
 from agent.commands.setup.checks import (
     check_same_pool,
     check_start,
@@ -22,7 +22,7 @@ from agent.commands.setup.files import create
 from agent.commands.setup.guards import checked_units, gate_warnings, plan_guards
 from agent.commands.setup.inherited import inherited_warnings, missing_for_pool
 from agent.commands.setup.invitation import read_invitation
-from agent.commands.setup.pool_flags import pool_flags
+from agent.commands.setup.pool_flags import pool_flags, unrepeated_flags
 from agent.commands.setup.running import await_agent, client_for, https_problem, read_config
 from agent.commands.setup.settings import plan_settings, settings_without_ci
 from agent.commands.support.base import Command, CommandError
@@ -116,7 +116,7 @@ def _plan(flags: ParsedFlags, folder: Path) -> tuple[list[File], AgentConfig, st
     check_same_pool(config)
     guards, config = plan_guards(flags, files, config, folder)
     files += guards
-    ci, job = ci_files(flags.text("ci"), config, folder) if flags.text("ci") else ([], "")
+    ci, job = ci_files(flags.text("ci"), config, folder, files) if flags.text("ci") else ([], "")
     files += ci
     if is_service:
         check_start(config, flags)
@@ -134,6 +134,8 @@ def _warnings(flags: ParsedFlags, config: AgentConfig, *, installs: bool) -> Ite
             yield f"flag -check: this machine has no {unit} yet, so its check is critical"
         yield from service.service_warnings(flags.list("may-restart"))
     yield from gate_warnings(config)
+    if "invitation" in flags.values and "dir" in flags.values and is_first(config):
+        yield f"the invitation leads only to this machine. {LEADS_HERE}"
     event = flags.text("ci")
     handled = [name for plan in config.all_watches for name in plan.latest]
     if event and handled and not any(name.startswith(event) for name in handled):
@@ -267,17 +269,18 @@ def _next_steps(config: AgentConfig, folder: Path | None, flags: ParsedFlags) ->
     if "'" in remote:  # ssh passes the words through a second shell
         remote = shlex.quote(remote)
     if not _is_only_ci(flags):  # which has none of the flags to repeat
-        steps["Invite a machine with the same settings"] = f"{invite} | ssh HOST {remote}"
+        unrepeated = ", ".join(f"-{name}" for name in unrepeated_flags(flags))
+        aside = f" (add {unrepeated} yourself, if needed)" if unrepeated else ""
+        steps[f"Invite a machine with the same settings{aside}"] = f"{invite} | ssh HOST {remote}"
 
     address = client_for(config).address
     event = [*(gossip if address.startswith("unix:") else ["gossip"]), "event"]
     if address.removeprefix("http://") != "127.0.0.1:8500":
         event.append(f"-http-addr={address}")
-    # Only the first tag: further ones, such as a zone, would leave out most machines.
-    typed = [pair.partition("=")[0] for pair in flags.list("tag")]
-    tags = [f"{key}={config.tags[key]}" for key in (*typed, *config.tags) if config.tags.get(key)]
-    event += (f"-where={tag}" for tag in tags[:1])
-    machines = f"the machines with {tags[0]}" if tags else "all machines"
+    # All tags, because without one, such as env=staging, it may reach far too many machines.
+    tags = [f"{name}={value}" for name, value in config.tags.items() if value]
+    event += (f"-where={tag}" for tag in tags)
+    machines = f"the machines with {' and '.join(tags)}" if tags else "all machines"
     event += ("-retain", "-batch=1", "-healthy=30s", "-wait=5m")
     names = [name for plan in config.all_watches for name in plan.latest]
     purpose = "Deploy" if names else "Once members have a handler latest:deploy=COMMAND, deploy"
@@ -321,7 +324,7 @@ COMMAND = Command(
         Flag("may-restart", "Unit that handlers may restart or reload.", value="unit", many=True),
         Flag(
             "check",
-            "Unit that must be active, or URL that must answer with 2xx. A deployment with "
+            "Unit that must be active, or URL that must lead to a 2xx or 429. A deployment with "
             "-healthy stops at a machine where it is not so.",
             value="unit|url",
             many=True,

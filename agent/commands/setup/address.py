@@ -5,12 +5,14 @@ Nothing is sent to a seed: connecting a UDP socket only asks the routing table.
 
 from __future__ import annotations
 
+import json
 import socket
 from contextlib import suppress
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import TYPE_CHECKING, TypeAlias
 
 from agent.commands.support.base import CommandError
+from agent.config.address_templates import expand
 from gossip.errors import ConfigError
 from gossip.system.discovery.forms import Source, split_seed
 from gossip.system.interfaces import interface_addresses, is_own
@@ -23,13 +25,20 @@ if TYPE_CHECKING:
     from agent.config.schema import AgentConfig
 
 __all__ = [
+    "LEADS_HERE",
     "address_towards_seeds",
     "address_warnings",
     "announced",
     "check_leads_elsewhere",
     "is_first",
+    "lasting_form",
 ]
 
+LEADS_HERE = (
+    "Started here, the agent would join itself. On the inviting machine, set bind_addr to an"
+    " address that others reach, restart its agent, and invite again. A second agent on one"
+    " machine needs its own -bind or -serf-lan-port"
+)
 _Ip: TypeAlias = IPv4Address | IPv6Address
 _ADDR_PREFERENCES, _PREFER_PUBLIC = 72, 2
 """Linux's socket option that avoids temporary IPv6 addresses (RFC 5014)."""
@@ -58,15 +67,27 @@ def address_towards_seeds(config: AgentConfig) -> str:
     return sources[0] if sources and announced(config) not in sources else ""
 
 
+def lasting_form(address: str) -> str:
+    """Return a template that follows the interface of `address`, as after DHCP or in a clone.
+
+    An interface's further addresses, and IPv6 with its temporary ones, are written as they are.
+    """
+    with suppress(OSError, ConfigError):
+        for own in interface_addresses():
+            if own.ip.version == 4 and str(own.ip.ip) == address:
+                template = f"{{{{ GetInterfaceIP {json.dumps(own.name)} }}}}"
+                if expand(template) == address:
+                    return template
+    return address
+
+
 def check_leads_elsewhere(seeds: Sequence[str], config: AgentConfig) -> None:
     """Refuse an invitation whose every seed would be the new agent itself."""
     if any(_may_be_another(seed, config) for seed in seeds):
         return
     raise CommandError(
-        f"the invitation leads only to this machine ({', '.join(seeds)}), so the agent would join"
-        " itself. Nothing was written. On the inviting machine, set bind_addr to an address that"
-        " others reach, restart its agent, and invite again. A second agent on one machine needs"
-        " its own -bind or -serf-lan-port"
+        f"the invitation leads only to this machine ({', '.join(seeds)}), so nothing was written."
+        f" {LEADS_HERE}"
     )
 
 

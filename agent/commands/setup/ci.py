@@ -10,8 +10,10 @@ import json
 import re
 import secrets
 import shlex
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
+from agent.commands.setup.address import lasting_form
 from agent.commands.setup.files import File
 from agent.commands.setup.hcl_text import to_hcl
 from agent.commands.setup.running import socket_address
@@ -36,6 +38,7 @@ PORT = 8501
 DAYS = 5 * 365
 """As long as a CA of ``gossip tls``, because a renewal replaces the job's CA too."""
 _KEY = "agent-key.pem"
+_EVERYWHERE = "0.0.0.0"  # noqa: S104 - the default of -bind
 _READS_CHECKS = 'service "" { policy = "read" }'
 """Without this rule, a stopped rollout does not name a service's critical check."""
 _RENEW = "delete ci/*.pem, run init with only -ci and any -dir, and reload"
@@ -43,7 +46,12 @@ _DNS_NAME = re.compile(r"[\w-]+(\.[\w-]+)*", re.ASCII)
 
 
 def ci_files(
-    event: str, config: AgentConfig, folder: Path, *, keep_edits: bool = False
+    event: str,
+    config: AgentConfig,
+    folder: Path,
+    planned: Sequence[File] = (),
+    *,
+    keep_edits: bool = False,
 ) -> tuple[list[File], str]:
     """Plan the files, in the order in which to write them, and say what the job needs.
 
@@ -58,6 +66,11 @@ def ci_files(
     if config.acl_datacenter or config.http_config.trust_local:
         raise CommandError("flag -ci: cannot be combined with ACLs, or with trust_local = true")
     local, host = socket_address(config), _host(config)
+    place, hosts = config.addresses.https or config.lan_bind, [host]
+    if not config.addresses.https and _is_bind_chosen(config, folder, planned):
+        place = _EVERYWHERE
+        with suppress(ConfigError):
+            hosts.append(own_ip(_EVERYWHERE))
     port = config.ports.https if config.ports.https > 0 else PORT
     # In a subfolder, or the agent would warn of files that it does not read as settings.
     token, key, ca = (folder / "ci" / name for name in ("ci.token", _KEY, "ca.pem"))
@@ -73,13 +86,13 @@ def ci_files(
             "http_config": {"trust_local": False}
         },
         "The job connects over HTTPS.": {
-            "addresses": {"https": config.addresses.https or config.lan_bind},
+            "addresses": {"https": place},
             "ports": {"https": port},
         },
     }
     copies = {"CONSUL_HTTP_TOKEN_FILE": token}
     if config.https.cert_file in {"", str(key)}:
-        files += _certificate_files(key, ca, [host, *_allowed_hosts(config)])
+        files += _certificate_files(key, ca, [*hosts, *_allowed_hosts(config)])
         copies["CONSUL_CACERT"] = ca
         by_comment[f"To renew: {_RENEW}."] = {
             "tls": {"https": {"cert_file": str(key), "key_file": str(key)}}
@@ -115,6 +128,13 @@ def ci_warnings(files: Sequence[File], config: AgentConfig) -> Iterator[str]:
                 f"the certificate in {file.path} is kept, and is not valid for {', '.join(hosts)}."
                 f" For a new one, {_RENEW}; the job then needs the new ca.pem"
             )
+
+
+def _is_bind_chosen(config: AgentConfig, folder: Path, planned: Sequence[File]) -> bool:
+    """Whether init narrowed the default for the seeds. The job may call on another network."""
+    path = folder / "address.hcl"
+    text = next((file.text for file in planned if file.path == path), _existing(path))
+    return json.dumps(lasting_form(config.lan_bind)) in text and ":" not in config.lan_bind
 
 
 def _allowed_hosts(config: AgentConfig) -> list[str]:

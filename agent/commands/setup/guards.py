@@ -105,8 +105,8 @@ def _url_checks(urls: Sequence[str], folder: Path) -> Iterator[File]:
         if seen[name] > 1:
             name += f"_{seen[name]}"
         check = {"name": name, "http": url, "interval": INTERVAL}
-        text = (
-            f"# Passes while the URL answers with a status of 2xx.\n{to_hcl({'checks': [check]})}"
+        text = "# Passes while the URL leads to a status of 2xx. 429 is a warning.\n" + to_hcl(
+            {"checks": [check]}
         )
         yield File(folder / f"check-{name}.hcl", text, is_secret=True)
 

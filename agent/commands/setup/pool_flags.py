@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
     from agent.flags import ParsedFlags
 
-__all__ = ["pool_flags"]
+__all__ = ["pool_flags", "unrepeated_flags"]
 
 _OF_THIS_RUN = {"datacenter", "dir", "dry-run", "format", "invitation"}
 _SECRET = {"hcl", "store", *(flag.name for flag in SECRET_FLAGS)}
@@ -32,6 +32,12 @@ def pool_flags(flags: ParsedFlags) -> Iterator[str]:
         if _is_shared(name, str(value)):
             text = str(value).lower() if isinstance(value, bool) else value
             yield f"-{name}" if value is True else f"-{name}={text}"
+
+
+def unrepeated_flags(flags: ParsedFlags) -> list[str]:
+    """Name the flags that the next machine may need, but that `pool_flags` does not show."""
+    hidden = (name for name, value in flags.given if not _is_shared(name, str(value)))
+    return sorted(set(hidden) & {"allow-host", "check", "hcl", "join", "retry-join"})
 
 
 def _is_shared(name: str, value: str) -> bool:

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from agent.commands.keygen import new_key
-from agent.commands.setup.address import address_towards_seeds, check_leads_elsewhere
+from agent.commands.setup.address import address_towards_seeds, check_leads_elsewhere, lasting_form
 from agent.commands.setup.files import File
 from agent.commands.setup.hcl_text import to_hcl
 from agent.commands.support.base import CommandError
@@ -88,7 +88,8 @@ def plan_settings(
     _check_effect(values, wanted, config, folder)
     if (folder / "agent.hcl").exists() or Path(config.data_dir, "node-id").exists():
         return files, config  # a repeat changes nothing, whatever the routes are by now
-    if invitation and not values.keys() & {"retry-join", "join", "discover"}:
+    is_for_here = "dir" not in flags.values  # a folder may be meant for a container
+    if invitation and is_for_here and not values.keys() & {"retry-join", "join", "discover"}:
         check_leads_elsewhere(invitation.seeds, config)
     if _values_in(others, files).keys() & {"bind_addr", "serf_lan", "advertise_addr"}:
         return files, config
@@ -104,7 +105,8 @@ def _address_file(config: AgentConfig, folder: Path) -> list[File]:
         return []
     # A server's WAN pool may use the other network.
     key = "serf_lan" if config.server and ":" not in address else "bind_addr"
-    text = f"{_HEADER}\n# This machine's address towards its seeds.\n{to_hcl({key: address})}"
+    setting = to_hcl({key: lasting_form(address)})
+    text = f"{_HEADER}\n# This machine's address towards its seeds.\n{setting}"
     return [File(folder / "address.hcl", text)]
 
 

@@ -240,7 +240,7 @@ def test_the_help_shows_the_command_for_every_machine(gossip):
         assert text in result.out + result.err
 
 
-def test_the_next_commands_repeat_the_pools_settings_and_one_tag(init):
+def test_the_next_commands_repeat_the_pools_settings_and_all_tags(init):
     shared = ["-retry-join=127.0.0.1:1", "-expect-back=0", "-log-json", "-rejoin=false"]
     shared += ["-tag=tier=web", "-tag=area=a"]
     own = ["-node=a", "-bind=127.0.0.1", "-server", f"-encrypt={KEY}", "-retry-join=exec=echo hush"]
@@ -249,7 +249,9 @@ def test_the_next_commands_repeat_the_pools_settings_and_one_tag(init):
 
     _, invite, deploy = json.loads(result.out)["Next"]
     assert shlex.split(invite.partition("-invitation=- ")[2])[1:] == shared
-    assert [word for word in deploy.split() if "-where" in word] == ["-where=tier=web"]
+    selectors = {word for word in deploy.split() if "-where" in word}
+    assert selectors == {"-where=tier=web", "-where=area=a"}
+    assert "(add -retry-join yourself" in init(PROD, *shared, *own, f"-notify={URL}").out
 
 
 def test_the_announced_address_is_printed(init):
@@ -257,13 +259,22 @@ def test_the_announced_address_is_printed(init):
     assert "announces 127.0.0.7" in init(PROD, "-bind=127.0.0.7").out
 
 
-def test_an_invitation_to_the_agent_itself_is_refused(init, folder, invited):
+def test_an_invitation_to_the_service_itself_is_refused(gossip, invited):
+    result = gossip("init", invited(seed="127.0.0.1:8301"), "-dry-run")
+
+    assert result.code == 1
+    assert "only to this machine" in result.err
+
+
+def test_a_folder_may_be_meant_for_another_machine_so_it_gets_a_warning(init, invited):
     invitation = invited(seed="127.0.0.1:8301")
 
-    assert "only to this machine" in init(invitation).err
-    assert not folder.exists()
-    assert init(invitation, "-serf-lan-port=8311", "-dry-run").code == 0
-    assert init(invitation, "-bind=127.0.0.2").code == 0
+    for flag in ("-serf-lan-port=8311", "-bind=127.0.0.2"):
+        assert "only to this machine" not in init(invitation, flag, "-dry-run").err
+    result = init(invitation)
+
+    assert result.code == 0
+    assert "only to this machine" in result.err
 
 
 def test_a_new_pool_names_the_secrets_of_an_image(init, folder, invited):

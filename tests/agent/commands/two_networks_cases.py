@@ -8,6 +8,7 @@ from agent.commands.keygen import new_key
 from agent.commands.setup.address import is_first
 from agent.commands.setup.invitation import Invitation
 from agent.config.parse import parse
+from agent.tls.https import names_in
 from tests.support.agents import eventually
 from tests.support.own_network import ip
 
@@ -59,9 +60,28 @@ def test_a_machine_that_was_set_up_without_an_address_gets_none(init, tmp_path):
     assert "none was changed" in init(*POOL, "-retry-join=10.0.0.1").out
 
 
+def test_the_address_follows_its_interface(init, tmp_path):
+    flags = (*POOL, "-retry-join=10.0.0.1", "-ci=deploy")
+    init(*flags)
+
+    ip("addr flush dev eth1", "addr add 10.0.0.7/24 dev eth1")
+
+    assert parse([f"-config-dir={tmp_path}"]).bind_addr == "10.0.0.7"
+    assert "announces 10.0.0.7 " in init(*flags).out
+
+
+def test_ci_may_still_call_on_the_other_network(init, tmp_path):
+    flags = (*POOL, "-retry-join=10.0.0.1", "-ci=deploy")
+    init(*flags)
+
+    assert parse([f"-config-dir={tmp_path}"]).addresses.https == "0.0.0.0"
+    assert {"10.0.0.2", "10.0.2.15"} <= set(names_in((tmp_path / "ci/agent-key.pem").read_bytes()))
+    assert "none was changed" in init(*flags).out
+
+
 def test_an_invitation_must_lead_to_another_machine(init, stdin):
     stdin(Invitation("prod", KEY, ("10.0.2.15:8301",)).encode().encode())
-    assert "only to this machine" in init("-invitation=-").err
+    assert "only to this machine" in init("-invitation=-", "-dry-run").err
 
     stdin(Invitation("prod", KEY, ("10.0.0.1:8301",)).encode().encode())
     assert "announces 10.0.0.2 " in init("-invitation=-").out

@@ -15,24 +15,22 @@ from agent.monitoring.conclusions import (
     partition_story,
 )
 from agent.monitoring.outages import Finding
+from agent.pools.never_met import recent_callers
 from agent.pools.phrases import counted, shorten, some_names
 from gossip.events import MemberStatus
 from gossip.swim.evidence import Path, State
 from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:
-    from agent.agent import Agent
     from agent.pools.census import Census
     from agent.pools.pool import Pool
 
-__all__ = ["Reach", "deployment_warning", "lone_warning", "with_callers", "with_cause"]
+__all__ = ["Reach", "lone_warning", "with_callers", "with_cause"]
 
 REFUSAL_SHOWN = 90.0
 """Seconds beyond the retry interval for which a refusal is named. Each attempt repeats it."""
 MAX_REFUSAL = 400
 """Characters of its reason, which a peer may have written."""
-CALLER_SHOWN = 300.0
-"""Seconds for which a caller that could not be decrypted is named."""
 
 
 def with_cause(finding: Finding, pool: Pool, *, may_name: bool) -> Finding:
@@ -65,13 +63,9 @@ def with_cause(finding: Finding, pool: Pool, *, may_name: bool) -> Finding:
     return finding._replace(reason=" ".join(reasons).rstrip(), next=" ".join(steps).rstrip())
 
 
-def _callers(pool: Pool) -> list[str]:
-    return pool.cluster.internals.undecryptable_callers(time.monotonic() - CALLER_SHOWN)
-
-
 def with_callers(finding: Finding, pool: Pool) -> Finding:
     """Name the callers that a lone agent cannot decrypt. They prove nothing, so its state stays."""
-    if not (callers := _callers(pool)):
+    if not (callers := recent_callers(pool)):
         return finding
     reason = f"It cannot decrypt recent messages from {', '.join(callers)}."
     step = (
@@ -81,21 +75,6 @@ def with_callers(finding: Finding, pool: Pool) -> Finding:
     return finding._replace(
         reason=f"{finding.reason} {reason}".lstrip(), next=f"{step} {finding.next}"
     )
-
-
-def deployment_warning(agent: Agent) -> str:
-    """Return a warning if the agent has never met a member, as on a rebuilt first machine.
-
-    A deployment succeeds there, and reaches nobody else. An agent that is still joining says that.
-    """
-    if agent.config.dev or agent.seeds.is_joining:
-        return ""
-    if not all(pool.seeds.has_never_met for pool in agent.pools):
-        return ""
-    warning = "This agent has never met another member, so this covers only its own machine."
-    if _callers(agent.lan):
-        warning += " It gets messages that it cannot decrypt, so its pool may have another key."
-    return f"{warning} If there are other machines, see `gossip top`."
 
 
 def lone_warning(pool: Pool, *, may_name: bool) -> str:

@@ -163,11 +163,8 @@ def _set_up(context: Context) -> None:
         *(() if is_service else owner_warnings(missing, folder)),
     ):
         context.note(warning)
-    if has_seeds and not has_pools_key and folder / "encrypt.hcl" in {f.path for f in missing}:
-        context.note(
-            "this founds a pool with a new key; to join an existing one, use -invitation"
-            " or -encrypt-file"
-        )
+    if not has_pools_key and folder / "encrypt.hcl" in {file.path for file in missing}:
+        _say_which_key(context, config, has_seeds=has_seeds)
     if flags.on("dry-run"):
         _show(context, files, missing, announced(config))
         return
@@ -196,6 +193,21 @@ def _set_up(context: Context) -> None:
         lines += [f"\n{job.strip()}"] if job else []
         lines += (f"\n{purpose}:\n  {command}" for purpose, command in steps.items())
         context.print("\n".join(lines))
+
+
+def _say_which_key(context: Context, config: AgentConfig, *, has_seeds: bool) -> None:
+    """The command gave no key, and the settings have none."""
+    keyring = config.keyring_path("local")
+    if keyring and keyring.exists():
+        context.note(
+            f"this takes the gossip key of {keyring}, which was here before. For a new pool, stop"
+            f" the agent, remove encrypt.hcl and {config.data_dir}, and run this again"
+        )
+    elif has_seeds:
+        context.note(
+            "this founds a pool with a new key; to join an existing one, use -invitation"
+            " or -encrypt-file"
+        )
 
 
 def _expects_members(context: Context, config: AgentConfig) -> bool:
@@ -312,8 +324,8 @@ COMMAND = Command(
     "unit, and waits until the agent answers and has joined.\n\n"
     "In scripts, run the same command on every machine, with -datacenter, -encrypt-file (a key "
     "from `gossip keygen`) and -retry-join. No machine is then special, so each can be rebuilt. "
-    "Invitations are for people at a terminal. Without -bind, the first run takes the address "
-    "that leads to the seeds.\n\n"
+    "Invitations are for people at a terminal. With one, or with -follow-seeds, a machine "
+    "without -bind takes the address that leads to the seeds.\n\n"
     "It is safe to repeat, because it replaces or removes no file and restarts no agent. If a file "
     "differs, it writes nothing and exits with 1. To change a setting later, edit its file. Your "
     "own files in the folder are checked and kept. With -ci alone, it only adds the missing files "
@@ -330,6 +342,7 @@ COMMAND = Command(
             many=True,
             secret=True,
         ),
+        Flag("follow-seeds", "Of several addresses, announce the one that leads to the seeds."),
         Flag("root-only", "Let only root and handlers use the agent without a token, as -ci does."),
         Flag("ci", "Let a CI job fire this event here, over HTTPS with a token.", value="event"),
         Flag(

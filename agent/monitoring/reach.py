@@ -14,8 +14,8 @@ from agent.monitoring.conclusions import (
     machine_answers,
     partition_story,
 )
+from agent.monitoring.never_met import recent_callers
 from agent.monitoring.outages import Finding
-from agent.pools.never_met import recent_callers
 from agent.pools.phrases import counted, shorten, some_names
 from gossip.events import MemberStatus
 from gossip.swim.evidence import Path, State

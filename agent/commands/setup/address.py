@@ -15,7 +15,7 @@ from agent.commands.support.base import CommandError
 from agent.config.address_templates import expand
 from gossip.errors import ConfigError
 from gossip.system.discovery.forms import Source, split_seed
-from gossip.system.interfaces import interface_addresses, is_own
+from gossip.system.interfaces import candidates, interface_addresses, is_own
 from gossip.system.sockets import own_ip
 from gossip.wire.address import parse_seed, plain_ip
 
@@ -99,10 +99,22 @@ def is_first(config: AgentConfig) -> bool:
 
 
 def address_warnings(config: AgentConfig) -> Iterator[str]:
-    """Warn if the agent has no address to announce, or one that will expire."""
+    """Warn if the agent has no address to announce, or one that may be wrong or will expire."""
     address = announced(config)
     if not address:
         yield "this machine has several addresses and no default route; choose one with -bind"
+    elif not config.advertise_addr and not _is_here(ip_address(address)):
+        yield f"this machine does not have {address}; correct -bind, or bind_addr in its file"
+    elif _is_default(config) and (better := address_towards_seeds(config)):
+        yield (
+            f"this machine announces {address}, but reaches its seeds from {better}. If the"
+            " members use that network, run this again with -follow-seeds"
+        )
+    elif _is_default(config) and _is_choice_blind(config):
+        yield (
+            "this machine has several addresses, and those of its seeds are not known yet, so it"
+            f" announces {address}. If the members reach it at another, set bind_addr"
+        )
     elif config.lan_bind == "::" and not config.advertise_addr and ":" in address:
         stable = _source(ip_address("2001:db8::1"))  # stands for the default route
         if stable not in {"", address}:
@@ -110,6 +122,26 @@ def address_warnings(config: AgentConfig) -> Iterator[str]:
                 f"{address} is a temporary address, which invitations and certificates would"
                 f" outlast; use -bind={stable}"
             )
+
+
+def _is_here(ip: _Ip) -> bool:
+    return ip.is_loopback or is_own(ip)
+
+
+def _is_default(config: AgentConfig) -> bool:
+    """Whether the default route decides which address is announced."""
+    return not config.advertise_addr and ip_address(plain_ip(config.lan_bind)).is_unspecified
+
+
+def _is_choice_blind(config: AgentConfig) -> bool:
+    """Whether the default route has chosen among several addresses, with no seed to go by."""
+    seeds = (*config.retry_join, *config.start_join)
+    if not seeds or any(map(_resolve, seeds)):
+        return False
+    try:
+        return len(candidates(interface_addresses(), 4)) > 1
+    except OSError:  # a sandbox may forbid it
+        return False
 
 
 def _may_be_another(seed: str, config: AgentConfig) -> bool:
@@ -120,7 +152,7 @@ def _may_be_another(seed: str, config: AgentConfig) -> bool:
     bind = ip_address(plain_ip(config.lan_bind))
     for ip in _resolve(seed):
         is_covered = bind.is_unspecified and bind.version >= ip.version
-        listens_there = ip == bind or (is_covered and (ip.is_loopback or is_own(ip)))
+        listens_there = ip == bind or (is_covered and _is_here(ip))
         if port != config.ports.serf_lan or not listens_there:
             return True
     return False

@@ -116,7 +116,11 @@ def ci_files(
 
 
 def ci_warnings(files: Sequence[File], config: AgentConfig) -> Iterator[str]:
-    """Say what the kept ones among the planned `files` lack."""
+    """Say what the planned `files` lack, above all the kept ones."""
+    if any(file.path.name == _KEY for file in files):
+        for name in config.http_config.allow_hosts:
+            if not _is_host(name.strip("[]").rstrip(".")):
+                yield f"-allow-host={name} is not in the certificate, which takes only plain names"
     for file in files:
         if file.path.name == "ci.hcl" and json.dumps(_READS_CHECKS)[1:-1] not in file.text:
             yield (

@@ -23,6 +23,8 @@ _SECRETS = {one.key for one in DECLARED if one.secret} - {"services", "checks", 
 """The settings that are credentials. The other three only may contain some."""
 _BY_NAME = {
     "join.hcl": "seeds",
+    "retry_join.hcl": "a command for seeds",
+    "start_join.hcl": "a command for seeds",
     "address.hcl": "this machine's address",
     "ci/ci.token": "the token for CI",
     "ci/agent-key.pem": "the TLS key",
@@ -69,6 +71,7 @@ def _contents(config: AgentConfig, folder: Path) -> dict[Path, str]:
         ):
             found[path] = ", ".join(keys)
     found |= {folder / name: content for name, content in _BY_NAME.items()}
+    found |= dict.fromkeys(sorted(folder.glob("check-http-*.hcl")), "the URL of a check")
     if keyring := config.keyring_path("local"):
         found[keyring] = "gossip keys"
     return {path: content for path, content in found.items() if path.exists()}

@@ -86,12 +86,17 @@ def plan_settings(
 
     config = parse(_sources(others, files))
     _check_effect(values, wanted, config, folder)
-    if (folder / "agent.hcl").exists() or Path(config.data_dir, "node-id").exists():
-        return files, config  # a repeat changes nothing, whatever the routes are by now
-    is_for_here = "dir" not in flags.values  # a folder may be meant for a container
-    if invitation and is_for_here and not values.keys() & {"retry-join", "join", "discover"}:
-        check_leads_elsewhere(invitation.seeds, config)
-    if _values_in(others, files).keys() & {"bind_addr", "serf_lan", "advertise_addr"}:
+    is_repeat = (folder / "agent.hcl").exists() or Path(config.data_dir, "node-id").exists()
+    has_own_seeds = bool(values.keys() & {"retry-join", "join", "discover"})
+    # An invitation has addresses that members announce. Any other seed may be named by an address
+    # of a network that the pool does not use, so there the user must say that it counts.
+    follows_seeds = flags.on("follow-seeds")
+    if invitation and not is_repeat and not has_own_seeds:
+        follows_seeds = True
+        if "dir" not in flags.values:  # a folder may be meant for a container
+            check_leads_elsewhere(invitation.seeds, config)
+    has_address = _values_in(others, files).keys() & {"bind_addr", "serf_lan", "advertise_addr"}
+    if has_address or not follows_seeds:
         return files, config
     # It comes before agent.hcl, so that the repeat of an interrupted run still writes it.
     files = [*_address_file(config, folder), *files]

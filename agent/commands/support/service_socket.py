@@ -7,7 +7,6 @@ and the agent's user can open the socket instead.
 from __future__ import annotations
 
 import os
-import socket
 
 from agent.commands.support.client import DEFAULT_PORT, ApiError, Client
 
@@ -15,15 +14,16 @@ __all__ = ["service_address"]
 
 PATH = "/var/lib/gossip-agent/http.sock"
 TIMEOUT = 5.0
-"""Seconds for each of the two questions. Without an answer, the default address stays."""
+"""Seconds for the service's answer. Without an answer, the default address stays."""
 
 
 def service_address(*, has_token: bool) -> str:
     """Return the socket's address, or "" for the default address.
 
-    The socket never takes a command away from another agent, and a token keeps its route.
+    The socket only leads to the agent that the default address leads to, and a token keeps its
+    route.
     """
-    if not os.access(PATH, os.W_OK):
+    if has_token or not os.access(PATH, os.W_OK):
         return ""
     address = f"unix://{PATH}"
     try:
@@ -31,20 +31,10 @@ def service_address(*, has_token: bool) -> str:
         listeners = own["DebugConfig"]["HTTPAddrs"] or []
     except (ApiError, KeyError, TypeError):  # such as the socket of a killed agent
         return ""
-    if _has_default_address(listeners):
-        return "" if has_token else address
-    return address if _is_default_address_unused() else ""
+    return address if _has_default_address(listeners) else ""
 
 
 def _has_default_address(listeners: list[str]) -> bool:
     if listeners == [f"tcp://[::]:{DEFAULT_PORT}"]:  # alone, it takes IPv4 too
         return True
     return any(f"tcp://{ip}:{DEFAULT_PORT}" in listeners for ip in ("127.0.0.1", "0.0.0.0"))  # noqa: S104 - nothing is bound here
-
-
-def _is_default_address_unused() -> bool:
-    try:
-        socket.create_connection(("127.0.0.1", DEFAULT_PORT), TIMEOUT).close()
-    except OSError as error:
-        return isinstance(error, ConnectionRefusedError)
-    return False

@@ -29,7 +29,7 @@ from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
 from agent.http.error_responses import HttpError, TooLargeError
 from agent.http.keep_alive import STREAM_HEADERS
 from agent.http.unsupported import REMOTE_EXEC
-from agent.pools.never_met import deployment_warning
+from agent.monitoring.never_met import deployment_warning
 from gossip.errors import LimitError
 from gossip.wire.user_event import LARGE_MAX
 

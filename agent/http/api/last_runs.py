@@ -25,7 +25,7 @@ from agent.http.api.rollout import observer_for
 from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
 from agent.http.error_responses import HttpError
 from agent.http.query import parse_parameters
-from agent.pools.never_met import deployment_warning
+from agent.monitoring.never_met import deployment_warning
 from gossip.wire.user_event import MILLISECONDS_MAX
 
 if TYPE_CHECKING:

@@ -27,9 +27,9 @@ from agent.http.api.fire_options import event_selector, read_selection, tag_sele
 from agent.http.api.fire_selection import matching, may_read, require_node_read
 from agent.http.endpoint import Call, Methods, Reply, Route
 from agent.http.error_responses import HttpError
+from agent.monitoring.never_met import deployment_warning
 from agent.overload import BusyError
 from agent.pools.absences import HOLD_TAG
-from agent.pools.never_met import deployment_warning
 from gossip.api.reports import MAX_ASKED, NoReport
 from gossip.consul_events import FiredEvent, Step
 from gossip.errors import LimitError

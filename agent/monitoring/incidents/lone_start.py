@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING
 
 from agent.monitoring.incidents.entry import LONE_START, MAX_MEMBERS
 from agent.monitoring.incidents.incident import Ending, Kind
-from agent.monitoring.reach import Reach, with_callers, with_cause
 from gossip.events import MemberStatus
 from gossip.swim.evidence import State
 
@@ -85,10 +84,12 @@ class LoneStart:
 
     def _explanation(self) -> tuple[str, str] | None:
         """Return the reason and the next step of the overview."""
+        from agent.monitoring import reach  # noqa: PLC0415 - few agents are ever locked out
+
         pool = self._pool
-        if (finding := Reach(pool, pool.history.census()).finding) is None:
+        if (finding := reach.Reach(pool, pool.history.census()).finding) is None:
             return None
-        finding = with_callers(with_cause(finding, pool, may_name=True), pool)
+        finding = reach.with_callers(reach.with_cause(finding, pool, may_name=True), pool)
         return finding.reason, finding.next
 
     def _begin(self) -> Entry:

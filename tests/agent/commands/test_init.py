@@ -327,3 +327,34 @@ def test_root_is_warned_in_a_users_folder(init, folder, monkeypatch):
 @pytest.mark.system
 def test_a_machine_with_two_networks_takes_the_one_of_its_seeds():
     run_in_own_network("hosts", "tests/agent/commands/two_networks_cases.py", within=100)
+
+
+def test_an_address_that_the_machine_lacks_gets_a_warning(init):
+    assert "does not have 192.0.2.77" in init(PROD, "-bind=192.0.2.77").err
+
+
+def test_a_key_from_the_data_directory_is_not_called_new(init, folder):
+    (folder / "data").mkdir(parents=True)
+    keyring = parse([f"-data-dir={folder / 'data'}"]).keyring_path("local")
+    keyring.parent.mkdir(exist_ok=True)
+    keyring.write_text(json.dumps([KEY]))
+
+    said = init(PROD, "-bind=127.0.0.1", "-retry-join=127.0.0.2").err
+
+    assert f"takes the gossip key of {keyring}" in said
+    assert "new key" not in said
+
+
+def test_another_pool_is_told_of_commands_and_urls_with_credentials(init):
+    init(PROD, "-bind=127.0.0.1", "-retry-join=exec=echo hush", "-check=http://u:p@127.0.0.1/")
+
+    said = init("-datacenter=staging", "-bind=127.0.0.1").err
+
+    assert "retry_join.hcl" in said
+    assert "check-http-" in said
+
+
+def test_a_host_that_no_certificate_can_name_gets_a_warning(init):
+    said = init(PROD, "-bind=127.0.0.1", "-ci=deploy", "-allow-host=deploy.test:8501").err
+
+    assert "deploy.test:8501 is not in the certificate" in said

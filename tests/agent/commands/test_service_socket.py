@@ -48,7 +48,7 @@ def serve(fake, monkeypatch, listener):
         ("0.0.0.0", True, [], True),
         ("127.0.0.1", True, ["-token=t"], False),
         ("127.0.0.2", True, [], False),
-        ("127.0.0.2", False, [], True),
+        ("127.0.0.2", False, [], False),
         ("127.0.0.1", True, ["-http-addr=127.0.0.1:8500"], False),
     ],
 )

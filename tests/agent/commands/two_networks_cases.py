@@ -13,7 +13,8 @@ from tests.support.agents import eventually
 from tests.support.own_network import ip
 
 KEY = new_key()
-POOL = ("-datacenter=prod", f"-encrypt={KEY}")
+AS_IN_0_6_0 = ("-datacenter=prod", f"-encrypt={KEY}")
+POOL = (*AS_IN_0_6_0, "-follow-seeds")
 
 
 @pytest.fixture(autouse=True)
@@ -53,11 +54,18 @@ def test_a_given_address_stands(init, flag):
     assert "announces 10.0.2.15 " in init(*POOL, "-retry-join=10.0.0.1", flag).out
 
 
-def test_a_machine_that_was_set_up_without_an_address_gets_none(init, tmp_path):
-    init(*POOL, "-retry-join=10.0.0.1")
-    (tmp_path / "address.hcl").unlink()
+def test_a_command_of_0_6_0_keeps_its_address_and_is_told_of_the_other(init):
+    first = init(*AS_IN_0_6_0, "-retry-join=10.0.0.1")
 
-    assert "none was changed" in init(*POOL, "-retry-join=10.0.0.1").out
+    assert "announces 10.0.2.15 " in first.out
+    assert "from 10.0.0.2" in first.err
+    assert "none was changed" in init(*AS_IN_0_6_0, "-retry-join=10.0.0.1").out
+    assert "announces 10.0.0.2 " in init(*POOL, "-retry-join=10.0.0.1").out
+
+
+def test_seeds_without_a_known_address_get_a_warning(init):
+    assert "not known yet" in init(*POOL, "-retry-join=exec=echo 10.0.0.1", "-dry-run").err
+    assert "not known yet" not in init(*POOL, "-retry-join=10.0.2.7").err
 
 
 def test_the_address_follows_its_interface(init, tmp_path):
@@ -85,6 +93,16 @@ def test_an_invitation_must_lead_to_another_machine(init, stdin):
 
     stdin(Invitation("prod", KEY, ("10.0.0.1:8301",)).encode().encode())
     assert "announces 10.0.0.2 " in init("-invitation=-").out
+
+
+def test_a_machine_that_an_invitation_set_up_without_an_address_gets_none(init, stdin, tmp_path):
+    invitation = Invitation("prod", KEY, ("10.0.0.1:8301",)).encode().encode()
+    stdin(invitation)
+    init("-invitation=-")
+    (tmp_path / "address.hcl").unlink()
+
+    stdin(invitation)
+    assert "none was changed" in init("-invitation=-").out
 
 
 @pytest.mark.parametrize(

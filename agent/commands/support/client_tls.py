@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from agent.commands.support.client import ApiError
-from agent.net.tls import make_context, order_problem
+from agent.net.tls import make_context, order_problem, split_pem
 
 if TYPE_CHECKING:
     import socket
@@ -32,7 +32,7 @@ def tls_context(settings: TlsSettings) -> ssl.SSLContext:
     if settings.ca_file or settings.ca_path:
         for path in [settings.ca_file] if settings.ca_file else _files(settings.ca_path):
             with _using(path):
-                context.load_verify_locations(path)
+                _trust(context, path)
     else:
         context.load_default_certs()
     if settings.client_cert:
@@ -43,6 +43,20 @@ def tls_context(settings: TlsSettings) -> ssl.SSLContext:
         except ApiError as error:
             raise ApiError(order_problem(settings.client_cert) or str(error)) from None
     return context
+
+
+def _trust(context: ssl.SSLContext, path: str) -> None:
+    """Load a CA file, also one in UTF-16, as PowerShell saves it. OpenSSL cannot read that."""
+    try:
+        context.load_verify_locations(path)
+    except ssl.SSLError as error:
+        from gossip.system.texts import decode_text  # noqa: PLC0415 - seldom needed
+
+        try:
+            data = Path(path).read_bytes() if Path(path).is_file() else b""  # a pipe is used up
+            context.load_verify_locations(cadata="\n".join(split_pem(decode_text(data))))
+        except (ValueError, TypeError):  # no certificate, or one that is not ASCII
+            raise error from None
 
 
 def _files(folder: str) -> list[str]:

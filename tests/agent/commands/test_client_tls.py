@@ -19,6 +19,8 @@ from cryptography.hazmat.primitives.serialization import (
 )
 from cryptography.x509.oid import NameOID
 
+from agent.commands.support.client import TlsSettings
+from agent.commands.support.client_tls import tls_context
 from tests.agent.commands.fake_agent import FakeAgent, member
 
 if TYPE_CHECKING:
@@ -187,3 +189,13 @@ def test_an_invalid_boolean_variable_is_rejected(
         "",
         'CONSUL_HTTP_SSL: invalid boolean "yes", use true or false\n',
     )
+
+
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-be", "utf-8-sig"])
+def test_a_ca_is_trusted_as_windows_saves_it(files, tmp_path, encoding):
+    saved = tmp_path / "ca.pem"
+    saved.write_text((files / "ca.pem").read_text(), encoding, newline="\r\n")
+
+    (trusted,) = tls_context(TlsSettings(ca_file=str(saved))).get_ca_certs()
+
+    assert trusted["subject"] == ((("commonName", "Test CA"),),)

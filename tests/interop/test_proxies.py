@@ -75,7 +75,9 @@ async def test_a_handler_outlasts_the_idle_limit_and_runs_once(balancer, tmp_pat
     ):
         code, out = await gossip(proxy, "event", "-handled", "-wait=40s", "-format=json", "deploy")
     assert code == 0, out
-    assert bool(json.loads(out)["LTime"]) == serf_events  # only a Serf event is returned with it
+    warning, event = out.split("\n", 1)  # standard error comes first, and the agent is alone
+    assert "never met another member" in json.loads(warning)["Warning"]
+    assert bool(json.loads(event)["LTime"]) == serf_events  # only a Serf event is returned with it
     assert (tmp_path / "runs").read_text() == "ran\n"
 
 

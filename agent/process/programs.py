@@ -4,9 +4,9 @@ Each program gets its own session and process group. A run ends in one of two wa
 
 * The program exits. Processes that it has left in the background go on, unless `Leftovers` limits
   them. Their output is read and discarded, so that they neither block nor get SIGPIPE.
-* The run times out or is cancelled. The session gets SIGTERM, and SIGKILL after a grace period.
-  That includes the groups that ``timeout`` or a shell's job control make. A process that has left
-  the session with ``setsid`` gets neither. Of a check, only the program's own group is ended.
+* The run times out or is cancelled. The group gets SIGTERM, and SIGKILL after a grace period.
+  With ``GOSSIP_END_SESSION=1``, so do the session's other groups, which ``timeout`` or a shell's
+  job control make, except in a check. That is opt-in, because such a child may be meant to survive.
 
 A dedicated thread starts the program and waits for it. The event loops' subprocess support forks,
 which blocks the loop for milliseconds while page tables are copied. It also mishandles cancellation
@@ -135,7 +135,8 @@ async def run_program(
         finally:
             if not program.ended.done():
                 wait = TERM_WAIT if grace is None else grace
-                await program.end(wait, whole_session=leftovers is None)
+                is_wanted = os.environ.get("GOSSIP_END_SESSION") == "1"
+                await program.end(wait, whole_session=is_wanted and leftovers is None)
             for pipe in outputs:
                 pipe.catch_up()
             if program.group is not None:

@@ -173,6 +173,24 @@ def in_own_group(file: Path, *, before: str = ":") -> str:
     return f"timeout 100 sh -c '{before}; echo $$ >{file}; exec sleep 100'"
 
 
+@pytest.fixture
+def ends_session(monkeypatch):
+    monkeypatch.setenv("GOSSIP_END_SESSION", "1")
+
+
+async def test_another_group_survives_by_default_as_in_0_6_0(tmp_path: Path) -> None:
+    text = f"{in_own_group(tmp_path / 'pid')} >/dev/null 2>&1 & wait"
+    run = asyncio.ensure_future(run_program(["sh", "-c", text], Tail()))
+    child = await pid_in(tmp_path / "pid")
+
+    run.cancel()
+    await asyncio.gather(run, return_exceptions=True)
+
+    assert is_alive(child)
+    os.kill(child, signal.SIGKILL)
+
+
+@pytest.mark.usefixtures("ends_session")
 @pytest.mark.parametrize("before", [":", 'trap "" TERM'], ids=["obeys", "ignores SIGTERM"])
 async def test_an_ended_run_takes_its_other_groups_with_it(tmp_path: Path, before: str) -> None:
     text = f"{in_own_group(tmp_path / 'pid', before=before)}; true"
@@ -186,6 +204,7 @@ async def test_an_ended_run_takes_its_other_groups_with_it(tmp_path: Path, befor
     await eventually(lambda: not is_alive(child))
 
 
+@pytest.mark.usefixtures("ends_session")
 async def test_another_group_has_time_to_clean_up_after_the_program_has_exited(
     tmp_path: Path,
 ) -> None:
@@ -202,6 +221,7 @@ async def test_another_group_has_time_to_clean_up_after_the_program_has_exited(
     assert done.exists()
 
 
+@pytest.mark.usefixtures("ends_session")
 @pytest.mark.parametrize("case", ["setsid", "finished", "check"])
 async def test_what_outlives_a_run(tmp_path: Path, case: str) -> None:
     command = f"{in_own_group(tmp_path / 'pid')} >/dev/null 2>&1 &"

@@ -17,6 +17,9 @@ if TYPE_CHECKING:
 
 MAX_SECONDS = 30 * 24 * 3600.0
 MAX_LABEL = 100
+RUN_TIMEOUT = 60.0
+LEAVE_TIMEOUT = 5.0
+_NOT_GIVEN: Final = -float("inf")
 _NAME: Final = re.compile(r"[A-Za-z0-9._-]{1,128}")
 _COUNTED: Final = frozenset({"first", "last", "random", "dead"})
 _UNITS: Final = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0}
@@ -75,6 +78,8 @@ class Step:
     """A restarted process has another address."""
     machine: bool = False
     """Kill the whole machine, so that connections time out instead of being refused."""
+    power: bool = False
+    """Kill the whole machine, and drop what it has written but not synced."""
     prune: bool = False
     """A force-leave forgets the member at once."""
     udp_only: bool = False
@@ -83,8 +88,8 @@ class Step:
     """The fault affects only this program. A command gets its port and folder."""
     command: tuple[str, ...] = ()
     """A ``run`` step succeeds, or an expectation is met, when this exits with 0."""
-    timeout: float = 60.0
-    """Seconds after which the command of a ``run`` step is killed."""
+    timeout: float = _NOT_GIVEN
+    """Seconds after which the command of a ``run``, or the programs of a ``leave``, are killed."""
     within: float = 0.0
     """Seconds in which an expectation must be met once, or for which receipts are collected."""
     throughout: float = 0.0
@@ -97,6 +102,15 @@ class Step:
     """The selector of the members that the nodes are expected to see as having left."""
     event: str = ""
     """The name of an event that the nodes are expected to have."""
+
+    def __post_init__(self) -> None:
+        if self.timeout is _NOT_GIVEN:
+            object.__setattr__(self, "timeout", _default("timeout", self.do))
+
+    @property
+    def kills_machine(self) -> bool:
+        """Whether the node's machine goes down with its processes."""
+        return self.machine or self.power
 
     @property
     def lasting(self) -> float:
@@ -124,16 +138,17 @@ class Step:
 
     def to_dict(self) -> dict[str, Any]:
         """Return the step as a plan file has it, omitting defaults."""
-        given = {k: v for k, v in asdict(self).items() if k in _ALWAYS or v != _default(k)}
+        values = asdict(self).items()
+        given = {k: v for k, v in values if k in _ALWAYS or v != _default(k, self.do)}
         return {k: list(v) if isinstance(v, tuple) else v for k, v in given.items()}
 
 
 ACTIONS: Final[dict[str, tuple[tuple[str, ...], tuple[str, ...]]]] = {
     # action: (required fields, optional fields)
     "join": (("nodes",), ("to",)),
-    "leave": (("nodes",), ()),
+    "leave": (("nodes",), ("timeout",)),
     "force_leave": (("nodes", "to"), ("prune",)),
-    "kill": (("nodes",), ("machine", "program")),
+    "kill": (("nodes",), ("machine", "power", "program")),
     "restart": (("nodes",), ("with_memory", "new_address", "program")),
     "reuse_address": (("nodes",), ()),
     "pause": (("nodes", "seconds"), ("program",)),
@@ -148,7 +163,7 @@ ACTIONS: Final[dict[str, tuple[tuple[str, ...], tuple[str, ...]]]] = {
     "loss": (("rate",), ("nodes", "seconds")),
     "duplicate": (("rate",), ("seconds",)),
     "reorder": (("rate",), ("delay", "seconds")),
-    "delay": (("delay",), ("jitter", "seconds")),
+    "delay": (("delay",), ("nodes", "jitter", "seconds")),
     "cut": (("nodes", "to"), ("udp_only", "seconds")),
     "partition": (("nodes",), ("to", "seconds")),
     "seed_name": ((), ("nodes", "count", "seconds")),
@@ -159,9 +174,12 @@ ACTIONS: Final[dict[str, tuple[tuple[str, ...], tuple[str, ...]]]] = {
     "run": (("nodes", "command"), ("timeout", "program")),
     "expect": (
         ("nodes",),
-        ("command", "within", "throughout", "alive", "failed", "left", "event", "program"),
+        (
+            "command", "within", "throughout", "alive", "failed", "left", "event", "payload",
+            "program",
+        ),
     ),
-}
+}  # fmt: skip
 """The actions, implemented in `simulations.campaign.faults` and `simulations.cluster.faults`.
 
 ``join`` starts a new or stopped node without a snapshot. A running node joins the peers in ``to``.
@@ -181,7 +199,7 @@ _TYPES: Final[dict[str, type | tuple[type, ...]]] = {
     "machine": bool, "prune": bool, "udp_only": bool, "within": (int, float),
     "throughout": (int, float), "alive": str, "failed": str, "left": str, "event": str,
     "program": str, "command": list, "size": int, "handled": bool, "label": str,
-    "timeout": (int, float), "nodes_from": list, "run_on": str,
+    "timeout": (int, float), "nodes_from": list, "run_on": str, "power": bool,
 }  # fmt: skip
 _DEFAULTS: Final = {f.name: f.default for f in fields(Step)}
 
@@ -216,7 +234,9 @@ def _fields_of(action: str) -> tuple[str, ...]:
     return own
 
 
-def _default(key: str) -> object:
+def _default(key: str, action: str) -> object:
+    if key == "timeout":
+        return LEAVE_TIMEOUT if action == "leave" else RUN_TIMEOUT
     return {} if key == "tags" else _DEFAULTS[key]
 
 
@@ -341,7 +361,7 @@ def check_step(step: Step, where: str, seconds: float) -> None:
     if step.nodes_from:
         needed.discard("nodes")
     for f in fields(Step):
-        given = getattr(step, f.name) != _default(f.name) if f.name not in _ALWAYS else True
+        given = f.name in _ALWAYS or getattr(step, f.name) != _default(f.name, step.do)
         if f.name in needed and not given:
             raise PlanError(f"{where}: {step.do} needs {f.name}")
         if given and f.name not in _fields_of(step.do):
@@ -366,12 +386,14 @@ def _check_combination(step: Step, where: str) -> None:
         raise PlanError(f"{where}: nodes_from replaces nodes; run_on says where its command runs")
     if step.run_on and not step.nodes_from:
         raise PlanError(f"{where}: run_on needs nodes_from")
-    for key in ("machine", "with_memory", "new_address", *_CLAIMS):
+    for key in ("machine", "power", "with_memory", "new_address", *_CLAIMS):
         if step.program and getattr(step, key):
             raise PlanError(f"{where}: {key} concerns the node and does not combine with program")
     claims = [key for key in _CLAIMS if getattr(step, key)]
     if step.do == "expect" and not claims and not step.command:
         raise PlanError(f"{where}: expect needs command, or some of {', '.join(_CLAIMS)}")
+    if step.do == "expect" and step.payload and not step.event:
+        raise PlanError(f"{where}: payload needs event")
     if step.command:
         check_command(step.command, f"{where}.command")
         if claims:

@@ -36,6 +36,11 @@ POISON_PER_SECOND = 10.0
 
 def refuse_commands(plan: Plan) -> None:
     """Raise PlanError if the plan needs real processes."""
+    if plan.datacenters:
+        raise PlanError(
+            "this plan has datacenters, which cannot run in virtual time: "
+            "use `gossip simulate cluster --plan FILE`"
+        )
     if plan.has_commands:
         what = "a [workload]" if plan.workload else "programs or commands"
         raise PlanError(

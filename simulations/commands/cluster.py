@@ -333,7 +333,8 @@ def _cluster_again(options: argparse.Namespace, plan: Plan) -> str:
 
 
 def _again(command: str, path: str, plan: Plan) -> str:
-    return f"gossip simulate {command} {shlex.quote(path)} --nodes {plan.nodes}"
+    size = "" if plan.datacenters else f" --nodes {plan.nodes}"
+    return f"gossip simulate {command} {shlex.quote(path)}{size}"
 
 
 def _compare(options: argparse.Namespace, plan: Plan) -> int:

@@ -15,7 +15,7 @@ from dataclasses import dataclass, replace
 from functools import reduce
 from typing import TYPE_CHECKING
 
-from simulations.plans.steps import names_in
+from simulations.plans.steps import count_in, names_in
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Sequence
@@ -136,6 +136,6 @@ def shortfall(selector: str, chosen: Sequence[str], stopped: Sequence[str] = ())
         return f"{selector!r} selects {', '.join(absent)}, not started yet"
     if not chosen:
         return f"{selector!r} selects no node"
-    if len(chosen) < int(selector.partition(":")[2] or 1):
+    if len(chosen) < count_in(selector):
         return f"{selector!r} selects only {len(chosen)}"
     return ""

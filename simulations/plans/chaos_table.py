@@ -13,6 +13,7 @@ from simulations.plans.steps import (
     check_keys,
     check_selector,
     check_type,
+    count_in,
     names_in,
     parse_seconds,
     parse_selector,
@@ -91,7 +92,7 @@ class Chaos:
             )
 
     def _selects_among(self, names: Sequence[str]) -> bool:
-        wanted = len(names_in(self.nodes)) or int(self.nodes.partition(":")[2] or 1)
+        wanted = len(names_in(self.nodes)) or count_in(self.nodes)
         return len(select(self.nodes, names, (), Random(0))) >= wanted
 
     def to_dict(self) -> dict[str, Any]:

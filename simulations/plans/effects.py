@@ -13,7 +13,14 @@ from random import Random
 from typing import TYPE_CHECKING, Final
 
 from simulations.plans.chaos import ON_PROCESSES, START_TIME, draw
-from simulations.plans.steps import NoEffectError, names_in, select
+from simulations.plans.steps import (
+    WAN,
+    NoEffectError,
+    count_in,
+    datacenters_in,
+    names_in,
+    select,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -88,13 +95,21 @@ def _program_stopped(plan: Plan, program: str) -> Iterator[Spared]:
     restarts = [step for step in plan.steps if step.do == "restart" and step.program == program]
     for kill in plan.steps:
         if program and kill.do == "kill" and kill.program == program:
-            for name in names_in(kill.nodes) or plan.names:
+            for name in _named(plan, kill.nodes) or plan.names:
                 starts = [
                     step.at
                     for step in restarts
-                    if step.at > kill.at and (step.nodes == "all" or name in names_in(step.nodes))
+                    if step.at > kill.at
+                    and (step.nodes == "all" or name in _named(plan, step.nodes))
                 ]
                 yield name, kill.at, min(starts, default=inf) + START_TIME
+
+
+def _named(plan: Plan, selector: str) -> list[str]:
+    """Return the nodes that a selector names, itself or by their datacenter."""
+    if datacenters_in(selector):
+        return select(selector, plan.names, (), Random(0))
+    return names_in(selector)
 
 
 def _spared(plan: Plan) -> Iterator[Spared]:
@@ -136,7 +151,7 @@ class _Nodes:
             needs_running = key == "nodes" and (step.do not in _ALSO_STOPPED or _on_program(step))
             if needs_running and (_is_dead(selector) or not self._may_run(found.possible)):
                 return f"{key} = {selector!r} selects no running node"
-            if int(selector.partition(":")[2] or 0) > len(found.possible):
+            if count_in(selector) > len(found.possible):
                 return f"{key} = {selector!r} can select at most {len(found.possible)}"
         if step.do == "partition" and self._is_one_sided(step):
             return f"nodes = {step.nodes!r} leaves all running nodes on one side"
@@ -180,7 +195,7 @@ class _Nodes:
         keys = ["nodes", "alive", "failed", "left", *["to"] * (step.do in {"cut", "force_leave"})]
         for key in () if step.do in {"join", "seed_name"} else keys:
             if selector := getattr(step, key):
-                yield key, selector, self._select(selector, step.program)
+                yield key, selector, self._select(selector, step.program, step.pool)
 
     def _targets(self, step: Step) -> _Selection:
         """Return the nodes that a step affects. A command may print any of them."""
@@ -188,9 +203,14 @@ class _Nodes:
             return _Selection(set(), set(self._runs))
         return self._select(step.nodes)
 
-    def _select(self, selector: str, program: str = "") -> _Selection:
+    def _select(self, selector: str, program: str = "", pool: str = "") -> _Selection:
         """Resolve a selector as `simulations.plans.steps.select` will."""
         known = [name for name in self._runs if not program or name in self._places[program]]
+        if pool == WAN:
+            known = self._plan.server_names
+        if datacenters_in(selector):
+            members = set(select(selector, known, (), Random(0)))
+            return _Selection(members, members)
         if names := set(names_in(selector)):
             return _Selection(names.intersection(known), names.intersection(known))
         kind, _, count = selector.partition(":")

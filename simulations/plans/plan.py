@@ -21,6 +21,7 @@ A plan is a TOML or JSON file::
 ``nodes`` is a selector: a list of names, or names separated by commas. ``all``, ``first:N``,
 ``last:N`` and ``random:N`` select running nodes, and ``dead:N`` selects stopped ones. The initial
 nodes are node-000, node-001 and so on. Any other name must appear in a ``join`` step.
+With ``datacenters`` in place of ``nodes``, they are east-000 and so on, and ``dc:east`` selects.
 
 `ACTIONS` lists the actions and their fields. A fault with ``seconds`` ends after that time. Other
 faults last until ``heal`` or the end of the plan. A time is a number of seconds, or a duration
@@ -45,6 +46,13 @@ from gossip.config import Config
 from gossip.errors import ConfigError
 from gossip.system.texts import decode_text
 from simulations.plans.chaos_table import Chaos
+from simulations.plans.datacenters import (
+    check_known,
+    check_pools,
+    check_table,
+    node_names,
+    server_of,
+)
 from simulations.plans.steps import (
     ACTIONS,
     MAX_SECONDS,
@@ -59,6 +67,7 @@ from simulations.plans.steps import (
     check_selector,
     check_step,
     check_type,
+    datacenters_in,
     names_in,
     parse_command,
     parse_seconds,
@@ -120,6 +129,8 @@ class Plan:
     name: str = "plan"
     nodes: int = 5
     """Nodes at the start, joined: node-000, node-001 and so on."""
+    datacenters: dict[str, int] = field(default_factory=dict)
+    """The size of each datacenter. If there are any, `nodes` is their sum. Only on processes."""
     seconds: float = 60.0
     """The duration of the plan."""
     settings: dict[str, Any] = field(default_factory=dict)
@@ -143,6 +154,9 @@ class Plan:
     """The folder in which commands run. By default it is that of the plan file."""
 
     def __post_init__(self) -> None:
+        if self.datacenters:
+            check_table(self.datacenters)
+            object.__setattr__(self, "nodes", sum(self.datacenters.values()))
         if not 1 <= self.nodes <= MAX_NODES:
             raise PlanError(f"nodes {self.nodes} is not between 1 and {MAX_NODES}")
         if not 0 < self.seconds <= MAX_SECONDS:
@@ -165,10 +179,13 @@ class Plan:
                 most = config.user_event_size_limit
                 raise PlanError(f"{where}: name and payload have {size} bytes, the limit is {most}")
         self._check_network()
+        self._check_datacenters()
         self._check_programs()
         self._check_workload()
         self._check_names()
         self._check_program_steps()
+        for number, step in enumerate(self.steps):
+            check_pools(step, self.datacenters, step_place(number, step.label))
         if self.chaos:
             self.chaos.check(self.names, self.seconds)
             places = {program.name: self.nodes_of(program) for program in self.programs}
@@ -178,6 +195,27 @@ class Plan:
         if self.network not in NETWORKS:
             hint = suggestion(self.network, NETWORKS, "it is auto or isolated")
             raise PlanError(f"network {self.network!r} is unknown{hint}")
+
+    def _check_datacenters(self) -> None:
+        selectors = self._selectors()
+        for where, table in (("workload.nodes", self.workload), ("chaos.nodes", self.chaos)):
+            if table:
+                selectors[where] = table.nodes
+        for where, selector in selectors.items():
+            for name in datacenters_in(selector):
+                check_selector(selector, where)
+                check_known(name, self.datacenters, where)
+        if not self.datacenters:
+            return
+        if self.servers > 1:
+            raise PlanError(
+                f"servers = {self.servers} does not combine with datacenters: "
+                "each datacenter has one server, its first node"
+            )
+        for number, program in enumerate(self.programs):
+            if "GOSSIP_DATACENTER" in program.env:
+                where = f"programs[{number}].env.GOSSIP_DATACENTER"
+                raise PlanError(f"{where} cannot be changed: it is set for each node")
 
     def _check_workload(self) -> None:
         if (workload := self.workload) is None:
@@ -190,25 +228,35 @@ class Plan:
         if not known.issuperset(names_in(workload.nodes)) or not self.workload_nodes():
             raise PlanError(f"workload.nodes {workload.nodes!r} must select among the plan's nodes")
 
-    def _check_names(self) -> None:
-        """Reject unknown node names, which would make a step silently do nothing."""
-        known = self.all_names
-        selectors = {f"programs[{i}].nodes": item.nodes for i, item in enumerate(self.programs)} | {
+    def _selectors(self) -> dict[str, str]:
+        """Return the selectors of the programs and steps, by their place in the file."""
+        return {f"programs[{i}].nodes": item.nodes for i, item in enumerate(self.programs)} | {
             f"{step_place(number, step.label)}.{key}": getattr(step, key)
             for number, step in enumerate(self.steps)
             for key in SELECTORS
         }
-        for where, selector in selectors.items():
+
+    def _check_names(self) -> None:
+        """Reject unknown node names, which would make a step silently do nothing."""
+        known = self.all_names
+        for where, selector in self._selectors().items():
             if unknown := [name for name in names_in(selector) if name not in known]:
                 raise NoEffectError(
-                    f"{where} {unknown[0]!r} is unknown: the nodes are {self.names[0]} to "
-                    f"{self.names[-1]}, and nodes added by join steps{self._meant(unknown[0])}"
+                    f"{where} {unknown[0]!r} is unknown: the nodes are {self._name_ranges()}, "
+                    f"and nodes added by join steps{self._meant(unknown[0])}"
                 )
+
+    def _name_ranges(self) -> str:
+        sizes = self.datacenters or {"node": self.nodes}
+        return ", ".join(f"{name}-000 to {name}-{size - 1:03}" for name, size in sizes.items())
 
     def _meant(self, name: str) -> str:
         """Suggest a node or selector for an unknown name. Another number is no suggestion."""
+        if name.lower() in self.datacenters:
+            return f"; did you mean 'dc:{name.lower()}'?"
         if numbered := re.fullmatch(r"(.*?)([0-9]+)", name):
-            same = f"node-{int(numbered[2]):03}"
+            prefix = numbered[1].lower() if self.datacenters else "node-"
+            same = f"{prefix}{int(numbered[2]):03}"
             return suggestion(name, [*self._joining, *[same] * (same in self.names)])
         return suggestion(name, [*self._joining, "all", "first", "last", "random", "dead"])
 
@@ -270,14 +318,19 @@ class Plan:
 
     def _select_once(self, selector: str, seed: str) -> list[str]:
         names = self.names
-        if selector == "all" or names_in(selector):
+        if selector == "all" or names_in(selector) or datacenters_in(selector):
             names += self._joining
         return list(dict.fromkeys(select(selector, names, (), Random(seed))))
 
     @property
     def names(self) -> list[str]:
         """The names of the initial nodes."""
-        return [f"node-{number:03}" for number in range(self.nodes)]
+        return node_names(self.datacenters or {"node": self.nodes})
+
+    @property
+    def server_names(self) -> list[str]:
+        """The names of the servers."""
+        return [server_of(name) for name in self.datacenters] or self.names[: self.servers]
 
     @property
     def all_names(self) -> set[str]:
@@ -286,6 +339,11 @@ class Plan:
 
     def with_nodes(self, nodes: int) -> Plan:
         """Return a copy with a different node count. Raise PlanError if the result is invalid."""
+        if self.datacenters and nodes != self.nodes:
+            raise PlanError(
+                f"the number of nodes cannot be set to {nodes}: "
+                "this plan has datacenters, so change their sizes in its file"
+            )
         return replace(self, nodes=nodes)
 
     @classmethod
@@ -349,7 +407,10 @@ class Plan:
             "name": str, "nodes": int, "seconds": (int, float), "settings": dict,
             "encrypted": bool, "plain": int, "servers": int, "programs": list, "steps": list,
             "allow_no_effect": bool, "chaos": dict, "folder": str, "network": str, "workload": dict,
+            "datacenters": dict,
         }  # fmt: skip
+        if "datacenters" in table:
+            _check_datacenters_key(table)
         for key, value in table.items():
             check_type(value, kinds[key], key)
         table["settings"] = {
@@ -386,11 +447,21 @@ class Plan:
         }  # fmt: skip
         if self.network != "auto":
             plan["network"] = self.network
+        if self.datacenters:
+            del plan["nodes"]
+            plan["datacenters"] = dict(self.datacenters)
         return {k: v for k, v in plan.items() if v not in ({}, [], False)}
 
     def to_json(self) -> str:
         """As a JSON file."""
         return json.dumps(self.to_dict(), indent=2) + "\n"
+
+
+def _check_datacenters_key(table: Mapping[str, Any]) -> None:
+    """Reject what only a file can say: an empty table, or ``nodes`` beside it."""
+    if "nodes" in table:
+        raise PlanError("datacenters replaces nodes, because it gives each size; remove nodes")
+    check_table(table["datacenters"])
 
 
 def _program(data: object, where: str) -> PlannedProgram:

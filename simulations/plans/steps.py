@@ -19,6 +19,9 @@ MAX_SECONDS = 30 * 24 * 3600.0
 MAX_LABEL = 100
 RUN_TIMEOUT = 60.0
 LEAVE_TIMEOUT = 5.0
+LAN = "lan"
+WAN = "wan"
+_DATACENTER: Final = "dc:"
 _NOT_GIVEN: Final = -float("inf")
 _NAME: Final = re.compile(r"[A-Za-z0-9._-]{1,128}")
 _COUNTED: Final = frozenset({"first", "last", "random", "dead"})
@@ -102,6 +105,10 @@ class Step:
     """The selector of the members that the nodes are expected to see as having left."""
     event: str = ""
     """The name of an event that the nodes are expected to have."""
+    datacenter: str = ""
+    """The datacenter for which an event is fired. By default it is that of the node."""
+    pool: str = LAN
+    """Whose member list an expectation is about: the node's datacenter, or with ``wan`` the servers."""
 
     def __post_init__(self) -> None:
         if self.timeout is _NOT_GIVEN:
@@ -154,7 +161,7 @@ ACTIONS: Final[dict[str, tuple[tuple[str, ...], tuple[str, ...]]]] = {
     "pause": (("nodes", "seconds"), ("program",)),
     "slow": (("nodes", "delay"), ("seconds",)),
     "jump": (("nodes", "seconds"), ()),
-    "fire": (("nodes",), ("name", "payload", "count")),
+    "fire": (("nodes",), ("name", "payload", "count", "datacenter")),
     "deliver": (("nodes", "within"), ("name", "payload", "count", "size", "handled")),
     "tags": (("nodes", "tags"), ()),
     "ask": (("nodes",), ("name", "payload")),
@@ -176,7 +183,7 @@ ACTIONS: Final[dict[str, tuple[tuple[str, ...], tuple[str, ...]]]] = {
         ("nodes",),
         (
             "command", "within", "throughout", "alive", "failed", "left", "event", "payload",
-            "program",
+            "program", "pool",
         ),
     ),
 }  # fmt: skip
@@ -200,15 +207,17 @@ _TYPES: Final[dict[str, type | tuple[type, ...]]] = {
     "throughout": (int, float), "alive": str, "failed": str, "left": str, "event": str,
     "program": str, "command": list, "size": int, "handled": bool, "label": str,
     "timeout": (int, float), "nodes_from": list, "run_on": str, "power": bool,
+    "datacenter": str, "pool": str,
 }  # fmt: skip
 _DEFAULTS: Final = {f.name: f.default for f in fields(Step)}
 
 
 def select(selector: str, running: Sequence[str], dead: Sequence[str], rng: Random) -> list[str]:
     """Resolve a valid selector to node names. `running` must be in start order."""
-    kind, _, count = selector.partition(":")
-    number = int(count) if count else 1
-    match kind:
+    number = count_in(selector)
+    match selector.partition(":")[0]:
+        case "dc" if datacenters := datacenters_in(selector):
+            return [name for name in (*running, *dead) if datacenter_of(name) in datacenters]
         case "all":
             return list(running)
         case "first":
@@ -394,6 +403,11 @@ def _check_combination(step: Step, where: str) -> None:
         raise PlanError(f"{where}: expect needs command, or some of {', '.join(_CLAIMS)}")
     if step.do == "expect" and step.payload and not step.event:
         raise PlanError(f"{where}: payload needs event")
+    if step.pool not in {LAN, WAN}:
+        hint = suggestion(step.pool, (LAN, WAN), "it is lan or wan; dc:NAME selects a datacenter")
+        raise PlanError(f"{where}.pool {step.pool!r} is unknown{hint}")
+    if step.pool == WAN and (step.command or step.event):
+        raise PlanError(f'{where}: pool = "wan" is only for alive, failed and left; use two steps')
     if step.command:
         check_command(step.command, f"{where}.command")
         if claims:
@@ -404,7 +418,27 @@ def names_in(selector: str) -> list[str]:
     """Return the explicit names in a selector, if any."""
     if not selector or selector == "all" or selector.partition(":")[0] in _COUNTED:
         return []
+    if datacenters_in(selector):
+        return []
     return [name.strip() for name in selector.split(",")]
+
+
+def datacenters_in(selector: str) -> list[str]:
+    """Return the datacenters of a selector such as ``dc:east`` or ``dc:east,dc:west``, if any."""
+    if not selector.startswith(_DATACENTER):
+        return []
+    return [part.strip().removeprefix(_DATACENTER) for part in selector.split(",")]
+
+
+def datacenter_of(name: str) -> str:
+    """Return the datacenter of a node, in a plan that has datacenters."""
+    return name.rpartition("-")[0]
+
+
+def count_in(selector: str) -> int:
+    """Return the N of a selector such as ``first:N``. Any other needs to find 1 node."""
+    kind, _, count = selector.partition(":")
+    return int(count) if count and kind in _COUNTED else 1
 
 
 def check_selector(selector: str, where: str) -> None:
@@ -412,11 +446,18 @@ def check_selector(selector: str, where: str) -> None:
     kind, colon, count = selector.partition(":")
     if kind in _COUNTED and not colon:  # the count defaults to 1
         return
+    of_datacenters = [part.strip().startswith(_DATACENTER) for part in selector.split(",")]
+    if all(of_datacenters) and datacenters_in(selector):  # the plan checks their names
+        return
+    if any(of_datacenters):
+        raise PlanError(f"{where} {selector!r} is not a selector; list only dc:NAME, or only nodes")
     if colon:
         good = kind in _COUNTED and count.isdecimal() and int(count) > 0
     else:
         good = all(_NAME.fullmatch(name) for name in names_in(selector))
     if not good:
         near = [f"{other}:{count}" for other in _COUNTED if count.isdecimal() and int(count)]
+        if kind.lower() in {"dc", "datacenter"}:
+            raise PlanError(f"{where} {selector!r} is not a selector; write dc:NAME")
         hint = suggestion(selector, near, "write names, all, first:N, last:N, random:N or dead:N")
         raise PlanError(f"{where} {selector!r} is not a selector{hint}")

@@ -15,6 +15,7 @@ from simulations.campaign.strangers import reuse_address
 from simulations.plans.active import CUTS, ActiveFaults, Fault, shortfall
 from simulations.plans.plan import PlanError, select
 from simulations.world.disk import Disk
+from simulations.world.network import SlowLink
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -60,6 +61,7 @@ class Faults:
         self._keys = 0
         self._active = ActiveFaults()
         self._calm = replace(world.network.weather)
+        self._slow_links: dict[Fault, SlowLink] = {}
         self._seed_addresses: dict[int, list[Address]] = {}
         self._poisoners: list[Poisoner] = []
         self._number = 0
@@ -112,6 +114,9 @@ class Faults:
     def failed(self, number: int, why: str) -> None:
         """Let subclasses report a step that did less than it says. Campaigns draw such steps."""
 
+    def slowed(self, number: int, packets: int) -> None:
+        """Let subclasses report how many packets crossed a slow link that has ended."""
+
     def stay_joined(self, host: Host) -> None:
         """Have a node join through the pool's seed name, and stay joined while it runs."""
         self.seed_name.retry_join(host)
@@ -160,6 +165,9 @@ class Faults:
         fault = Fault(step, self._number, nodes, others)
         fault.note_running(host.name for host in self._running())
         self._active.add(fault)
+        if step.is_slow_link:
+            self._slow_links[fault] = SlowLink(nodes, step.delay, step.jitter)
+            self.world.network.slow_links.append(self._slow_links[fault])
         self._apply()
         if step.seconds:
             self.world.at(self.world.now + step.seconds, self._end, fault)
@@ -168,6 +176,9 @@ class Faults:
         for ended in self._active.end(fault):
             if ended.problem:
                 self.failed(ended.number, ended.problem)
+            if link := self._slow_links.pop(ended, None):
+                self.world.network.slow_links.remove(link)
+                self.slowed(ended.number, link.packets)
         self._apply()
 
     def _apply(self) -> None:
@@ -294,8 +305,11 @@ class Faults:
     def _do_cut(self, step: Step) -> None:
         self._begin(step, self._chosen(step.nodes), self._chosen(step.to) if step.to else ())
 
+    def _do_delay(self, step: Step) -> None:
+        self._begin(step, self._chosen(step.nodes) if step.nodes else ())
+
     _do_partition = _do_cut
-    _do_duplicate = _do_reorder = _do_delay = _do_loss
+    _do_duplicate = _do_reorder = _do_loss
 
     def _do_seed_name(self, step: Step) -> None:
         chosen = [host.address for host in self._chosen(step.nodes)] if step.nodes else []

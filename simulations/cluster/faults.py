@@ -343,8 +343,12 @@ class RealFaults:
         others = self._chosen(step, number, step.to, running=False) if step.to else []
         return await self._begin(step, number, hosts, others)
 
+    async def _do_delay(self, step: Step, number: int) -> Sequence[Host]:
+        hosts = self._chosen(step, number, running=False) if step.nodes else []
+        return await self._begin(step, number, hosts)
+
     _do_partition = _do_cut
-    _do_duplicate = _do_reorder = _do_delay = _do_loss
+    _do_duplicate = _do_reorder = _do_loss
 
     async def _do_heal(self, _step: Step, _number: int) -> list[Host]:
         await self.heal()

@@ -288,7 +288,7 @@ class _RecordedFaults(Faults):
             return
         whom = step.names() if step.do == "join" else self._whom  # omit the join targets
         self.world.record.did(at, at + step.lasting, step.do, whom, number)
-        if step.seconds and (counter := _COUNTERS.get(step.do)):
+        if step.seconds and not step.is_slow_link and (counter := _COUNTERS.get(step.do)):
             before = self.world.covered[counter]
             self.world.at(self.world.now + step.seconds, self._note_idle, number, counter, before)
 
@@ -304,6 +304,11 @@ class _RecordedFaults(Faults):
         """See `Faults`."""
         if self.world.is_recording and not self.plan.allow_no_effect:
             self.world.record.step_failed(number, self.plan.steps[number], why)
+
+    def slowed(self, number: int, packets: int) -> None:
+        """See `Faults`."""
+        if self.world.is_recording:
+            self.world.record.packets[number] = packets
 
     def _chosen(self, selector: str, *, only_running: bool = False) -> list[Host]:
         hosts = super()._chosen(selector, only_running=only_running)

@@ -48,13 +48,14 @@ class Fault:
         """Note whether there is anything to separate. A node that starts later may be a side."""
         if self.step.do == "cut":
             self.had_two_sides = len(self.nodes | self.to) > 1
-        elif self.step.do == "partition":
+        elif self.step.splits_nodes:
             self.had_two_sides |= len(set(map(self._side, {*running, *self.nodes, *self.to}))) > 1
 
     @property
     def problem(self) -> str:
         """Why the fault could have no effect so far, or an empty string."""
-        if self.step.do in CUTS and self.nodes and not self.had_two_sides:
+        needs_two_sides = self.step.do in CUTS or self.step.is_slow_link
+        if needs_two_sides and self.nodes and not self.had_two_sides:
             return "no node is on the other side"
         return ""
 

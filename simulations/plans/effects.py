@@ -24,8 +24,11 @@ if TYPE_CHECKING:
 __all__ = ["check_effects", "faults_of", "with_faults"]
 
 _ALSO_STOPPED: Final = frozenset(
-    {"restart", "reuse_address", "disk_full", "disk_damage", "cut", "partition", "expect", "run"}
-)
+    {
+        "restart", "reuse_address", "disk_full", "disk_damage", "cut", "partition", "delay",
+        "expect", "run",
+    }
+)  # fmt: skip
 """Actions that also affect a stopped node in ``nodes``."""
 
 
@@ -138,7 +141,7 @@ class _Nodes:
                 return f"{key} = {selector!r} selects no running node"
             if int(selector.partition(":")[2] or 0) > len(found.possible):
                 return f"{key} = {selector!r} can select at most {len(found.possible)}"
-        if step.do == "partition" and self._is_one_sided(step):
+        if step.splits_nodes and self._is_one_sided(step):
             return f"nodes = {step.nodes!r} leaves all running nodes on one side"
         return ""
 
@@ -158,7 +161,8 @@ class _Nodes:
 
     def needed_by(self, step: Step) -> set[str]:
         """Return the nodes that must not have been stopped, or the step would do something else."""
-        needed = set(self._runs if step.do in {"partition", "join", "rotate_key"} else ())
+        needs_all = step.splits_nodes or step.do in {"join", "rotate_key"}
+        needed = set(self._runs if needs_all else ())
         if step.nodes_from:
             needed.update(self._runs)
         for _, selector, found in self._selections(step):

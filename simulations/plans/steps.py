@@ -113,6 +113,16 @@ class Step:
         return self.machine or self.power
 
     @property
+    def is_slow_link(self) -> bool:
+        """Whether this delays only the packets between some nodes and the rest."""
+        return self.do == "delay" and bool(self.nodes or self.nodes_from)
+
+    @property
+    def splits_nodes(self) -> bool:
+        """Whether this acts between its nodes and the rest, and so needs nodes on both sides."""
+        return self.do == "partition" or self.is_slow_link
+
+    @property
     def lasting(self) -> float:
         """The planned duration in seconds, or 0 for an instantaneous step."""
         return self.seconds if self.do != "jump" else 0.0

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
     from simulations.world.host import Host
 
-__all__ = ["Network", "Rejection", "Weather"]
+__all__ = ["Network", "Rejection", "SlowLink", "Weather"]
 
 RETRANSMIT_TIMEOUT = 0.2
 """TCP's initial retransmission timeout in seconds. It doubles with each further loss."""
@@ -51,6 +51,19 @@ class Weather:
     """The maximum extra delay of a reordered packet."""
 
 
+@dataclass(eq=False, slots=True)
+class SlowLink:
+    """Delays the traffic between the hosts named in `side` and all others, in each direction."""
+
+    side: frozenset[str]
+    delay: float
+    """Seconds that each packet waits. Unlike `Weather.latency`, this has no spread."""
+    jitter: float = 0.0
+    """The mean of an additional exponential delay."""
+    packets: int = 0
+    """The packets and segments that have been sent over the link."""
+
+
 class Network:
     """Decides whether and when packets and segments arrive, and counts faults in `covered`."""
 
@@ -60,6 +73,8 @@ class Network:
         """Streams arrive in pieces; False hands over all that was written at once."""
         self.distance: Callable[[Host, Host], float] | None = None
         """Returns the extra one-way seconds between two hosts, for multi-site networks."""
+        self.slow_links: list[SlowLink] = []
+        """The delays of all links that a packet crosses add up."""
         self.firewall: Callable[[Host, Host], Rejection | None] | None = None
         """Returns how a new connection from one host to another is rejected, if it is."""
         self.spares_loopback = False
@@ -105,6 +120,8 @@ class Network:
         dice = self._rng.random
         spread, tail, lost, twice, late, held = dice(), dice(), dice(), dice(), dice(), dice()
         weather = self.weather
+        # First, so that a cut or a loss does not hide the packet from the links' counters.
+        on_links = self._cross_links(source, target, tail) if self.slow_links else 0.0
         if (self._cuts or self._udp_cuts) and self._is_cut(source, target):
             self._covered["packets_cut"] += 1
             self.on_disturbed(source, target)
@@ -116,7 +133,7 @@ class Network:
             self.on_disturbed(source, target)
             self._covered["packets_lost"] += 1
             return ()
-        delay = weather.latency * (0.5 + spread) + source.delay + target.delay
+        delay = weather.latency * (0.5 + spread) + source.delay + target.delay + on_links
         if self.distance is not None:
             delay += self.distance(source, target)
         if weather.jitter:
@@ -137,6 +154,15 @@ class Network:
             for cuts in rules.values()
         )
 
+    def _cross_links(self, source: Host, target: Host, tail: float) -> float:
+        """Count a packet on each slow link that it crosses, and return its seconds on them."""
+        seconds = 0.0
+        for link in self.slow_links:
+            if (source.name in link.side) != (target.name in link.side):
+                link.packets += 1
+                seconds += link.delay - link.jitter * log(1 - tail)
+        return seconds
+
     # Streams
 
     def segment_delay(self, source: Host, target: Host) -> float:
@@ -146,6 +172,8 @@ class Network:
         weather = self.weather
         delay = weather.latency * (0.5 + spread) + source.delay + target.delay
         delay -= weather.jitter * log(1 - tail)
+        if self.slow_links:
+            delay += self._cross_links(source, target, tail)
         if self.distance is not None:
             delay += self.distance(source, target)
         if self.spares_loopback and source is target:

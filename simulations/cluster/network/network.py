@@ -1,7 +1,7 @@
 """Network faults between the machines of an experiment.
 
 Faults refer to node names, but kernel rules refer to addresses. The rules are rebuilt whenever a
-fault or an address changes.
+fault or an address changes. So are the relay's slow links.
 """
 
 from __future__ import annotations
@@ -33,6 +33,8 @@ BY_RULES = ("loss", *CUTS)
 BY_THE_RELAY = ("duplicate", "reorder", "delay")
 ANSWER_WITHIN = 30.0
 """Seconds for the relay to confirm a change."""
+DRAIN_MARGIN = 0.1
+"""Seconds by which a busy relay may be late with the last segment of a slow link."""
 
 
 class Network:
@@ -59,6 +61,10 @@ class Network:
         self._relay: Process | None = None
         self._relayed: list[Fault] = []
         self._relay_counts: Counter[str] = Counter()
+        self._weather = Weather(latency=0.0)
+        """What the faults in `_relayed` do to all packets."""
+        self._has_had_link = False
+        self._draining: asyncio.Task[None] | None = None
         self._changes = 0
         self._turn = asyncio.Lock()
 
@@ -72,6 +78,9 @@ class Network:
 
     async def close(self) -> None:
         """End the relay."""
+        if self._draining is not None:
+            self._draining.cancel()
+            await asyncio.gather(self._draining, return_exceptions=True)
         if self._relay is not None:
             await self._relay.close()
 
@@ -92,6 +101,8 @@ class Network:
         """Connect a node that is about to start, under the faults that name it."""
         self._dead.discard(name)
         self.write_rules()
+        if any(fault.step.is_slow_link for fault in self._relayed):  # the address may be new
+            self._send_to_relay()
 
     def write_rules(self) -> None:
         """Rebuild the kernel rules from the current faults and addresses."""
@@ -125,11 +136,17 @@ class Network:
         relay, faults = self._relay, self.faults.of(*BY_THE_RELAY)
         if relay is None or self._router is None or faults == self._relayed:
             return
-        weather = replace(self.faults.weather(Weather(latency=0.0)), loss=0.0)  # rules do that
-        relay.send(json.dumps(asdict(weather)))
-        self._changes += 1
+        weather = self.faults.weather(Weather(latency=0.0))
+        self._weather = replace(weather, loss=0.0)  # rules do that
         before, self._relayed = self._relayed, faults
-        await self._router.relay(on=bool(faults))
+        self._send_to_relay()
+        if self._draining is not None:
+            self._draining.cancel()
+            self._draining = None
+        self._has_had_link |= any(fault.step.is_slow_link for fault in faults)
+        # After a slow link, only the relay's answer tells when packets may bypass it again.
+        if faults or not self._has_had_link:
+            await self._router.relay(on=bool(faults))
 
         def answers() -> list[str]:
             return [line for line in relay.log.read_text().splitlines() if line.endswith("}")]
@@ -140,15 +157,52 @@ class Network:
             what=lambda: f"the relay confirms a change{relay.tail()}",
             every=0.01,
         )
-        counts = Counter[str](json.loads(answers()[-1]))
+        status = json.loads(answers()[-1])
+        self._count(before, Counter(status["counts"]), status["links"])
+        if faults:
+            return
+        if status["empty_in"]:
+            self._draining = asyncio.create_task(self._bypass_relay_after(status["empty_in"]))
+        else:
+            await self._router.relay(on=False)
+
+    def _send_to_relay(self) -> None:
+        assert self._relay is not None  # noqa: S101 - checked with the plan
+        addresses = self._addresses()
+        links = {
+            fault.number: (
+                [addresses[name] for name in fault.nodes],
+                fault.step.delay,
+                fault.step.jitter,
+            )
+            for fault in self._relayed
+            if fault.step.is_slow_link
+        }
+        self._relay.send(json.dumps({"weather": asdict(self._weather), "links": links}))
+        self._changes += 1
+
+    async def _bypass_relay_after(self, seconds: float) -> None:
+        """Wait for the segments on slow links, which later ones would otherwise overtake."""
+        assert self._router is not None  # noqa: S101 - there is a relay
+        await asyncio.sleep(seconds + DRAIN_MARGIN)
+        async with self._turn:
+            await self._router.relay(on=False)
+
+    def _count(
+        self, faults: Iterable[Fault], counts: Counter[str], on_links: Mapping[str, int]
+    ) -> None:
+        """Update `packets` for the faults that were in force until the relay gave these totals."""
         new, self._relay_counts = counts - self._relay_counts, counts
         touched = {
             "delay": new["packets_relayed"] - new["packets_duplicated"],
             "duplicate": new["packets_duplicated"],
             "reorder": new["packets_reordered"],
         }
-        for fault in before:
-            self.packets[fault] += touched[fault.step.do]
+        for fault in faults:
+            if fault.step.is_slow_link:
+                self.packets[fault] = on_links[str(fault.number)]
+            else:
+                self.packets[fault] += touched[fault.step.do]
 
 
 def _among(names: Iterable[str], addresses: Mapping[str, str]) -> Among:

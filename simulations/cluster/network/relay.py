@@ -6,8 +6,9 @@ keep their order.
 
     python -m simulations.cluster.network.relay DEVICE
 
-Each input line is a JSON object of new `Weather` fields. The relay replies with a JSON line of its
-counters. It exits when standard input closes.
+Each input line is a JSON object with the arguments of `Relay.set_weather` under ``weather``, and
+that of `Relay.set_links` under ``links``. The relay replies with a JSON line of `Relay.status`.
+It exits when standard input closes.
 """
 
 from __future__ import annotations
@@ -17,19 +18,23 @@ import json
 import os
 import random
 import select
+import socket
 import struct
 import sys
 import time
 from collections import Counter
 from dataclasses import asdict
+from functools import lru_cache
 from heapq import heappop, heappush
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from simulations.cluster.network.machines import TUN
-from simulations.world.network import Network, Weather
+from simulations.world.network import Network, SlowLink, Weather
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from simulations.world.host import Host
 
 __all__ = ["MAX_HELD", "Relay"]
@@ -38,10 +43,17 @@ MAX_HELD = 20_000
 """The limit on packets in flight. Further packets are dropped and counted."""
 MAX_FLOWS = 10_000
 """Connections whose order is remembered."""
+MAX_HOSTS = 1024
+"""Addresses whose stand-in hosts are cached."""
 _TUNSETIFF, _IFF_TUN, _IFF_NO_PI = 0x400454CA, 0x1, 0x1000
 _TCP = 6
-_ANYBODY = cast("Host", SimpleNamespace(loss_in=0.0, loss_out=0.0, delay=0.0))
-"""A stand-in host without faults. nftables handles per-machine faults."""
+
+
+@lru_cache(MAX_HOSTS)
+def _host_at(address: bytes) -> Host:
+    """Return a stand-in host, named by its address. It has no loss, which nftables handles."""
+    name = socket.inet_ntoa(address)
+    return cast("Host", SimpleNamespace(name=name, loss_in=0.0, loss_out=0.0, delay=0.0))
 
 
 class Relay:
@@ -54,11 +66,30 @@ class Relay:
         self._held: list[tuple[float, int, bytes]] = []
         self._last: dict[bytes, float] = {}
         self._sequence = 0
+        self._links: dict[str, SlowLink] = {}
+        """Also those that have ended, for their counters."""
+        self._ordered_until = 0.0
+        """When the last segment arrives that was sent while there was a slow link."""
 
     def set_weather(self, **fields: float) -> None:
         """Replace the weather. Omitted fields are reset."""
         for name, value in (asdict(Weather(latency=0.0)) | fields).items():
             setattr(self._weather, name, value)
+
+    def set_links(self, links: Mapping[str, tuple[list[str], float, float]]) -> None:
+        """Replace the slow links. Each key has the addresses of one side, a delay and a jitter."""
+        for key, (side, delay, jitter) in links.items():
+            packets = self._links[key].packets if key in self._links else 0
+            self._links[key] = SlowLink(frozenset(side), delay, jitter, packets)
+        self._network.slow_links = [self._links[key] for key in links]
+
+    def status(self, now: float) -> dict[str, Any]:
+        """Return the counters, each link's packets, and the seconds until the links are empty."""
+        return {
+            "counts": self.counts,
+            "links": {key: link.packets for key, link in self._links.items()},
+            "empty_in": max(0.0, self._ordered_until - now),
+        }
 
     def take(self, packet: bytes, now: float) -> None:
         """Schedule a packet for delivery."""
@@ -67,17 +98,20 @@ class Relay:
         if len(self._held) >= MAX_HELD:
             self.counts["packets_overflowed"] += 1
             return
+        source, target = _host_at(packet[12:16]), _host_at(packet[16:20])
         if packet[9] == _TCP:
-            at = now + self._network.segment_delay(_ANYBODY, _ANYBODY)
+            at = now + self._network.segment_delay(source, target)
             header = (packet[0] & 15) * 4
             flow = packet[12:20] + packet[header : header + 4]
             at = max(at, self._last.pop(flow, 0.0))
             self._last[flow] = at
             if len(self._last) > MAX_FLOWS:
                 del self._last[next(iter(self._last))]
+            if self._network.slow_links:
+                self._ordered_until = max(self._ordered_until, at)
             self._hold(packet, at)
         else:
-            for delay in self._network.arrivals(_ANYBODY, _ANYBODY):
+            for delay in self._network.arrivals(source, target):
                 self._hold(packet, now + delay)
 
     def _hold(self, packet: bytes, at: float) -> None:
@@ -124,8 +158,10 @@ def main(device: str) -> None:
                 return
             *lines, commands = (commands + read).split(b"\n")
             for line in lines:
-                relay.set_weather(**json.loads(line))
-                os.write(1, json.dumps(relay.counts).encode() + b"\n")
+                command = json.loads(line)
+                relay.set_weather(**command["weather"])
+                relay.set_links(command["links"])
+                os.write(1, json.dumps(relay.status(time.monotonic())).encode() + b"\n")
 
 
 def _read_all(tun: int) -> list[bytes]:

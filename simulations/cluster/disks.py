@@ -6,7 +6,7 @@ import contextlib
 import shutil
 from typing import TYPE_CHECKING
 
-from simulations.cluster.network.machines import mount_memory
+from simulations.local.mounts import mount_memory
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from simulations.cluster.aiming import AimError, Aiming
 from simulations.cluster.expectations import Expectations
 from simulations.cluster.faults import RealFaults, check, needs_machines, needs_mounts, needs_relay
-from simulations.cluster.network.machines import TUN, Router, private_mounts
+from simulations.cluster.network.machines import TUN, Router
 from simulations.cluster.network.network import Network
 from simulations.cluster.node_commands import NodeCommands
 from simulations.cluster.observe import Observer, one_way_time
@@ -25,6 +25,7 @@ from simulations.cluster.results.program_warnings import program_warnings
 from simulations.cluster.results.record import ONE_WAY, Record
 from simulations.cluster.saved_files import SavedFiles
 from simulations.cluster.workload.runner import WorkloadRunner
+from simulations.local.mounts import private_mounts
 from simulations.local.ports import Ports
 from simulations.local.scratch import ScratchFolder
 from simulations.local.wait import eventually

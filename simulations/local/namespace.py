@@ -13,13 +13,14 @@ import struct
 import sys
 from pathlib import Path
 
-__all__ = ["drop_capabilities", "isolate"]
+__all__ = ["drop_capabilities", "isolate", "system_call"]
 
 _CLONE_NEWUSER, _CLONE_NEWNET = 0x1000_0000, 0x4000_0000
 _SIOCSIFFLAGS, _IFF_UP, _IFF_RUNNING = 0x8914, 0x1, 0x40
 _PR_CAP_AMBIENT, _PR_CAP_AMBIENT_RAISE = 47, 2
 _THIS_THREAD = struct.pack("Ii", 0x2008_0522, 0)
 """The header of ``capget`` and ``capset``: version 3, and no other process."""
+_libc = ctypes.CDLL(None, use_errno=True) if sys.platform == "linux" else None
 
 
 def isolate(*, keep_user: bool = False) -> bool:
@@ -53,6 +54,15 @@ def drop_capabilities(libc: ctypes.CDLL) -> None:
     """Leave a user other than root with only the ordinary rights."""
     if os.getuid():
         libc.capset(_THIS_THREAD, bytes(24))
+
+
+def system_call(name: str, *arguments: object) -> None:
+    """Make a system call through libc. Raise OSError if it fails."""
+    if _libc is None:
+        raise OSError(f"{name} needs Linux")
+    if getattr(_libc, name)(*arguments) != 0:
+        error = ctypes.get_errno()
+        raise OSError(error, f"{name}: {os.strerror(error)}")
 
 
 def _pass_on_capabilities(libc: ctypes.CDLL) -> None:

@@ -20,6 +20,7 @@ import pytest
 
 from simulations.cluster.network.machines import TUN
 from simulations.fixture.filters import NEEDS, can_filter
+from simulations.local.power_disk import check_power_disks
 from simulations.peers import PeerMissingError, find_peer
 from simulations.peers.release import release_command
 from tests import ROOT
@@ -39,11 +40,12 @@ _IPV6 = "import socket; socket.socket(socket.AF_INET6).bind(('::1', 0))"
 _MACHINES = """
 import asyncio, pathlib, sys
 from simulations.cluster.network import machines, nftables
+from simulations.local import mounts
 router = machines.Router.open() or sys.exit("not permitted, even in a user namespace")
-machines.private_mounts()
+mounts.private_mounts()
 nftables.replace_rules([])
 asyncio.run(router.new_machine())
-machines.mount_memory(pathlib.Path("/tmp"), 4096)
+mounts.mount_memory(pathlib.Path("/tmp"), 4096)
 """
 
 
@@ -140,6 +142,15 @@ def require_machines() -> None:
     system_only("a namespace")
     if failure := _failure(_MACHINES):
         missing(f"no namespaces with ip, veth, nftables and mounts: {failure}")
+
+
+def require_power_disks() -> None:
+    """Require root, loop devices and mkfs.ext4, as a power cut does."""
+    system_only("a loop device")
+    try:
+        check_power_disks()
+    except OSError as error:
+        missing(f"no power cuts: {error}")
 
 
 def require_tun() -> None:

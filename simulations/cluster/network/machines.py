@@ -16,15 +16,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import ctypes
 import os
 import subprocess
-import sys
 from pathlib import Path
 
-from simulations.local.namespace import isolate
+from simulations.local.namespace import isolate, system_call
 
-__all__ = ["GATEWAY", "RELAY_DEVICE", "TUN", "Machine", "Router", "private_mounts"]
+__all__ = ["GATEWAY", "RELAY_DEVICE", "TUN", "Machine", "Router"]
 
 RELAY_DEVICE = "faults0"
 TUN = "/dev/net/tun"
@@ -35,33 +33,7 @@ GATEWAY = "10.77.255.254"
 _NETWORK = "10.77.0.0/16"
 _RELAY_TABLE = "77"
 _RELAY_RULE = f"not iif {RELAY_DEVICE} to {_NETWORK} lookup {_RELAY_TABLE} priority 1000"
-_NEW_NETWORK, _NEW_MOUNTS = 0x4000_0000, 0x0002_0000
-_PRIVATE_AND_BELOW = 0x0004_4000
-_REMOUNT = 0x20
-_BIND = 0x1000
-_DETACH = 0x2
-_libc = ctypes.CDLL(None, use_errno=True) if sys.platform == "linux" else None
-
-
-def private_mounts() -> None:
-    """Enter a private mount namespace. Raise OSError without the right to do so."""
-    _call("unshare", _NEW_MOUNTS)
-    _call("mount", b"none", b"/", None, _PRIVATE_AND_BELOW, None)
-
-
-def mount_memory(folder: Path, size: int, *, resize: bool = False) -> None:
-    """Mount a tmpfs of `size` bytes at `folder`, or `resize` that one. Raises OSError."""
-    _call("mount", b"none", bytes(folder), b"tmpfs", _REMOUNT if resize else 0, b"size=%d" % size)
-
-
-def mount_file(source: Path, target: Path) -> None:
-    """Show `source` in place of `target`, or raise OSError. Call `private_mounts` first."""
-    _call("mount", bytes(source), bytes(target), None, _BIND, None)
-
-
-def unmount(target: Path) -> None:
-    """Remove the latest mount at `target`, even if it is in use. Raises OSError."""
-    _call("umount2", bytes(target), _DETACH)
+_NEW_NETWORK = 0x4000_0000
 
 
 class Router:
@@ -142,7 +114,7 @@ class Machine:
 
     def enter(self) -> None:
         """Move the calling thread, or a child before exec, into this namespace."""
-        _call("setns", self.namespace, _NEW_NETWORK)
+        system_call("setns", self.namespace, _NEW_NETWORK)
 
     def close(self) -> None:
         """Release the namespace. It disappears when its last process exits."""
@@ -153,14 +125,14 @@ def _new_namespace() -> int:
     """Create a network namespace and return its descriptor. Other threads are unaffected."""
     ours = os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
     try:
-        _call("unshare", _NEW_NETWORK)
+        system_call("unshare", _NEW_NETWORK)
         try:
             # Allow ports below 1024 without root. The setting belongs to the new namespace.
             with contextlib.suppress(OSError):  # not every kernel has it
                 Path("/proc/sys/net/ipv4/ip_unprivileged_port_start").write_text("0")
             return os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
         finally:
-            _call("setns", ours, _NEW_NETWORK)
+            system_call("setns", ours, _NEW_NETWORK)
     finally:
         os.close(ours)
 
@@ -177,12 +149,3 @@ def _ip(*commands: str, inside: Machine | None = None) -> None:
     )
     if done.returncode:
         raise OSError(f"ip: {done.stderr.strip()}")
-
-
-def _call(name: str, *arguments: object) -> None:
-    """Make a system call through libc. Raise OSError if it fails."""
-    if _libc is None:
-        raise OSError(f"{name} needs Linux")
-    if getattr(_libc, name)(*arguments) != 0:
-        error = ctypes.get_errno()
-        raise OSError(error, f"{name}: {os.strerror(error)}")

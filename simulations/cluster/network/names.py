@@ -11,7 +11,7 @@ import re
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from simulations.cluster.network.machines import mount_file, private_mounts, unmount
+from simulations.local.mounts import mount_file, private_mounts, unmount
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping

@@ -9,6 +9,7 @@ import time
 from collections import defaultdict
 from typing import TYPE_CHECKING
 
+from simulations.cluster.claims import SelectionError, claims_of
 from simulations.cluster.node_commands import (
     HANGS_AFTER,
     TRY_WITHIN,
@@ -17,6 +18,7 @@ from simulations.cluster.node_commands import (
     wait_to_retry,
 )
 from simulations.cluster.results.outcomes import Claim, Verdict
+from simulations.plans.steps import WAN
 
 if TYPE_CHECKING:
     from simulations.cluster.observe import Observer
@@ -71,35 +73,34 @@ class Expectations:
     async def decide(self, number: int, step: Step) -> None:
         """Run the step with this index until each of its nodes has a verdict."""
         at = self._observer.now
-        hosts = self._pool.select(step.nodes, self._rng, step.program)
-        claim, empty = Claim.of(step, self._names)
-        if empty or not hosts:
-            self.fail(number, f"{empty if hosts else step.nodes} selects no node")
+        try:
+            claims = claims_of(step, self._pool, self._rng)
+        except SelectionError as error:
+            self.fail(number, str(error))
             return
-        verdicts = [Verdict(number, host.name, at) for host in hosts]
+        verdicts = [Verdict(number, host.name, at) for host, _ in claims]
         self._record.verdicts += verdicts
 
-        async def on(host: Host, verdict: Verdict) -> None:
+        async def on(host: Host, claim: Claim, verdict: Verdict) -> None:
             if step.command:
                 await self._repeat(step, host, verdict)
             else:
                 await self._follow(step, claim, verdict)
             verdict.until, verdict.met = self._observer.now, not verdict.why
 
-        await asyncio.gather(*map(on, hosts, verdicts))
-
-    def _names(self, selector: str) -> list[str]:
-        return [host.name for host in self._pool.select(selector, self._rng)]
+        pairs = zip(claims, verdicts, strict=True)
+        await asyncio.gather(*(on(host, claim, verdict) for (host, claim), verdict in pairs))
 
     async def _follow(self, step: Step, claim: Claim, verdict: Verdict) -> None:
         """Test a claim whenever the node's view or events change."""
         observer, node = self._observer, verdict.node
+        views = observer.wan_views if step.pool == WAN else observer.views
 
         def objection() -> str:
-            if node not in observer.views:
+            if node not in views:
                 return "is not running"
             has_event = claim.event in observer.events[node]
-            return claim.objection(observer.views[node], has_event=has_event)
+            return claim.objection(views[node], has_event=has_event)
 
         for seconds, holding in ((step.within, False), (step.throughout, True)):
             with contextlib.suppress(TimeoutError):

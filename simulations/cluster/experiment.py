@@ -32,7 +32,7 @@ from simulations.local.wait import eventually
 from simulations.plans.plan import PlanError
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable, Mapping
+    from collections.abc import AsyncIterator, Callable, Iterator, Mapping
     from pathlib import Path
 
     from simulations.plans.plan import Plan, Step
@@ -350,24 +350,35 @@ class _Experiment:
 
     async def _settle(self, within: float) -> None:
         def all_is_well() -> bool:
-            names = {host.name for host in self._pool.running()}
-            return self._observer.complete(names) and not self._record.undelivered()
+            return not any(self._wrong_views()) and not self._record.undelivered()
 
         def what() -> str:
-            names = {host.name for host in self._pool.running()}
-            wrong = [
-                f"\n  {name} misses {', '.join(sorted(names - view)) or 'none'}"
-                f" and still has {', '.join(sorted(view - names)) or 'none'}"
-                for name in sorted(names)
-                if (view := self._observer.alive(name)) != names
-            ]
+            count = len(self._pool.running())
+            alive = "the running members of its pools" if self.plan.datacenters else count
+            wrong = [f"\n  {text}" for _, text in sorted(self._wrong_views())]
             missing = self._record.undelivered()
             return (
-                f"each of {len(names)} nodes sees {len(names)} alive{''.join(wrong[:5])}"
+                f"each of {count} nodes sees {alive} alive{''.join(wrong[:5])}"
                 f"\n  {missing} deliveries of events are missing"
             )
 
         await eventually(all_is_well, within=within, what=what, every=0.05)
+
+    def _wrong_views(self) -> Iterator[tuple[str, str]]:
+        """Yield each node that does not see exactly the running members of a pool, and the error."""
+        lans: dict[str, set[str]] = {}
+        for host in self._pool.running():
+            lans.setdefault(host.datacenter, set()).add(host.name)
+        pools = [(names, False) for names in lans.values()]
+        if self.plan.datacenters:
+            pools.append(({host.name for host in self._pool.servers() if host.running}, True))
+        for names, wan in pools:
+            for name in names:
+                if (view := self._observer.alive(name, wan=wan)) != names:
+                    missing = ", ".join(sorted(names - view)) or "none"
+                    extra = ", ".join(sorted(view - names)) or "none"
+                    where = " in the WAN pool" if wan else ""
+                    yield name, f"{name} misses {missing} and still has {extra}{where}"
 
     async def _report_periodically(self) -> None:
         while True:
@@ -376,14 +387,14 @@ class _Experiment:
 
     def _say(self, what: str) -> None:
         running = self._pool.running()
-        names = {host.name for host in running}
+        wrong = {name for name, _ in self._wrong_views()}
         now = asyncio.get_running_loop().time()
         self._on_progress(
             Row(
                 at=None if self._observer.record is None else self._observer.now,
                 running=len(running),
                 paused=sum(host.paused_until > now for host in running),
-                right_views=sum(self._observer.alive(name) == names for name in names),
+                right_views=len(running) - len(wrong),
                 fired=len(self._record.events),
                 arrived=sum(len(event.arrived) for event in self._record.events.values()),
                 what=what,

@@ -23,6 +23,7 @@ from simulations.cluster.programs import check_executables
 from simulations.cluster.servers import check_servers
 from simulations.plans.active import Fault, shortfall
 from simulations.plans.plan import PlanError
+from simulations.plans.steps import datacenters_in
 from simulations.world.disk import damaged
 
 if TYPE_CHECKING:
@@ -138,13 +139,23 @@ class RealFaults:
 
     # Selection and timing
 
-    def _chosen(self, step: Step, number: int, selector: str = "", *, running: bool) -> list[Host]:
+    def _chosen(
+        self,
+        step: Step,
+        number: int,
+        selector: str = "",
+        *,
+        running: bool,
+        among: Iterable[Host] | None = None,
+    ) -> list[Host]:
         """Resolve `selector`, or else the step's nodes. With `running`, the step needs them to run."""
         selector = selector or step.nodes
         if step.revives_program:
             hosts = self._pool.without_program(selector, self._rng, step.program)
         else:
-            hosts = self._pool.select(selector, self._rng, step.program)
+            hosts = self._pool.select(
+                selector, self._rng, step.program, among=among, with_stopped=not running
+            )
         stopped = [host.name for host in hosts if running and not host.running]
         if why := shortfall(selector, [host.name for host in hosts], stopped):
             self._no_effect(number, step, why)
@@ -213,15 +224,26 @@ class RealFaults:
             host = self._pool.hosts.get(name)
             if host is None:
                 self._record.began(name, self._observer.now)
-                self._active.note_running([name])
-                joined.append(await self._pool.start(name))
+                joined.append(await self._pool.start(name, self._connect_new))
             elif not host.running:
                 await self._restart(host, step)
                 joined.append(host)
-            elif peers := self._chosen(step, number, step.to or "random:1", running=True):
+            elif peers := self._peers(host, step, number):
                 await host.agent.join([peer.agent.gossip for peer in peers])
                 joined.append(host)
         return joined
+
+    def _connect_new(self, name: str) -> None:
+        """Put a new node under the network faults of its datacenter, or it would be far from it."""
+        if self._pool.plan.datacenters:
+            for fault in self._active.of(*_ON_THE_NETWORK):
+                fault.adopt(name)
+            self._network.revive(name)
+        self._active.note_running([name])
+
+    def _peers(self, host: Host, step: Step, number: int) -> list[Host]:
+        selector = step.to or "random:1"
+        return self._chosen(step, number, selector, running=True, among=self._pool.lan_of(host))
 
     async def _do_leave(self, step: Step, number: int) -> list[Host]:
         hosts = self._chosen(step, number, running=True)
@@ -232,8 +254,15 @@ class RealFaults:
 
     async def _do_force_leave(self, step: Step, number: int) -> list[Host]:
         targets = self._chosen(step, number, step.to, running=False)
-        for host in self._chosen(step, number, running=True):
+        hosts = self._chosen(step, number, running=True)
+        for target in targets:
+            if hosts and all(host.datacenter != target.datacenter for host in hosts):
+                why = f"no selected node is in the datacenter of {target.name}"
+                self._no_effect(number, step, why)
+        for host in hosts:
             for target in targets:
+                if target.datacenter != host.datacenter:
+                    continue
                 name = quote(target.name, safe="")
                 prune = "?prune=1" if step.prune else ""
                 await host.agent.call("PUT", f"/v1/agent/force-leave/{name}{prune}")
@@ -335,7 +364,8 @@ class RealFaults:
     # The network
 
     async def _do_loss(self, step: Step, number: int) -> Sequence[Host]:
-        hosts = self._chosen(step, number, running=True) if step.nodes else []
+        running = not datacenters_in(step.nodes)  # its stopped nodes may start meanwhile
+        hosts = self._chosen(step, number, running=running) if step.nodes else []
         return await self._begin(step, number, hosts)
 
     async def _do_cut(self, step: Step, number: int) -> Sequence[Host]:

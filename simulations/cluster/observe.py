@@ -3,6 +3,7 @@
 Each agent gets two blocking queries, ``/v1/agent/members`` and ``/v1/event/feed``, so an idle
 cluster is not disturbed. Changes are timestamped when the response arrives. `cpu_seconds` reports
 the observer's cost; the cost of responding counts towards the agents' CPU time.
+A server in the WAN pool gets a third query, for the members of that pool.
 """
 
 from __future__ import annotations
@@ -38,6 +39,8 @@ class Observer:
 
     Attributes:
         views: member statuses, by observing agent.
+        wan_views: the same for the WAN pool, whose members have the names of their nodes here.
+        wan_changes: the changes of `wan_views` after `begin`, like `Record.changes`.
         events: which of the `awaited` event names have arrived, by agent.
         record: receives the observations after `begin`.
         begun: the monotonic time of `begin`, or of construction until then.
@@ -45,6 +48,8 @@ class Observer:
 
     def __init__(self, awaited: Iterable[str] = ()) -> None:
         self.views: dict[str, dict[str, int]] = {}
+        self.wan_views: dict[str, dict[str, int]] = {}
+        self.wan_changes: list[tuple[float, str, str, int]] = []
         self.events: dict[str, set[str]] = {}
         self._awaited = set(awaited)
         self._nodes: set[str] = set()
@@ -76,8 +81,8 @@ class Observer:
         """Processor time of this process since the beginning."""
         return time.process_time() - self._cpu
 
-    def follow(self, agent: LocalAgent) -> None:
-        """Watch an agent that was just started."""
+    def follow(self, agent: LocalAgent, *, wan: bool = False) -> None:
+        """Watch an agent that was just started, with `wan` also in the WAN pool."""
         self.views[agent.name] = {}
         self.events[agent.name] = set()
         self._nodes.add(agent.name)
@@ -85,6 +90,10 @@ class Observer:
             asyncio.create_task(self._follow(agent, "/v1/agent/members", self._members)),
             asyncio.create_task(self._follow_feed(agent)),
         ]
+        if wan:
+            self.wan_views[agent.name] = {}
+            following = self._follow(agent, "/v1/agent/members", self._wan_members, "&wan=1")
+            self._tasks[agent.name].append(asyncio.create_task(following))
         for task in self._tasks[agent.name]:
             task.add_done_callback(self._ended)
 
@@ -93,6 +102,7 @@ class Observer:
         for task in self._tasks.pop(agent.name, ()):
             task.cancel()
         self.views.pop(agent.name, None)
+        self.wan_views.pop(agent.name, None)
         self._notify(agent.name)
 
     async def change_at(self, name: str) -> None:
@@ -111,21 +121,17 @@ class Observer:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
 
-    def complete(self, names: set[str]) -> bool:
-        """Return whether each named agent sees exactly `names` alive."""
-        return all(self.alive(name) == names for name in names)
-
-    def alive(self, name: str) -> set[str]:
+    def alive(self, name: str, *, wan: bool = False) -> set[str]:
         """Return the nodes that an agent sees alive. Members that were never followed are guests."""
-        view = self.views.get(name, {})
+        view = (self.wan_views if wan else self.views).get(name, {})
         return {about for about, status in view.items() if status == ALIVE} & self._nodes
 
-    async def _follow(self, agent: LocalAgent, path: str, take: Any) -> None:
+    async def _follow(self, agent: LocalAgent, path: str, take: Any, query: str = "") -> None:
         index = 0
         while True:
             try:
                 answer = await agent.call(
-                    "GET", f"{path}?index={index}&wait={WAIT:g}s", within=2 * WAIT
+                    "GET", f"{path}?index={index}&wait={WAIT:g}s{query}", within=2 * WAIT
                 )
                 at = self.now
                 index = answer.index
@@ -167,6 +173,16 @@ class Observer:
             if view.get(about, 0) != status:
                 self._saw(by, about, status, at)
         self.views[by] = seen
+
+    def _wan_members(self, by: str, members: list[dict[str, Any]], at: float) -> None:
+        view = self.wan_views[by]
+        # The WAN pool calls a member NODE.DATACENTER.
+        seen = {member["Name"].rpartition(".")[0]: int(member["Status"]) for member in members}
+        for about in sorted((seen.keys() | view.keys()) & self._nodes):
+            status = seen.get(about, 0)
+            if view.get(about, 0) != status and self.record is not None:
+                self.wan_changes.append((at, by, about, status))
+        self.wan_views[by] = seen
 
     def _saw(self, by: str, about: str, status: int, at: float) -> None:
         if self.record is not None:

@@ -23,6 +23,7 @@ from simulations.local.ports import GOSSIP_PORT, HTTP_PORT
 from simulations.local.program import Program
 from simulations.local.usage import cpu_seconds
 from simulations.plans.plan import PlanError, select
+from simulations.plans.steps import datacenter_of, datacenters_in
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -61,6 +62,7 @@ class Host:
 
     Attributes:
         machine: the node's namespace, or None if it shares this process's network.
+        datacenter: empty in a plan without datacenters.
         host_name: the host name of the node's commands. Empty for that of the real machine.
         running: the process is up or paused, and has not begun to leave.
         leaving: the node was asked to leave and has not been killed since.
@@ -73,6 +75,7 @@ class Host:
     def __init__(self, agent: LocalAgent, machine: Machine | None, tags: dict[str, str]) -> None:
         self.agent = agent
         self.machine = machine
+        self.datacenter = ""
         self.host_name = ""
         self.running = False
         self.leaving = False
@@ -167,15 +170,37 @@ class Pool:
         """The nodes whose process runs, in the order of their first start."""
         return [host for host in self.hosts.values() if host.running]
 
+    def servers(self) -> list[Host]:
+        """The servers that have been started, running or not."""
+        return [self.hosts[name] for name in self._servers.names if name in self.hosts]
+
+    def lan_of(self, host: Host) -> list[Host]:
+        """The nodes of a node's datacenter, running or not. Without datacenters, all nodes."""
+        return [other for other in self.hosts.values() if other.datacenter == host.datacenter]
+
     def addresses(self) -> dict[str, str]:
         """The address of every node."""
         return {host.name: host.address for host in self.hosts.values()}
 
-    def select(self, selector: str, rng: Random, program: str = "") -> list[Host]:
-        """Resolve a selector among all nodes, or among those that have `program`."""
-        hosts = [host for host in self.hosts.values() if not program or program in host.programs]
+    def select(
+        self,
+        selector: str,
+        rng: Random,
+        program: str = "",
+        *,
+        among: Iterable[Host] | None = None,
+        with_stopped: bool = False,
+    ) -> list[Host]:
+        """Resolve a selector `among` some nodes or all, and among those that have `program`.
+
+        ``dc:NAME`` selects the running nodes of a datacenter, or `with_stopped` all of them.
+        """
+        candidates = self.hosts.values() if among is None else among
+        hosts = [host for host in candidates if not program or program in host.programs]
         running = [host.name for host in hosts if host.running]
         dead = [host.name for host in hosts if not host.running]
+        if datacenters_in(selector) and not with_stopped:
+            dead = []
         return [self.hosts[name] for name in select(selector, running, dead, rng)]
 
     def without_program(self, selector: str, rng: Random, program: str) -> list[Host]:
@@ -186,7 +211,7 @@ class Pool:
 
     def environment(self, host: Host, program: str = "") -> dict[str, str]:
         """Return the variables for a command on a node, as `program` or its first one gets them."""
-        seeds = dict.fromkeys([host, *self.running()[:SEEDS]])
+        seeds = dict.fromkeys([host, *self._seeds_for(host)])
         variables = {
             "PATH": search_path(),
             "PYTHONUNBUFFERED": "1",  # or the log lacks what a killed program printed last
@@ -197,6 +222,8 @@ class Pool:
             "GOSSIP_SEEDS": ",".join(join_host_port(*seed.agent.gossip) for seed in seeds),
             "GOSSIP_SHARED": str(self.shared),
         }
+        if host.datacenter:
+            variables["GOSSIP_DATACENTER"] = host.datacenter
         if self.plan.encrypted:
             variables["GOSSIP_KEY"] = base64.b64encode(self.key).decode()
         if own := host.programs.get(program or next(iter(host.programs), "")):
@@ -225,9 +252,11 @@ class Pool:
         hosts = [await self._add(name) for name in self.plan.names]
         places = [(host.address, host.namespace) for host in hosts]
         await self._servers.start_store(self._folder / "+etcd", places, self.logs)
-        seeds = hosts[:SEEDS]
-        await asyncio.gather(*(self._start(host, seeds) for host in seeds))
-        await asyncio.gather(*(self._start(host, seeds) for host in hosts[SEEDS:]))
+        seeds = {host: self.lan_of(host)[:SEEDS] for host in hosts}
+        first = [host for host in hosts if host in seeds[host]]
+        rest = [host for host in hosts if host not in seeds[host]]
+        await asyncio.gather(*(self._start(host, seeds[host]) for host in first))
+        await asyncio.gather(*(self._start(host, seeds[host]) for host in rest))
 
     async def begin_programs(self) -> None:
         """Start the first programs, once the servers can be used. Raises as `begin` does."""
@@ -235,10 +264,12 @@ class Pool:
         self.shared.mkdir()
         await asyncio.gather(*(self._start_programs(host) for host in self.running()))
 
-    async def start(self, name: str) -> Host:
-        """Start a node of a new name; it joins through the oldest ones."""
+    async def start(self, name: str, connect: Callable[[str], None] | None = None) -> Host:
+        """Start a node of a new name; it joins through the oldest ones. See `restart`."""
         host = await self._add(name)
-        await self._start(host, self.running()[:SEEDS])
+        if connect is not None:
+            connect(name)
+        await self._start(host, self._seeds_for(host))
         await self._start_programs(host)
         return host
 
@@ -269,7 +300,7 @@ class Pool:
             for entry in host.data.iterdir():
                 if not entry.name.startswith("catalog.db"):  # it survives, as etcd's data does
                     shutil.rmtree(entry) if entry.is_dir() else entry.unlink()
-        await self._start(host, [seed for seed in self.running()[:SEEDS] if seed is not host])
+        await self._start(host, [seed for seed in self._seeds_for(host) if seed is not host])
         await self._start_programs(host)
 
     async def kill(self, host: Host) -> None:
@@ -332,6 +363,8 @@ class Pool:
         host = Host(self._agent(name, machine), machine, tags)
         if self.names.is_open:  # many servers refuse to start if their host name does not resolve
             host.host_name = name
+        if self.plan.datacenters:
+            host.datacenter = datacenter_of(name)
         self.hosts[name] = host
         self.names.update(self.addresses())
         if "" in self._with_disk:
@@ -355,6 +388,9 @@ class Pool:
                     name, process, self._ports.take(), folder, runs=self.runs, clock=self._clock
                 )
         return host
+
+    def _seeds_for(self, host: Host) -> list[Host]:
+        return [other for other in self.lan_of(host) if other.running][:SEEDS]
 
     def _clock(self) -> float:
         return 0.0 if self._observer.record is None else self._observer.now
@@ -396,7 +432,7 @@ class Pool:
         self._write_configuration(host, seeds)
         await host.agent.start()
         host.running = True
-        self._observer.follow(host.agent)
+        self._observer.follow(host.agent, wan=host.name in self._servers.wan_ports)
         await host.agent.ready(START_WITHIN)
 
     def _write_configuration(self, host: Host, seeds: Iterable[Host]) -> None:
@@ -420,6 +456,9 @@ class Pool:
         if "reconnect_timeout" in settings:
             values["reconnect_timeout"] = f"{settings['reconnect_timeout']}s"
         values |= self._servers.configuration(host.name)
+        if host.datacenter:
+            values["datacenter"] = host.datacenter
+            values |= self._servers.wan_seeds(host.name, self.addresses())
         if self.plan.encrypted:
             values["encrypt"] = base64.b64encode(self.key).decode()
         path.write_text(json.dumps(values))

@@ -1,4 +1,7 @@
-"""The servers of a plan. One keeps the store itself, and several share etcd."""
+"""The servers of a plan. One keeps the store itself, and several share etcd.
+
+With datacenters, each has one server with its own store, and the servers form the WAN pool.
+"""
 
 from __future__ import annotations
 
@@ -6,12 +9,13 @@ import contextlib
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from gossip.wire.address import join_host_port
 from simulations.local.wait import eventually
 from simulations.peers.find import PeerMissingError, find_peer
 from simulations.plans.plan import PlanError
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
     from pathlib import Path
 
     from simulations.cluster.logs import Logs
@@ -39,10 +43,17 @@ def check_servers(plan: Plan) -> None:
 
 
 class Servers:
-    """Configures the first nodes as servers, and runs their etcd until `close`."""
+    """Configures the first nodes as servers, and runs their etcd until `close`.
+
+    Attributes:
+        names: those of the servers.
+        wan_ports: the port of each server that is in the WAN pool.
+    """
 
     def __init__(self, plan: Plan, ports: Ports) -> None:
-        self._ports = {name: ports.take() for name in plan.names[: plan.servers]}
+        self.names = plan.server_names
+        self.wan_ports = {name: ports.take() for name in self.names if plan.datacenters}
+        self._ports = {name: ports.take() for name in self.names}
         self._rotates_keys = any(step.do == "rotate_key" for step in plan.steps)
         self._etcd: EtcdCluster | None = None
         self._stack = contextlib.AsyncExitStack()
@@ -52,7 +63,7 @@ class Servers:
 
         Each server's machine gets a member, so a server that is cut off loses the quorum.
         """
-        if (size := len(self._ports)) <= 1:
+        if (size := len(self._ports)) <= 1 or self.wan_ports:
             return
         from simulations.peers.etcd import EtcdCluster  # noqa: PLC0415 - aiohttp slows the start
 
@@ -68,10 +79,22 @@ class Servers:
             return {"server": True, "ports": {"serf_wan": -1, "server": -1}}
         if name not in self._ports:
             return {}
-        values = {"server": True, "ports": {"serf_wan": -1, "server": self._ports[name]}}
+        ports = {"serf_wan": self.wan_ports.get(name, -1), "server": self._ports[name]}
+        values = {"server": True, "ports": ports}
         if self._etcd is None:
             return values | {"bootstrap": True}
         return values | {"store": self._etcd.url(list(self._ports).index(name))}
+
+    def wan_seeds(self, name: str, addresses: Mapping[str, str]) -> dict[str, Any]:
+        """Return the keys that make a server join the others, at their current `addresses`."""
+        if name not in self.wan_ports:
+            return {}
+        seeds = [
+            join_host_port(addresses[other], port)
+            for other, port in self.wan_ports.items()
+            if other != name
+        ]
+        return {"retry_join_wan": seeds, "retry_interval_wan": "1s"}
 
     async def ready(self, agents: Sequence[LocalAgent]) -> None:
         """Wait until each agent reaches a leader that lists it as healthy, as sessions need."""

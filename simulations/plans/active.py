@@ -15,7 +15,7 @@ from dataclasses import dataclass, replace
 from functools import reduce
 from typing import TYPE_CHECKING
 
-from simulations.plans.steps import count_in, names_in
+from simulations.plans.steps import count_in, datacenter_of, datacenters_in, names_in
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Sequence
@@ -50,6 +50,13 @@ class Fault:
             self.had_two_sides = len(self.nodes | self.to) > 1
         elif self.step.splits_nodes:
             self.had_two_sides |= len(set(map(self._side, {*running, *self.nodes, *self.to}))) > 1
+
+    def adopt(self, name: str) -> None:
+        """Extend the fault to a new node, if the step selected that node's datacenter."""
+        if datacenter_of(name) in datacenters_in(self.step.nodes):
+            self.nodes |= {name}
+        if datacenter_of(name) in datacenters_in(self.step.to):
+            self.to |= {name}
 
     @property
     def problem(self) -> str:

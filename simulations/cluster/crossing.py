@@ -1,0 +1,39 @@
+"""Fire an event for another datacenter, and record what became of the request."""
+
+from __future__ import annotations
+
+import uuid
+from typing import TYPE_CHECKING
+from urllib.parse import quote
+
+from simulations.cluster.results.datacenters import Crossing
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from simulations.cluster.pool import Host
+    from simulations.cluster.results.datacenters import DatacentersRecord
+    from simulations.plans.plan import Step
+
+__all__ = ["fire_across"]
+
+ANSWER_WITHIN = 60.0
+"""Longer than an agent tries to forward a request, so that its own error is reported."""
+
+
+async def fire_across(
+    host: Host, step: Step, number: int, record: DatacentersRecord, clock: Callable[[], float]
+) -> None:
+    """Fire one event of the step with this index. Raise OSError if the agent does not confirm it."""
+    # We choose the ID, to recognise an event that arrives although its confirmation was lost.
+    key = str(uuid.uuid4())
+    path = f"/v1/event/fire/{quote(step.name)}?dc={step.datacenter}&id={key}"
+    at = clock()
+    error = ""
+    try:
+        await host.agent.call("PUT", path, step.payload.encode(), within=ANSWER_WITHIN)
+    except OSError as failure:
+        error = str(failure) or type(failure).__name__
+    record.crossed(Crossing(key, step.name, host.name, step.datacenter, number, at, clock(), error))
+    if error:
+        raise OSError(f"{host.name} could not confirm the event for {step.datacenter}: {error}")

@@ -1,0 +1,119 @@
+"""The history of an experiment with datacenters: a LAN pool for each, and the WAN pool."""
+
+from __future__ import annotations
+
+from dataclasses import asdict, dataclass
+from heapq import merge
+from typing import TYPE_CHECKING, Any
+
+from simulations.cluster.results.record import Record
+from simulations.plans.datacenters import server_of
+from simulations.plans.steps import datacenter_of
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable, Iterator
+
+__all__ = ["WAN_POOL", "Crossing", "DatacentersRecord"]
+
+WAN_POOL = "WAN"
+"""Its name among the pools. No datacenter has a name in upper case."""
+
+
+@dataclass(frozen=True, slots=True)
+class Crossing:
+    """An event that was fired for another datacenter, whether or not that succeeded."""
+
+    key: str
+    name: str
+    by: str
+    datacenter: str
+    step: int
+    at: float
+    answered: float
+    """When the agent confirmed the event, or gave up."""
+    error: str = ""
+    """Why the fire failed. The event is then not owed, but may still arrive."""
+
+
+class DatacentersRecord(Record):
+    """A `Record` in which views and events are judged within each pool.
+
+    `changes` are those of the LAN pools. The observer adds those of the WAN pool to `wan_changes`.
+    """
+
+    def __init__(
+        self, datacenters: Iterable[str], wan_changes: list[tuple[float, str, str, int]]
+    ) -> None:
+        super().__init__("processes")
+        self.datacenters = list(datacenters)
+        self.wan_changes = wan_changes
+        self.crossings: list[Crossing] = []
+
+    def crossed(self, crossing: Crossing) -> None:
+        """Record a fire for another datacenter. Its server passes the event on there."""
+        self.crossings.append(crossing)
+        if not crossing.error:
+            self.fired(crossing.key, crossing.name, crossing.by, crossing.at, crossing.step)
+            self.events[crossing.key].via = server_of(crossing.datacenter)
+
+    def delays_of(self, crossing: Crossing) -> dict[str, float]:
+        """Return the seconds until each node of the other datacenter showed the event."""
+        event = self.events.get(crossing.key)
+        return {name: at - crossing.at for name, at in event.arrived.items()} if event else {}
+
+    def pool_of(self, name: str) -> Collection[str]:
+        """See `Record`."""
+        if name not in self.lives:  # a guest; only the nodes of its pool will report it
+            return self.lives
+        return self._nodes_in(datacenter_of(name))
+
+    def pools(self) -> dict[str, Record]:
+        """Return the history of each pool's members, with the WAN pool last."""
+        lans = {name: self._part(self._nodes_in(name), self.changes) for name in self.datacenters}
+        return {**lans, WAN_POOL: self.wan()}
+
+    def wan(self) -> Record:
+        """Return the history of the WAN pool's members."""
+        return self._part([server_of(name) for name in self.datacenters], self.wan_changes)
+
+    def false_alarms(self) -> int:
+        """See `Record`. This counts all pools."""
+        return sum(pool.false_alarms() for pool in self.pools().values())
+
+    def wrong_entries(self) -> Iterator[tuple[float, int]]:
+        """See `Record`. This counts all pools."""
+        histories = [
+            [(at, name, wrong) for at, wrong in pool.wrong_entries()]
+            for name, pool in self.pools().items()
+        ]
+        latest: dict[str, int] = {}
+        for at, name, wrong in merge(*histories, key=lambda entry: entry[0]):
+            latest[name] = wrong
+            yield at, sum(latest.values())
+
+    def to_dict(self) -> dict[str, Any]:
+        """See `Record`."""
+        pools = {
+            name: {
+                "members": list(pool.lives),
+                "settled": pool.settled(),
+                "detections": pool.detections(),
+                "running members said failed": pool.false_alarms(),
+            }
+            for name, pool in self.pools().items()
+        }
+        crossings = [{**asdict(one), "reached": self.delays_of(one)} for one in self.crossings]
+        return {**super().to_dict(), "pools": pools, "crossings": crossings}
+
+    def _nodes_in(self, datacenter: str) -> list[str]:
+        return [name for name in self.lives if datacenter_of(name) == datacenter]
+
+    def _part(self, names: Iterable[str], changes: Iterable[tuple[float, str, str, int]]) -> Record:
+        part = Record(self.origin)
+        part.lives = {name: self.lives[name] for name in names}
+        part.changes = [change for change in changes if change[1] in part.lives]
+        part.length = self.length
+        part.deeds = self.deeds
+        part.pauses = self.pauses
+        part.guests = self.guests
+        return part

@@ -45,6 +45,8 @@ PLAN_FORMAT = """a plan is a TOML file, or the same as JSON:
   until = 50                 # by then all is healed and running
   end_early = true           # most faults end before that, so others meet a recovery
 
+on processes, datacenters = { east = 3, west = 3 } can replace nodes; dc:east then selects nodes.
+
 on processes, a plan can also test your own software (docs/plans.md and docs/workloads.md):
   network = "isolated"       at the top: each node has its own address, and its name resolves
   [[programs]]               name, command, ready

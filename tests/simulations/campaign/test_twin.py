@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 PLANS = sorted(path.stem for path in (ROOT / "simulations" / "plans").glob("*.toml"))
+PLANS.remove("two-datacenters")  # it needs real agents, and has a test of its own
 
 
 @pytest.mark.sampled

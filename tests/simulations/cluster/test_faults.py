@@ -25,6 +25,32 @@ except TimeoutError:
     reached = False
 sys.exit(str(reached) != sys.argv[1])
 """
+ROUND_TRIP = """
+import socket, sys, time
+times = []
+for _ in range(3):
+    address = socket.gethostbyname(sys.argv[1]), 7946
+    start = time.monotonic()
+    socket.create_connection(address).close()
+    times.append(time.monotonic() - start)
+print(times)
+sys.exit(not float(sys.argv[2]) <= min(times) < float(sys.argv[3]))
+"""
+STREAM = """
+import os, socket, time
+if os.environ["GOSSIP_NODE"] == "node-000":
+    connection, _ = socket.create_server(("", 9000)).accept()
+    assert len(connection.makefile("rb").read()) == 300
+    names, values = [line.split() for line in open("/proc/net/netstat")][:2]
+    assert values[names.index("TCPOFOQueue")] == "0", "segments came out of order"
+else:
+    while (connection := socket.socket()).connect_ex(("node-000", 9000)):
+        time.sleep(0.01)
+    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    for _ in range(300):
+        connection.send(b".")
+        time.sleep(0.01)
+"""
 
 
 def cluster(folder, seconds, *steps, prefix=(), **fields):
@@ -130,6 +156,38 @@ def test_the_report_counts_the_packets_of_each_fault(tmp_path):
         assert f"duplicated {counts[1]} packet" in text
         assert f"dropped {counts[5]} packet" in text
         assert "drizzle (loss at 0 s) touched no packet" in text
+
+
+def test_a_slow_link_follows_its_node_and_leaves_near_pairs_fast(tmp_path):
+    def round_trip(at, to, least, most):
+        command = [*PYTHON, ROUND_TRIP, to, str(least), str(most)]
+        return {"at": at, "do": "expect", "nodes": B, "command": command, "within": 20}
+
+    require_tun()
+    far = "node-002"
+    done, report = cluster(
+        tmp_path, 3,
+        {"at": 0, "do": "delay", "nodes": far, "delay": 0.1},
+        {"at": 0, "do": "delay", "nodes": far, "delay": 0.1, "seconds": 0.4},
+        {"at": 0.5, "do": "restart", "nodes": far, "new_address": True},
+        round_trip(3, far, 0.2, 0.3),
+        round_trip(3, A, 0, 0.05),
+        nodes=3,
+    )  # fmt: skip
+
+    assert done.returncode == 0, done.stdout
+    assert packets(report)[1] < packets(report)[0] < report["facts"]["packets_relayed"]
+
+
+def test_no_segment_overtakes_another_when_a_slow_link_ends(tmp_path):
+    require_tun()
+    done, _ = cluster(
+        tmp_path, 2,
+        {"at": 0, "do": "run", "nodes": "all", "command": [*PYTHON, STREAM]},
+        {"at": 1, "do": "delay", "nodes": B, "delay": 0.2, "seconds": 0.1},
+    )  # fmt: skip
+
+    assert done.returncode == 0, done.stdout
 
 
 def test_a_user_without_root_keeps_the_ids_and_gains_no_rights(tmp_path):

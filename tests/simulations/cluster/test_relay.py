@@ -9,10 +9,10 @@ from simulations.cluster.network.relay import MAX_HELD, Relay
 UDP, TCP = 17, 6
 
 
-def packet(protocol: int, number: int, *, port: int = 1000) -> bytes:
+def packet(protocol: int, number: int, *, port: int = 1000, hosts=(1, 2)) -> bytes:
     """Build an IPv4 packet with only the fields that the relay reads."""
     header = bytes([0x45, 0, 0, 32]) + bytes(5) + bytes([protocol]) + bytes(2)
-    addresses = bytes([10, 77, 0, 1, 10, 77, 0, 2])
+    addresses = bytes([10, 77, 0, hosts[0], 10, 77, 0, hosts[1]])
     return header + addresses + port.to_bytes(2, "big") + bytes(2) + number.to_bytes(4, "big")
 
 
@@ -70,6 +70,36 @@ def test_new_weather_replaces_the_old_one() -> None:
     relay.set_weather(reorder=0.5)
     relay.take(packet(UDP, 1), 0.0)
     assert numbers(relay.arrived(0.06)) == [1]
+
+
+def test_a_slow_link_holds_and_counts_only_the_packets_that_cross_it() -> None:
+    relay = relay_with()
+    relay.set_links({"7": (["10.77.0.2", "10.77.0.3"], 0.25, 0.0)})
+    for n, hosts in enumerate([(1, 2), (3, 1), (2, 3), (1, 4)]):
+        relay.take(packet(UDP, n, hosts=hosts), 0.0)
+        relay.take(packet(TCP, n, hosts=hosts), 0.0)
+    assert numbers(relay.arrived(0.0)) == [2, 2, 3, 3]
+    assert relay.arrived(0.2499) == []
+    assert numbers(relay.arrived(0.25)) == [0, 0, 1, 1]
+    assert relay.status(1.0)["links"] == {"7": 4}
+
+
+def test_a_slow_link_keeps_its_count_when_an_address_changes() -> None:
+    relay = relay_with()
+    for host in (2, 3):
+        relay.set_links({"0": ([f"10.77.0.{host}"], 0.25, 0.0)})
+        relay.take(packet(UDP, 0, hosts=(1, host)), 0.0)
+    assert relay.status(0.0)["links"] == {"0": 2}
+
+
+def test_segments_keep_their_order_when_a_slow_link_ends() -> None:
+    relay = relay_with()
+    relay.set_links({"0": (["10.77.0.2"], 1.0, 0.0)})
+    relay.take(packet(TCP, 1), 0.0)
+    relay.set_links({})
+    relay.take(packet(TCP, 2), 0.25)
+    assert relay.status(0.25)["empty_in"] == 0.75
+    assert numbers(relay.arrived(1.0)) == [1, 2]
 
 
 def test_packets_on_their_way_are_bounded() -> None:

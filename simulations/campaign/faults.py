@@ -42,6 +42,12 @@ def refuse_commands(plan: Plan) -> None:
             f"this plan has {what}, which cannot run in virtual time: "
             "use `gossip simulate cluster --plan FILE`"
         )
+    for number, step in enumerate(plan.steps):
+        if step.power:
+            raise PlanError(
+                f"steps[{number}]: power needs a real disk, which virtual time lacks: "
+                "use `gossip simulate cluster --plan FILE`, or machine = true"
+            )
 
 
 class Faults:

@@ -1,44 +1,111 @@
-"""Disks in memory, which a ``disk_full`` step can fill. They need a private mount namespace."""
+"""The disks that a plan's steps can fill, or whose power they can cut.
+
+They need a private mount namespace. A folder that no step affects needs no disk of its own.
+"""
 
 from __future__ import annotations
 
 import contextlib
+import os
 import shutil
+import threading
 from typing import TYPE_CHECKING
 
 from simulations.local.mounts import mount_memory
+from simulations.local.power_disk import PowerDisk
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
     from pathlib import Path
 
-__all__ = ["AGENT_DISK", "PROGRAM_DISK", "Disk"]
+    from simulations.plans.plan import Plan
+
+__all__ = ["Disks"]
 
 AGENT_DISK = 4 << 20
 PROGRAM_DISK = 4 << 30
-"""Sizes in bytes. Only the part that is in use takes memory."""
+POWER_DISK = 4 << 30
+"""Sizes in bytes. Only the part that is in use takes memory or space."""
 _MARGIN = 16 << 20
 """Bytes that a program may write between measuring its disk and shrinking it."""
+_FILLER = "filler"
 
 
-class Disk:
-    """A tmpfs of `size` bytes at `folder`. The constructor mounts it, or raises OSError."""
+class Disks:
+    """The disks of one node, by program. The agent's is under the empty string.
 
-    def __init__(self, folder: Path, size: int) -> None:
-        self._folder = folder
-        self._size = size
-        folder.mkdir(parents=True, exist_ok=True)
-        mount_memory(folder, size)
+    All methods block, and raise OSError. Always call `close`.
+    """
 
-    def set_full(self, *, full: bool) -> None:
-        """Take all free space, or give it back. Raises OSError."""
-        filler = self._folder / "filler"
-        if not full:
-            filler.unlink(missing_ok=True)
-            mount_memory(self._folder, self._size, resize=True)
-            return
-        usage = shutil.disk_usage(self._folder)
-        if usage.free > _MARGIN:  # shrink it first, so that the filler takes little memory
-            mount_memory(self._folder, usage.used + _MARGIN, resize=True)
+    def __init__(self, plan: Plan) -> None:
+        self._may_lose_power = any(step.power for step in plan.steps)
+        self._may_fill = {step.program for step in plan.steps if step.do == "disk_full"}
+        self._folders: dict[str, Path] = {}
+        self._with_power: dict[str, PowerDisk] = {}
+        self._turn = threading.Lock()
+        """`lose_power` runs in a thread. Meanwhile the folders have no disks under them."""
+
+    def add(self, program: str, folder: Path) -> bool:
+        """Mount a disk at `folder` if the plan needs one there. Return whether it does."""
+        if self._may_lose_power:
+            self._with_power[program] = PowerDisk(folder, POWER_DISK)
+        elif program in self._may_fill:
+            folder.mkdir(parents=True, exist_ok=True)
+            mount_memory(folder, _memory_size(program))
+        else:
+            return False
+        self._folders[program] = folder
+        return True
+
+    def sync(self) -> None:
+        """Make sure that no power cut undoes the folders that we have made or emptied."""
+        with self._turn:
+            for disk in self._with_power.values():
+                disk.sync()
+
+    def set_full(self, is_full: Callable[[str], bool]) -> None:
+        """Take all free space on each disk whose program `is_full`, and give it back on others."""
+        with self._turn:
+            for program in self._may_fill & self._folders.keys():
+                if is_full(program):
+                    self._take_space(program)
+                else:
+                    self._give_space(program)
+
+    def lose_power(self) -> None:
+        """Drop all that was not synced. Kill the processes first, and call `set_full` after."""
+        with self._turn:
+            for disk in self._with_power.values():
+                disk.cut()
+            for disk in self._with_power.values():
+                disk.restore()
+
+    def close(self) -> None:
+        """Free the loop devices. Disks in memory end with the namespace."""
+        with self._turn:
+            while self._with_power:
+                self._with_power.popitem()[1].close()
+
+    def _give_space(self, program: str) -> None:
+        folder = self._folders[program]
+        (folder / _FILLER).unlink(missing_ok=True)
+        if program not in self._with_power:
+            mount_memory(folder, _memory_size(program), resize=True)
+
+    def _take_space(self, program: str) -> None:
+        folder = self._folders[program]
+        usage = shutil.disk_usage(folder)
+        filler = folder / _FILLER
+        # Writing gigabytes would take long, and as much real memory or space.
+        if usage.free > _MARGIN and program in self._with_power:
+            with filler.open("ab") as file:
+                os.posix_fallocate(file.fileno(), file.tell(), usage.free - _MARGIN)
+        elif usage.free > _MARGIN:
+            mount_memory(folder, usage.used + _MARGIN, resize=True)
         with contextlib.suppress(OSError), filler.open("ab", buffering=0) as file:
             while True:
                 file.write(bytes(1 << 16))
+
+
+def _memory_size(program: str) -> int:
+    return PROGRAM_DISK if program else AGENT_DISK

@@ -13,6 +13,7 @@ import json
 import random
 import signal
 import socket
+from functools import partial
 from typing import TYPE_CHECKING, Final
 from urllib.parse import quote
 
@@ -21,6 +22,7 @@ from simulations.cluster.network.network import BY_RULES, BY_THE_RELAY
 from simulations.cluster.pool import check_settings
 from simulations.cluster.programs import check_executables
 from simulations.cluster.servers import check_servers
+from simulations.local.power_disk import check_power_disks
 from simulations.plans.active import Fault, shortfall
 from simulations.plans.plan import PlanError
 from simulations.world.disk import damaged
@@ -65,6 +67,18 @@ def check(plan: Plan) -> None:
             raise PlanError(f"steps[{number}]: {step.do} is for the simulator only, {reason}")
     check_executables(plan)
     check_servers(plan)
+    _check_power(plan)
+
+
+def _check_power(plan: Plan) -> None:
+    if cuts := [number for number, step in enumerate(plan.steps) if step.power]:
+        try:
+            check_power_disks()
+        except OSError as error:
+            raise PlanError(
+                f"steps[{cuts[0]}]: the power cannot be cut here: {error}. "
+                "machine = true works without that, but keeps unsynced data"
+            ) from None
 
 
 def needs_machines(plan: Plan) -> str:
@@ -72,9 +86,12 @@ def needs_machines(plan: Plan) -> str:
     if plan.network == "isolated":
         return 'network = "isolated"'
     for number, step in enumerate(plan.steps):
-        if step.do in _ON_THE_NETWORK or step.do == "disk_full" or step.machine or step.new_address:
-            extra = " of a machine" * step.machine + " with new_address" * step.new_address
-            return f"steps[{number}]: {step.do}{extra}"
+        if step.do in _ON_THE_NETWORK or step.do == "disk_full":
+            return f"steps[{number}]: {step.do}"
+        if step.kills_machine:
+            return f"steps[{number}]: {step.do} of a machine"
+        if step.new_address:
+            return f"steps[{number}]: {step.do} with new_address"
     return _drawn(plan, _ON_THE_NETWORK)
 
 
@@ -92,8 +109,8 @@ def _drawn(plan: Plan, actions: Sequence[str]) -> str:
 
 
 def needs_mounts(plan: Plan) -> bool:
-    """Whether some step fills a disk."""
-    return any(step.do == "disk_full" for step in plan.steps)
+    """Whether some step fills a disk, or cuts its power."""
+    return any(step.do == "disk_full" or step.power for step in plan.steps)
 
 
 class RealFaults:
@@ -196,9 +213,11 @@ class RealFaults:
     async def _apply(self, changed: Sequence[Fault]) -> None:
         """Derive the disks and the network from the active faults."""
         for name in {name for f in changed if f.step.do == "disk_full" for name in f.nodes}:
-            for program, disk in self._pool.hosts[name].disks.items():
-                disk.set_full(full=self._active.disk_is_full(name, program))
+            self._fill_disks(self._pool.hosts[name])
         await self._network.apply()
+
+    def _fill_disks(self, host: Host) -> None:
+        host.disks.set_full(partial(self._active.disk_is_full, host.name))
 
     async def heal(self) -> None:
         """End all network and machine faults. Killed nodes are not restarted."""
@@ -227,7 +246,7 @@ class RealFaults:
         hosts = self._chosen(step, number, running=True)
         for host in hosts:
             self._record.ended(host.name, self._observer.now, "leave")
-        await asyncio.gather(*(self._pool.leave(host) for host in hosts))
+        await asyncio.gather(*(self._pool.leave(host, step.timeout) for host in hosts))
         return hosts
 
     async def _do_force_leave(self, step: Step, number: int) -> list[Host]:
@@ -241,12 +260,20 @@ class RealFaults:
 
     async def _do_kill(self, step: Step, number: int) -> list[Host]:
         hosts = self._chosen(step, number, running=True)
-        if step.machine:
+        if step.kills_machine:
             self._network.bury(host.name for host in hosts)
         for host in hosts:
             self._record.ended(host.name, self._observer.now, "kill")
-        await asyncio.gather(*(self._pool.kill(host) for host in hosts))
+        await asyncio.gather(*(self._kill(host, step) for host in hosts))
         return hosts
+
+    async def _kill(self, host: Host, step: Step) -> None:
+        if step.kills_machine:
+            await self._pool.kill_machine(host, power=step.power)
+        else:
+            await self._pool.kill(host)
+        if step.power:  # the cut has also undone the last change of a disk_full
+            self._fill_disks(host)
 
     async def _do_restart(self, step: Step, number: int) -> list[Host]:
         hosts = self._chosen(step, number, running=False)
@@ -265,7 +292,7 @@ class RealFaults:
             connect=self._network.revive,
         )
         if self._active.disk_is_full(host.name):  # a restart without memory has emptied it
-            host.disks[""].set_full(full=True)
+            self._fill_disks(host)
 
     async def _do_pause(self, step: Step, number: int) -> list[Host]:
         hosts = self._chosen(step, number, running=True)

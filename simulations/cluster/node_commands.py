@@ -134,4 +134,5 @@ class NodeCommands:
             output_limit=OUTPUT_LIMIT,
         )
         self._all.append(process)
+        host.commands.append(process)
         return process

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 from gossip.wire.address import join_host_port
 from simulations.campaign.faults import FIRST_KEY
 from simulations.campaign.seeds import SEEDS
-from simulations.cluster.disks import AGENT_DISK, PROGRAM_DISK, Disk
+from simulations.cluster.disks import Disks
 from simulations.cluster.logs import Logs
 from simulations.cluster.network.names import Names
 from simulations.cluster.programs import NodeProgram, search_path
@@ -67,10 +67,15 @@ class Host:
         paused_until: the monotonic time at which the pause ends.
         answers: the agent has answered since its latest start, so programs may run.
         programs: the node's programs by name, in the order of the plan.
-        disks: those that a step may fill, by program. The agent's is under the empty string.
+        commands: the other commands that may run on the node, such as those of a workload.
+        disks: those that a step may fill, or whose power it may cut.
+        is_off: the machine was killed, and has not been started since.
+        switching: held while the machine goes off or on.
     """
 
-    def __init__(self, agent: LocalAgent, machine: Machine | None, tags: dict[str, str]) -> None:
+    def __init__(
+        self, agent: LocalAgent, machine: Machine | None, tags: dict[str, str], disks: Disks
+    ) -> None:
         self.agent = agent
         self.machine = machine
         self.host_name = ""
@@ -80,7 +85,10 @@ class Host:
         self.answers = False
         self.tags = tags
         self.programs: dict[str, NodeProgram] = {}
-        self.disks: dict[str, Disk] = {}
+        self.commands: list[Program] = []
+        self.disks = disks
+        self.is_off = False
+        self.switching = asyncio.Lock()
 
     @property
     def name(self) -> str:
@@ -161,7 +169,6 @@ class Pool:
         self._ports = ports
         self._router = router
         self._observer = observer
-        self._with_disk = {step.program for step in plan.steps if step.do == "disk_full"}
 
     def running(self) -> list[Host]:
         """The nodes whose process runs, in the order of their first start."""
@@ -258,6 +265,7 @@ class Pool:
         `connect` gets the node's name once its address is known, before it sends a packet.
         """
         await self.kill(host)
+        await self._switch_on(host)
         if new_address:
             assert self._router is not None  # noqa: S101 - checked with the plan
             old = host.machine
@@ -269,6 +277,7 @@ class Pool:
             for entry in host.data.iterdir():
                 if not entry.name.startswith("catalog.db"):  # it survives, as etcd's data does
                     shutil.rmtree(entry) if entry.is_dir() else entry.unlink()
+            host.disks.sync()
         await self._start(host, [seed for seed in self.running()[:SEEDS] if seed is not host])
         await self._start_programs(host)
 
@@ -282,11 +291,32 @@ class Pool:
             await host.agent.process.kill()
         await programs
 
-    async def leave(self, host: Host) -> None:
-        """Stop a node's programs, then make it leave. It may be killed or restarted meanwhile."""
+    async def kill_machine(self, host: Host, *, power: bool) -> None:
+        """Kill a node whose packets are already dropped. With `power`, it loses unsynced data."""
+        async with host.switching:
+            host.is_off = True
+            await self.kill(host)
+            await self._servers.kill_store(host.address)
+            if power:
+                await asyncio.gather(*(command.kill() for command in host.commands))
+                await asyncio.to_thread(host.disks.lose_power)
+
+    async def _switch_on(self, host: Host) -> None:
+        """Boot a machine that was killed. Like a real one, it knows none of its old connections."""
+        async with host.switching:
+            if host.is_off and host.machine is not None:
+                host.is_off = False
+                await asyncio.to_thread(host.machine.reboot)
+                await self._servers.restart_store(host.address)
+
+    async def leave(self, host: Host, within: float) -> None:
+        """Stop a node's programs, then make it leave. It may be killed or restarted meanwhile.
+
+        A program that still runs `within` seconds after SIGTERM is killed.
+        """
         host.running, host.leaving, host.answers = False, True, False
         self._observer.forget(host.agent)
-        await asyncio.gather(*(program.stop() for program in host.programs.values()))
+        await asyncio.gather(*(program.stop(within) for program in host.programs.values()))
         try:
             if host.leaving:
                 await host.agent.leave(within=LEAVE_WITHIN)
@@ -315,6 +345,7 @@ class Pool:
         for host in self.hosts.values():
             if host.machine is not None:
                 host.machine.close()
+            host.disks.close()
         self.hosts.clear()
 
     def cpu_seconds(self) -> dict[int, float]:
@@ -329,13 +360,12 @@ class Pool:
     async def _add(self, name: str) -> Host:
         machine = await self._router.new_machine() if self._router is not None else None
         tags = dict(self.plan.settings.get("tags", {}))
-        host = Host(self._agent(name, machine), machine, tags)
+        host = Host(self._agent(name, machine), machine, tags, Disks(self.plan))
         if self.names.is_open:  # many servers refuse to start if their host name does not resolve
             host.host_name = name
         self.hosts[name] = host
         self.names.update(self.addresses())
-        if "" in self._with_disk:
-            host.disks[""] = Disk(host.data, AGENT_DISK)
+        host.disks.add("", host.data)
         for planned in self.plan.programs:
             if name in self._places[planned.name]:
                 log = self.logs.of(name, planned.name)
@@ -348,12 +378,12 @@ class Pool:
                     host_name=host.host_name,
                 )
                 folder = host.agent.folder / "programs" / planned.name
-                if planned.name in self._with_disk:
-                    host.disks[planned.name] = Disk(folder, PROGRAM_DISK)
+                if host.disks.add(planned.name, folder):
                     folder /= "data"  # so that the program does not see the filler
                 host.programs[planned.name] = NodeProgram(
                     name, process, self._ports.take(), folder, runs=self.runs, clock=self._clock
                 )
+        host.disks.sync()
         return host
 
     def _clock(self) -> float:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import os
 import shutil
 import sys
@@ -21,9 +20,6 @@ if TYPE_CHECKING:
     from simulations.plans.plan import Plan
 
 __all__ = ["NodeProgram", "check_executables", "search_path"]
-
-STOP_WITHIN = 5.0
-"""Seconds between SIGTERM and SIGKILL for the programs of a leaving node."""
 
 
 def search_path() -> str:
@@ -128,14 +124,17 @@ class NodeProgram:
         async with self._turn:
             await self._process.kill()
 
-    async def stop(self) -> None:
-        """Ask the program to end, and kill it after `STOP_WITHIN` seconds."""
+    async def stop(self, within: float) -> None:
+        """Ask the program to end, and kill it after `within` seconds."""
         self._end_run()
         run = self._run
         async with self._turn:
             await self._process.terminate()
-        with contextlib.suppress(TimeoutError):
-            await asyncio.wait_for(self._process.wait_for_descendants(), STOP_WITHIN)
+        try:
+            await asyncio.wait_for(self._process.wait_for_descendants(), within)
+        except TimeoutError:
+            if run is not None and self._run is run:
+                run.killed_after = within
         if self._run is run:  # otherwise the node was restarted meanwhile
             await self.kill()
 

@@ -89,27 +89,45 @@ class Machine:
         if not 0 < number <= MAX_MACHINES:
             raise OSError(f"machine {number}: there are addresses for {MAX_MACHINES}")
         self.address = f"10.77.{(number - 1) // 250}.{(number - 1) % 250 + 1}"
+        self._link = f"m{number}"
         self.namespace = _new_namespace()
+        try:
+            self._plug_in()
+        except OSError:
+            self.close()
+            raise
+
+    def reboot(self) -> None:
+        """Replace the namespace with a new one, which has the same address and no sockets.
+
+        The sockets of killed processes would otherwise send their buffers, and then close politely.
+        `namespace` keeps its number, so all that refers to this machine follows it.
+        """
+        _ip(f"link del {self._link}")
+        new = _new_namespace()
+        os.dup2(new, self.namespace, inheritable=False)
+        os.close(new)
+        self._plug_in()
+
+    def _plug_in(self) -> None:
         outside = os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
+        peer = f"peer name {self._link} netns /proc/{os.getpid()}/fd/{outside}"
         try:
             _ip(
                 "link set lo up",
-                f"link add eth0 type veth peer name m{number} netns /proc/{os.getpid()}/fd/{outside}",
+                f"link add eth0 type veth {peer}",
                 f"addr add {self.address}/32 dev eth0",
                 "link set eth0 up",
                 f"route add {GATEWAY} dev eth0",
                 f"route add default via {GATEWAY}",
                 inside=self,
             )
-        except OSError:
-            self.close()
-            raise
         finally:
             os.close(outside)
         _ip(
-            f"addr add {GATEWAY}/32 dev m{number}",
-            f"link set m{number} up",
-            f"route add {self.address} dev m{number}",
+            f"addr add {GATEWAY}/32 dev {self._link}",
+            f"link set {self._link} up",
+            f"route add {self.address} dev {self._link}",
         )
 
     def enter(self) -> None:

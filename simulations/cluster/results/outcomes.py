@@ -32,6 +32,8 @@ class ProgramRun:
     pauses: list[tuple[float, float]] = field(default_factory=list)
     daemon_status: int = 0
     """If the command exited with 0: the exit status of the last process that it left behind."""
+    killed_after: float | None = None
+    """If it outlasted the timeout of a ``leave``: the seconds from SIGTERM to SIGKILL."""
 
 
 @dataclass(slots=True)

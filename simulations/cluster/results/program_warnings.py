@@ -23,6 +23,7 @@ __all__ = ["program_warnings"]
 def program_warnings(plan: Plan, record: Record) -> Iterator[str]:
     """Yield sentences for `Record.warnings`."""
     yield from _early_ends(plan, record)
+    yield from _forced_stops(plan, record)
     yield from _spared_disks(plan, record)
     yield from _undamaged_files(plan, record)
     yield from _slow_tries(plan, record)
@@ -43,6 +44,17 @@ def _early_ends(plan: Plan, record: Record) -> Iterator[str]:
             yield (
                 f"Program {program.name} ended with exit status 0 {_when_and_where(ended)}, "
                 "before the faults were over. They do not test a program that has ended."
+            )
+
+
+def _forced_stops(plan: Plan, record: Record) -> Iterator[str]:
+    for program in plan.programs:
+        killed = [run for run in record.runs if run.program == program.name and run.killed_after]
+        if killed:
+            yield (
+                f"Program {program.name} got SIGTERM {_when_and_where(killed)}, and was killed "
+                f"because it still ran {killed[0].killed_after:g} s later. "
+                "So that was no clean stop. Give the leave step a longer timeout."
             )
 
 
@@ -71,7 +83,8 @@ def _undamaged_files(plan: Plan, record: Record) -> Iterator[str]:
         if plan.workload or any(run.node in deed.whom for run in record.runs):
             yield (
                 f"{plan.steps[deed.step].display_name(deed.step)} damaged only the agent's snapshot. "
-                "It cannot reach the files of your programs, and no fault drops unsynced data."
+                "It cannot reach the files of your programs. To drop their unsynced data, "
+                "use kill with power = true."
             )
 
 

@@ -44,6 +44,7 @@ class Client:
         self._printed = host.agent.folder / "workload.read"
         self._writer = self._new_program("write", workload.write)
         self._reader = self._new_program("read", (*_REDIRECT, str(self._printed), *workload.read))
+        host.commands += [self._writer, self._reader]
 
     @property
     def is_up(self) -> bool:

@@ -59,7 +59,7 @@ def test_every_time_may_be_a_duration():
         ({"settings": {"probe_intervall": 3}}, "did you mean 'probe_interval'?"),
         (plan_data(KILL | {"do": "partiton"}), "did you mean 'partition'?"),
         (plan_data(KILL | {"node": "all"}), "did you mean 'nodes'?"),
-        (plan_data(KILL | {"zzz": 1}), "this step takes at, do, label, nodes, machine, program"),
+        (plan_data(KILL | {"zzz": 1}), "this step takes at, do, label, nodes, machine, power, program"),
         (plan_data(KILL | {"nodes": "node1"}), "did you mean 'node-001'?"),
         (plan_data(KILL | {"nodes": "lats:1"}), "did you mean 'last:1'?"),
         (plan_data(KILL | {"program": "ap"}, programs=[APP]), "did you mean 'app'?"),

@@ -16,6 +16,8 @@ from simulations.local.wait import eventually
 from tests import ROOT
 from tests.support.prerequisites import require_power_disks
 
+pytestmark = pytest.mark.system
+
 PREFACE = """
 import os, pathlib, subprocess, sys
 import pytest

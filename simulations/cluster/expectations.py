@@ -98,7 +98,7 @@ class Expectations:
         def objection() -> str:
             if node not in observer.views:
                 return "is not running"
-            has_event = claim.event in observer.events[node]
+            has_event = (claim.event, claim.payload) in observer.events[node]
             return claim.objection(observer.views[node], has_event=has_event)
 
         for seconds, holding in ((step.within, False), (step.throughout, True)):

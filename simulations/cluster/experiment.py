@@ -154,7 +154,7 @@ class _Experiment:
         self._on_progress = on_progress
         self._doing = "starting"
         self._ports = Ports()
-        self._observer = Observer(step.event for step in plan.steps if step.event)
+        self._observer = Observer((step.event, step.payload) for step in plan.steps if step.event)
         self._pool = Pool(plan, folder, self._ports, router, self._observer, logs=logs)
         self._network = Network(router, self._pool.addresses, folder)
         self._record = Record("processes")

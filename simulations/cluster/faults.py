@@ -20,6 +20,7 @@ from simulations.campaign.faults import stranger_packet
 from simulations.cluster.network.network import BY_RULES, BY_THE_RELAY
 from simulations.cluster.pool import check_settings
 from simulations.cluster.programs import check_executables
+from simulations.cluster.results.reach import Query
 from simulations.cluster.servers import check_servers
 from simulations.plans.active import Fault, shortfall
 from simulations.plans.plan import PlanError
@@ -310,21 +311,28 @@ class RealFaults:
 
     async def _do_ask(self, step: Step, number: int) -> list[Host]:
         hosts = self._chosen(step, number, running=True)
-        path = f"/v1/agent/query/{quote(step.name)}?ack=1"
-        body = step.payload.encode()
-        await asyncio.gather(*(host.agent.call("PUT", path, body, within=60) for host in hosts))
+        await asyncio.gather(*(self._ask(host, step, number) for host in hosts))
         return hosts
+
+    async def _ask(self, host: Host, step: Step, number: int) -> None:
+        query = Query(self._observer.now, step.name, host.name, number)
+        path = f"/v1/agent/query/{quote(step.name)}?ack=1"
+        answer = await host.agent.call("PUT", path, step.payload.encode(), within=60)
+        for reply in answer.json()["Replies"]:
+            nodes = query.acknowledged if reply["Type"] == "ack" else query.answered
+            nodes.append(reply["From"])
+        self._record.queries.append(query)
 
     async def _do_fire(self, step: Step, number: int) -> list[Host]:
         hosts = self._chosen(step, number, running=True)
-        await asyncio.gather(*(self._fire(host, step) for host in hosts))
+        await asyncio.gather(*(self._fire(host, step, number) for host in hosts))
         return hosts
 
-    async def _fire(self, host: Host, step: Step) -> None:
+    async def _fire(self, host: Host, step: Step, number: int) -> None:
         for _ in range(step.count):
             at = self._observer.now
             key = await host.agent.fire(step.name, step.payload.encode())
-            self._record.fired(key, step.name, host.name, at)
+            self._record.fired(key, step.name, host.name, at, number)
 
     async def _do_tags(self, step: Step, number: int) -> list[Host]:
         hosts = self._chosen(step, number, running=True)

@@ -8,6 +8,7 @@ the observer's cost; the cost of responding counts towards the agents' CPU time.
 from __future__ import annotations
 
 import asyncio
+import base64
 import json
 import time
 from itertools import combinations
@@ -38,14 +39,15 @@ class Observer:
 
     Attributes:
         views: member statuses, by observing agent.
-        events: which of the `awaited` event names have arrived, by agent.
+        events: which of the `awaited` events have arrived, by agent. Each is a name and a
+            payload. An empty payload stands for any.
         record: receives the observations after `begin`.
         begun: the monotonic time of `begin`, or of construction until then.
     """
 
-    def __init__(self, awaited: Iterable[str] = ()) -> None:
+    def __init__(self, awaited: Iterable[tuple[str, str]] = ()) -> None:
         self.views: dict[str, dict[str, int]] = {}
-        self.events: dict[str, set[str]] = {}
+        self.events: dict[str, set[tuple[str, str]]] = {}
         self._awaited = set(awaited)
         self._nodes: set[str] = set()
         self._cursors: dict[str, str] = {}
@@ -175,7 +177,9 @@ class Observer:
             self.record.saw(by, about, status, at)
 
     def _events(self, at_node: str, events: list[dict[str, Any]], at: float) -> None:
-        self.events[at_node] |= self._awaited.intersection(event["Name"] for event in events)
+        for event in events if self._awaited else ():
+            payload = base64.b64decode(event["Payload"] or "").decode(errors="surrogateescape")
+            self.events[at_node] |= self._awaited & {(event["Name"], ""), (event["Name"], payload)}
         if self.record is not None:
             for event in events:
                 self.record.arrived(event["ID"], at_node, at)

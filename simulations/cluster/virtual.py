@@ -13,6 +13,7 @@ from simulations.campaign.campaign import is_from_campaign
 from simulations.campaign.faults import Faults
 from simulations.cluster.experiment import JOIN_WITHIN, SETTLE_WITHIN
 from simulations.cluster.results.cases import has_failed
+from simulations.cluster.results.reach import Query
 from simulations.cluster.results.record import Record
 from simulations.cluster.virtual_claims import VirtualClaims
 from simulations.local.agent import ALIVE
@@ -25,6 +26,7 @@ if TYPE_CHECKING:
     from simulations.campaign.campaign import Checks
     from simulations.plans.plan import Plan, Step
     from simulations.world.host import Host
+    from simulations.world.world import Asked
 
 __all__ = ["run_virtual"]
 
@@ -147,6 +149,9 @@ class _RecordedWorld(World):
         self._events: dict[tuple[int, str, bytes], str] = {}
         """The keys of the fired events, by Lamport time, name and payload."""
         self._keys = count(1)
+        self._asked: list[tuple[Query, Host, Asked]] = []
+        self.step_number: int | None = None
+        """The index of the step that is being carried out."""
         super().__init__(
             seed,
             weather=weather,
@@ -172,6 +177,11 @@ class _RecordedWorld(World):
         if self.is_recording:
             self.is_recording = False
             self.record.length = self.second
+            for query, host, asked in self._asked:
+                query.acknowledged = asked.acks()
+                query.answered = sorted(asked.answers())
+                query.is_open = host.running and not asked.closed_at
+                self.record.queries.append(query)
 
     def views_are_right(self) -> bool:
         """Whether every node sees exactly the running ones alive."""
@@ -228,15 +238,24 @@ class _RecordedWorld(World):
             return super().fire(host, name, payload, **options)
         key = f"{next(self._keys):036}"
         if not self.is_replay:
-            wrapped = {"ID": key, "Name": name, "Payload": payload.decode(), "Version": 1}
-            payload = json.dumps(wrapped).encode()
+            fields = {"ID": key, "Name": name, "Payload": payload.decode(), "Version": 1}
+            wrapped = json.dumps(fields).encode()
+            self.claims.note_wrapped(wrapped, payload)
+            payload = wrapped
         known = len(host.events)
         ltime = super().fire(host, name, payload, **options)
         # Equal events without IDs are one event to the nodes.
         if self._events.setdefault((ltime, name, payload), key) == key:
-            self.record.fired(key, name, host.name, self.second)
+            self.record.fired(key, name, host.name, self.second, self.step_number)
             self._record_arrivals(host, host.events[known:])  # the origin is told at once
         return ltime
+
+    def ask(self, host: Host, name: str, payload: bytes = b"", **question: Any) -> Asked:
+        """See `World`."""
+        asked = super().ask(host, name, payload, **question)
+        if self.is_recording:
+            self._asked.append((Query(self.second, name, host.name, self.step_number), host, asked))
+        return asked
 
     def _ended(self, host: Host, how: str) -> None:
         lives = self.record.lives.get(host.name)
@@ -283,7 +302,9 @@ class _RecordedFaults(Faults):
         """See `Faults`."""
         self._whom: list[str] = []
         at = self.world.second
+        self.world.step_number = number
         super().do(step, number)
+        self.world.step_number = None
         if not self.world.is_recording:  # a step of the calm phase
             return
         whom = step.names() if step.do == "join" else self._whom  # omit the join targets

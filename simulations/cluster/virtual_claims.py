@@ -36,6 +36,7 @@ class VirtualClaims:
         self._record = record
         self._rng = rng
         self._begun = world.now
+        self._payloads: dict[bytes, bytes] = {}
         self._open: dict[str, list[_Trial]] = {}
 
     def decided(self) -> bool:
@@ -57,6 +58,10 @@ class VirtualClaims:
             self._open.setdefault(node, []).append(trial)
             self._try(trial, last=not step.within)
             self._world.at(self._world.now + step.within, self._expire, trial)
+
+    def note_wrapped(self, wrapped: bytes, payload: bytes) -> None:
+        """Note the plan's payload of an event that is about to be fired as `wrapped`."""
+        self._payloads[wrapped] = payload
 
     def try_open(self, node: str) -> None:
         """Try the open expectations of a node."""
@@ -87,9 +92,15 @@ class VirtualClaims:
         host = self._world.hosts[trial.verdict.node]
         if not host.running:
             return "is not running"
-        has_event = any(event.name == trial.claim.event for event in host.told(UserEvent))
+        has_event = any(self._matches(trial.claim, event) for event in host.told(UserEvent))
         view = {name: int(status) for name, status in host.statuses().items()}
         return trial.claim.objection(view, has_event=has_event)
+
+    def _matches(self, claim: Claim, event: UserEvent) -> bool:
+        if event.name != claim.event:
+            return False
+        payload = self._payloads.get(event.payload, event.payload)
+        return not claim.payload or payload == claim.payload.encode()
 
     def _decide(self, trial: _Trial, why: str) -> None:
         verdict = trial.verdict

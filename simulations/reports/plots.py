@@ -46,6 +46,8 @@ STATE_COLOURS = {
     "agent left": "#d9d0bd",
     "agent unknown": "#ffffff",
     "final reads": "#f3e9b8",
+    "events": "#f2f2f2",
+    "agent events": "#f2f2f2",
 }
 STATE_TICKS = {
     "kept": ("|", "#009e73", 6),
@@ -56,6 +58,9 @@ STATE_TICKS = {
     "lost": ("|", "#c00000", 13),
     "failed read": ("+", "#555555", 5),
     "stale": ("x", "#7b3294", 4),
+    "event arrived": (".", "#000000", 6),
+    "event fired": (">", "#000000", 5),
+    "event missed": ("x", "#000000", 7),
 }
 """Mark, colour and size. Later ones are drawn on top, so that one lost write shows among many."""
 STATE_MARKS = {

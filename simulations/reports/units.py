@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-__all__ = ["number", "unit_of"]
+__all__ = ["duration", "number", "unit_of"]
 
 READABLE = 0.01
 """Shorter times have too many zeros in seconds."""
@@ -23,6 +23,12 @@ def number(value: str | float | None) -> str:
     if abs(value) >= 100 or value == int(value):
         return f"{value:,.0f}"
     return f"{value:.3g}"
+
+
+def duration(seconds: float) -> str:
+    """Format a time with its unit."""
+    unit, factor = unit_of([seconds])
+    return f"{number(seconds * factor)} {unit}"
 
 
 def unit_of(seconds: Iterable[float | None]) -> tuple[str, float]:

@@ -14,6 +14,7 @@ from simulations.cluster.results.evidence import (
     port_hint,
     status_text,
 )
+from simulations.cluster.results.outcomes import event_text
 from simulations.cluster.results.workload import workload_cases
 from simulations.reports.junit import Case
 from simulations.reports.text import shortened
@@ -96,7 +97,7 @@ def expected(step: Step) -> str:
     claims = {"alive": step.alive, "failed": step.failed, "left": step.left}
     parts = [f"sees {whom} {status}" for status, whom in claims.items() if whom]
     if step.event:
-        parts.append(f"has the event {step.event}")
+        parts.append(f"has {event_text(step.event, step.payload)}")
     if step.command:
         parts.append(shlex.join(step.command))
     times = {"within": step.within, "throughout": step.throughout}

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import os
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final
+from statistics import median
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from simulations.cluster.results.cases import cases_of
 from simulations.cluster.results.record import ONE_WAY, figures
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterable, Iterator, Mapping, Sequence
 
+    from simulations.cluster.results.reach import Reach
     from simulations.cluster.results.record import Record
     from simulations.plans.plan import Plan
 
@@ -25,6 +27,8 @@ COMPARED: Final = (
     "kill noticed by all, s",
 )  # fmt: skip
 """The figures that must be within the tolerance. The rest are only reported."""
+Row: TypeAlias = tuple[str, float | None, float | None, float | None]
+"""A figure's name, real value, simulated value and relative difference."""
 
 
 @dataclass(frozen=True)
@@ -38,26 +42,23 @@ class Comparison:
     real: Record
     virtual: Sequence[Record]
 
-    def rows(self) -> list[tuple[str, float | None, float | None, float | None]]:
-        """Return each figure's name, real value, simulated value and relative difference."""
-        real, virtual = figures([self.real]), figures(self.virtual)
-        return [
-            (
-                name,
-                found,
-                virtual[name],
-                _difference(found, virtual[name]) if name in COMPARED else None,
-            )
-            for name, found in real.items()
-        ]
+    def rows(self) -> list[Row]:
+        """Return all figures. They count every node that ran at the time."""
+        return _rows(figures([self.real]), figures(self.virtual))
+
+    def judged(self) -> list[Row]:
+        """Return the figures that decide the exit status, at the nodes that ran to the end.
+
+        Whether a node is reached just before it stops is chance, not a fault of the simulator.
+        """
+        return _rows(_judged_figures([self.real]), _judged_figures(self.virtual))
 
     def far(self) -> list[str]:
         """The compared figures that differ by more than `TOLERANCE`, or that only one side has."""
         return [
             name
-            for name, real, virtual, difference in self.rows()
-            if name in COMPARED
-            and (real != virtual if difference is None else abs(difference) > TOLERANCE)
+            for name, real, virtual, difference in self.judged()
+            if (real != virtual if difference is None else abs(difference) > TOLERANCE)
         ]
 
     @property
@@ -97,10 +98,8 @@ class Comparison:
         """Return a JSON-serialisable dict."""
         return {
             "plan": self.plan.to_dict(),
-            "figures": [
-                {"figure": name, "processes": real, "simulator": virtual, "difference": difference}
-                for name, real, virtual, difference in self.rows()
-            ],
+            "figures": _as_dicts(self.rows()),
+            "judged": _as_dicts(self.judged()),
             "tolerance": TOLERANCE,
             "far": self.far(),
             "problems": self.problems,
@@ -108,6 +107,41 @@ class Comparison:
             "processes": self.real.to_dict(),
             "seeds": len(self.virtual),
         }
+
+
+def _rows(real: Mapping[str, float | None], virtual: Mapping[str, float | None]) -> list[Row]:
+    return [
+        (name, own, virtual[name], _difference(own, virtual[name]) if name in COMPARED else None)
+        for name, own in real.items()
+    ]
+
+
+def _as_dicts(rows: Iterable[Row]) -> list[dict[str, Any]]:
+    return [
+        {"figure": name, "processes": real, "simulator": virtual, "difference": difference}
+        for name, real, virtual, difference in rows
+    ]
+
+
+def _judged_figures(records: Sequence[Record]) -> dict[str, float | None]:
+    events = [some for one in records for some in _lasting(one, one.event_reaches().values())]
+    kills = [some for one in records for some in _lasting(one, one.kill_reaches().values())]
+    samples = {
+        "event at a node, s": [time for times in events for time in times],
+        "event at all, s": [max(times) for times in events],
+        "kill noticed first, s": [min(times) for times in kills],
+        "kill noticed by a node, s": [time for times in kills for time in times],
+        "kill noticed by all, s": [max(times) for times in kills],
+    }
+    return {name: median(samples[name]) if samples[name] else None for name in COMPARED}
+
+
+def _lasting(record: Record, reaches: Iterable[Reach]) -> Iterator[list[float]]:
+    """Yield the delays of each event or kill at the other nodes that ran to the end, if any."""
+    for reach in reaches:
+        others = reach.delays.keys() - {reach.origin}
+        if times := [reach.delays[name] for name in others if record.ran_on(name, reach.at)]:
+            yield times
 
 
 def _difference(real: float | None, virtual: float | None) -> float | None:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from simulations.cluster.results.cases import summary
 from simulations.cluster.results.report import (
     compared,
+    excused_deliveries,
     figure_table,
     findings,
     step_table,
@@ -98,7 +99,10 @@ def result_lines(
     head, rows = step_table(record, plan)
     if rows:
         yield from ("", *text_table(head, rows))
-    yield from ("", *text_table(*figure_table(record)), "", summary(cases))
+    yield from ("", *text_table(*figure_table(record)), "")
+    if excused := excused_deliveries(record):
+        yield excused
+    yield summary(cases)
 
 
 def _remarks(record: Record, plan: Plan | None) -> Iterator[str]:
@@ -119,6 +123,8 @@ def record_lines(
             yield from ("", *text_table(head, rows))
     yield ""
     yield from _remarks(record, plan)
+    if excused := excused_deliveries(record):
+        yield excused
     if record.stopped:
         return
     yield (

@@ -6,13 +6,17 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from simulations.local.agent import ALIVE, FAILED, LEFT, STATUS
+from simulations.reports.text import shortened
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
     from simulations.plans.plan import Step
 
-__all__ = ["Claim", "ProgramRun", "Verdict"]
+__all__ = ["Claim", "ProgramRun", "Verdict", "event_text"]
+
+PAYLOAD_LENGTH = 40
+"""Characters of an expected payload that a message shows."""
 
 
 @dataclass(slots=True)
@@ -75,6 +79,8 @@ class Claim:
     """The status that each of these members must have."""
     event: str = ""
     """The name of an event that must have arrived."""
+    payload: str = ""
+    """The whole payload of that event. Empty accepts any."""
 
     @classmethod
     def of(cls, step: Step, select: Callable[[str], Sequence[str]]) -> tuple[Claim, str]:
@@ -87,7 +93,7 @@ class Claim:
                 statuses |= dict.fromkeys(names, status)
                 if not names and not empty:
                     empty = selector
-        return cls(statuses, step.event), empty
+        return cls(statuses, step.event, step.payload), empty
 
     def objection(self, view: Mapping[str, int], *, has_event: bool) -> str:
         """Say why the claim is false at a node with this `view`. Empty if it is true."""
@@ -97,5 +103,12 @@ class Claim:
             if view.get(name) != status
         ]
         if self.event and not has_event:
-            wrong.append(f"lacks the event {self.event}")
+            wrong.append(f"lacks {event_text(self.event, self.payload)}")
         return ", ".join(wrong)
+
+
+def event_text(name: str, payload: str) -> str:
+    """Describe an expected event."""
+    if not payload:
+        return f"the event {name}"
+    return f"the event {name} with payload '{shortened(payload, PAYLOAD_LENGTH)}'"

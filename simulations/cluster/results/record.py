@@ -7,6 +7,7 @@ from dataclasses import asdict, dataclass, field, replace
 from statistics import median
 from typing import TYPE_CHECKING, Any
 
+from simulations.cluster.results.reach import Reach
 from simulations.local.agent import ALIVE, FAILED
 
 if TYPE_CHECKING:
@@ -14,6 +15,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from simulations.cluster.results.outcomes import ProgramRun, Verdict
+    from simulations.cluster.results.reach import Query
     from simulations.cluster.results.set_checks import Findings
     from simulations.plans.plan import Step
 
@@ -27,6 +29,8 @@ _CUTS = frozenset({"partition", "cut"})
 _UNTIL_HEALED = _CUTS | {"loss", "duplicate", "reorder", "delay", "slow", "disk_full", "seed_name"}
 """Faults that last until a heal if they have no duration."""
 _MESSAGES = frozenset({"fire", "ask", "tags", "plaintext", "rotate_key"})
+_INSTANT = 0.1
+"""A ``fire`` that takes fewer seconds than this is shown without a length."""
 _STEP = 1.0
 """A process start or exit within this many seconds of a step is attributed to that step."""
 
@@ -76,6 +80,8 @@ class Fired:
     by: str
     arrived: dict[str, float] = field(default_factory=dict)
     """The arrival time at each node, in seconds since the start."""
+    step: int | None = None
+    """The index of the step that fired it."""
 
 
 @dataclass(slots=True)
@@ -100,6 +106,7 @@ class Record:
         """When the final heal began, on processes."""
         self.deeds: list[Deed] = []
         self.events: dict[str, Fired] = {}
+        self.queries: list[Query] = []
         self.changes: list[tuple[float, str, str, int]] = []
         """Tuples of (time, observer, member, status). Status 0 means the member was reaped."""
         self.lives: dict[str, list[_Life]] = {}
@@ -169,10 +176,10 @@ class Record:
         """Record a pause."""
         self.pauses.append((at, until, name))
 
-    def fired(self, key: str, name: str, by: str, at: float) -> None:
+    def fired(self, key: str, name: str, by: str, at: float, step: int | None = None) -> None:
         """Record a fired user event under its unique `key`."""
         known = self.events.get(key)
-        self.events[key] = Fired(at, name, by, known.arrived if known else {})
+        self.events[key] = Fired(at, name, by, known.arrived if known else {}, step)
 
     def arrived(self, key: str, at_node: str, at: float) -> None:
         """Record an event's first arrival at a node. May be called before `fired`."""
@@ -223,25 +230,58 @@ class Record:
             for life in self.lives.get(name, ())
         )
 
+    def starts(self) -> list[float]:
+        """Return when a node or a program was started after second 0."""
+        nodes = [life.began for lives in self.lives.values() for life in lives]
+        return [at for at in (*nodes, *(run.began for run in self.runs)) if at > 0]
+
+    def running_at(self, at: float) -> list[str]:
+        """Return the nodes that were running at time `at`."""
+        return [name for name in self.lives if self.running(name, at)]
+
     def ran_on(self, name: str, since: float) -> bool:
-        """Return whether one process of the node ran from `since` to the end."""
+        """Return whether one process of the node ran from `since` to the end.
+
+        This decides what the pool owes, and so the exit status. Figures must not use it, because
+        a later restart would hide a slow or missing delivery.
+        """
         return (
             self.running(name, since)
             and self.lives[name][-1].began <= since
             and self.lives[name][-1].ended is None
         )
 
+    def event_reaches(self) -> dict[str, Reach]:
+        """Return what became of each event at the nodes that ran when it was fired."""
+        found = {}
+        for key, event in self.events.items():
+            if not event.by:  # a program fired it
+                continue
+            nodes = self.running_at(event.at)
+            arrived = event.arrived
+            delays = {name: arrived[name] - event.at for name in nodes if name in arrived}
+            missed = [name for name in nodes if name not in arrived]
+            found[key] = Reach(event.at, delays, missed, event.by)
+        return found
+
     def spreads(self) -> dict[str, list[float]]:
-        """Return each event's delivery delays at the other nodes that kept running."""
-        return {
-            key: sorted(
-                at - event.at
-                for name, at in event.arrived.items()
-                if name != event.by and self.ran_on(name, event.at)
-            )
-            for key, event in self.events.items()
-            if event.by
-        }
+        """Return each event's sorted delays at the other nodes that ran when it was fired."""
+        return {key: reach.times for key, reach in self.event_reaches().items()}
+
+    def silent(self, query: Query) -> list[str]:
+        """Return the nodes that ran when a query was sent, and did not reply."""
+        replied = {*query.acknowledged, *query.answered}
+        return [name for name in self.running_at(query.at) if name not in replied]
+
+    def shown_until(self, deed: Deed) -> float:
+        """Return the end of a step in reports. Many events take time to fire.
+
+        `Deed.until` stays the end of a fault, on which verdicts depend.
+        """
+        if deed.what != "fire" or deed.step is None:
+            return deed.until
+        last = max((e.at for e in self.events.values() if e.step == deed.step), default=deed.at)
+        return last if last - deed.at >= _INSTANT else deed.until
 
     def overhead(self) -> float:
         """Estimate API overhead as the median delay until a node lists its own event."""
@@ -251,7 +291,7 @@ class Record:
         )
 
     def undelivered(self) -> int:
-        """Count the missing event deliveries at nodes that kept running.
+        """Count the missing event deliveries that fail the run: at nodes that kept running.
 
         An event is skipped if its sender stopped before any other node received it.
         """
@@ -263,35 +303,51 @@ class Record:
             if self.ran_on(name, event.at)
         )
 
-    def detections(self) -> dict[str, list[float]]:
-        """Return each kill's sorted detection delays at the nodes that kept running.
+    def kill_reaches(self) -> dict[str, Reach]:
+        """Return which nodes showed each killed node as failed before it started again.
 
-        Paused observers are included. Kills that no node detected before a restart are omitted.
+        Paused observers are included. A kill that no node could notice is omitted.
         """
-        found: dict[str, list[float]] = {}
+        found = {}
         for name, lives in self.lives.items():
             for number, life in enumerate(lives):
                 if life.how != "kill" or life.ended is None:
                     continue
                 after = lives[number + 1].began if number + 1 < len(lives) else _NEVER
-                first: dict[str, float] = {}
-                for at, by, about, status in self.changes:
-                    if about == name and status == FAILED and life.ended <= at < after:
-                        first.setdefault(by, at - life.ended)
-                delays = sorted(delay for by, delay in first.items() if self.ran_on(by, life.ended))
-                if delays:
-                    found[_kill(name, life.ended)] = delays
+                if (reach := self._kill_reach(name, life.ended, after)).others:
+                    found[_kill(name, life.ended)] = reach
         return found
 
-    def witnesses(self) -> dict[str, int]:
-        """Count the nodes that should have detected each kill in `detections`."""
-        noticed = self.detections()
-        return {
-            key: sum(self.ran_on(other, life.ended) for other in self.lives if other != name)
-            for name, lives in self.lives.items()
-            for life in lives
-            if life.ended is not None and (key := _kill(name, life.ended)) in noticed
+    def _kill_reach(self, name: str, killed: float, restarted: float) -> Reach:
+        first: dict[str, float] = {}
+        before: dict[str, tuple[float, int]] = {}
+        for at, by, about, status in self.changes:
+            if about != name:
+                continue
+            if at < killed:
+                before[by] = (at, status)
+            elif status == FAILED and at < restarted:
+                first.setdefault(by, at - killed)
+        # A node that already showed it as failed, as in a partition, has nothing to notice.
+        excused = {
+            by
+            for by, (at, status) in before.items()
+            if status == FAILED and not any(at < life.began <= killed for life in self.lives[by])
         }
+        # On processes, the victims of one step are recorded microseconds apart.
+        for deed in self.deeds:
+            if deed.what == "kill" and name in deed.whom and deed.at <= killed <= deed.at + _STEP:
+                excused.update(deed.whom)
+        nodes = self.running_at(killed)
+        return Reach(
+            killed,
+            {by: first[by] for by in nodes if by in first},
+            [by for by in nodes if by not in first and by not in excused],
+        )
+
+    def detections(self) -> dict[str, list[float]]:
+        """Return the sorted detection delays of each kill that some node noticed."""
+        return {key: reach.times for key, reach in self.kill_reaches().items() if reach.delays}
 
     def false_alarms(self) -> int:
         """Count how often a running, unpaused member was reported as failed."""
@@ -411,11 +467,20 @@ class Record:
                     "at": self.events[key].at,
                     "name": self.events[key].name,
                     "by": self.events[key].by,
-                    "seconds": times,
+                    "seconds": reach.times,
+                    "step": self.events[key].step,
+                    "reached": reach.delays,
+                    "missed": reach.missed,
                 }
-                for key, times in self.spreads().items()
+                for key, reach in self.event_reaches().items()
             ],
+            "undelivered": self.undelivered(),
+            "queries": [{**asdict(one), "silent": self.silent(one)} for one in self.queries],
             "detections": self.detections(),
+            "kills": {
+                key: {"noticed": reach.delays, "missed": reach.missed}
+                for key, reach in self.kill_reaches().items()
+            },
             "facts": self.facts,
             "problems": self.problems,
             "warnings": self.warnings,
@@ -432,21 +497,30 @@ class Record:
 
 
 def figures(records: Sequence[Record]) -> dict[str, float | None]:
-    """Summarise one or more runs of a plan. A figure without samples is None."""
-    spreads = [times for record in records for times in record.spreads().values() if times]
-    detections = [times for record in records for times in record.detections().values()]
+    """Summarise one or more runs of a plan.
+
+    A figure without samples is None. So is a time until all nodes were reached, if that never
+    happened: for the slowest time once, and for the median in half of the cases.
+    """
+    events = [reach for record in records for reach in record.event_reaches().values()]
+    kills = [reach for record in records for reach in record.kill_reaches().values()]
+    deliveries = [time for reach in events for time in reach.times]
+    at_all = [reach.until_all for reach in events if reach.others]
+    detections = [reach.times for reach in kills if reach.delays]
     recoveries = [found for record in records for found in record.recoveries()]
     runs = len(records)
     return {
-        "events": sum(len(record.spreads()) for record in records) / runs,
-        "deliveries missing": sum(record.undelivered() for record in records) / runs,
-        "event at a node, s": _median([t for times in spreads for t in times]),
-        "event at all, s": _median([times[-1] for times in spreads]),
-        "event at all, worst s": max((times[-1] for times in spreads), default=None),
+        "events": len(events) / runs,
+        "deliveries missing": sum(len(reach.missed) for reach in events) / runs,
+        "event at a node, s": _median(deliveries),
+        "event at a node, worst s": max(deliveries, default=None),
+        "event at all, s": _finite(_median(at_all)),
+        "event at all, worst s": _finite(max(at_all, default=None)),
         "kills noticed": len(detections) / runs,
         "kill noticed first, s": _median([times[0] for times in detections]),
         "kill noticed by a node, s": _median([t for times in detections for t in times]),
-        "kill noticed by all, s": _median([times[-1] for times in detections]),
+        "kill noticed by a node, worst s": max((times[-1] for times in detections), default=None),
+        "kill noticed by all, s": _finite(_median([reach.until_all for reach in kills])),
         "running members said failed": sum(record.false_alarms() for record in records) / runs,
         "views right after a start, s": _after(_STARTS, recoveries),
         "views right after a cut, s": _after(_CUTS, recoveries),
@@ -459,6 +533,10 @@ def _kill(name: str, at: float) -> str:
 
 def _after(kinds: frozenset[str], recoveries: Iterable[tuple[Deed, float | None]]) -> float | None:
     return _median([took for deed, took in recoveries if took is not None and deed.what in kinds])
+
+
+def _finite(seconds: float | None) -> float | None:
+    return None if seconds == _NEVER else seconds
 
 
 def _median(values: Sequence[float]) -> float | None:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 from simulations.cluster.results.cases import cases_of, expected, summary
 from simulations.cluster.results.comparison import WITHIN
 from simulations.cluster.results.evidence import time_stamp
+from simulations.cluster.results.reach import events_text, queries_text
 from simulations.cluster.results.record import ONE_WAY, figures
 from simulations.cluster.results.shares import compared_plots, record_plots
 from simulations.cluster.results.story import is_about_programs, lanes
@@ -19,14 +20,15 @@ from simulations.reports import plots
 from simulations.reports.document import Document
 from simulations.reports.tables import markdown_table
 from simulations.reports.text import code, link, markdown, printable, shortened
-from simulations.reports.units import number, unit_of
+from simulations.reports.units import duration, number, unit_of
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterable, Iterator, Mapping
 
     from simulations.cluster.results.comparison import Comparison
+    from simulations.cluster.results.reach import Query, Reach
     from simulations.cluster.results.record import Deed, Record
-    from simulations.plans.plan import Plan
+    from simulations.plans.plan import Plan, Step
     from simulations.reports.junit import Case
     from simulations.reports.scenario import Plot
 
@@ -34,6 +36,7 @@ __all__ = [
     "MEANINGS",
     "compared",
     "comparison_document",
+    "excused_deliveries",
     "figure_table",
     "findings",
     "record_document",
@@ -45,12 +48,14 @@ __all__ = [
 _FIGURES: Final = {
     "events": ("Events fired", ""),
     "event at a node, s": ("Time until an event reached a node (median)", "s"),
+    "event at a node, worst s": ("Time until an event reached a node (slowest)", "s"),
     "event at all, s": ("Time until an event reached all nodes (median)", "s"),
     "event at all, worst s": ("Time until an event reached all nodes (slowest)", "s"),
     "deliveries missing": ("Times that an event never reached a running node", ""),
     "kills noticed": ("Killed nodes that were noticed", ""),
     "kill noticed first, s": ("Time until the first node noticed a kill (median)", "s"),
     "kill noticed by a node, s": ("Time until a node noticed a kill (median)", "s"),
+    "kill noticed by a node, worst s": ("Time until a node noticed a kill (slowest)", "s"),
     "kill noticed by all, s": ("Time until all nodes noticed a kill (median)", "s"),
     "running members said failed": ("Times that a running node was called failed, as in a partition", ""),
     "views right after a start, s": ("Time until all nodes agreed after a node's start (median)", "s"),
@@ -66,8 +71,11 @@ MEANINGS: Final = {name: label for name, (label, _) in _FIGURES.items()}
 _DONE_TO_PACKETS: Final = {"delay": "delayed", "duplicate": "duplicated", "reorder": "held back"}
 """The other network faults drop packets."""
 OURS = "These figures are about our gossip agents, which run beside your programs."
+JUDGED = "... at the nodes that were reached and ran to the end"
 OUTPUT_LINES = 5
 """Lines that the report shows of a command that passed."""
+NAME_LENGTH = 30
+"""Characters of an event's or a query's name in the table of steps."""
 NAMED = 4
 """A step that affects more nodes than this shows a count instead of names."""
 Table: TypeAlias = tuple[Sequence[str], list[Sequence[str]]]
@@ -91,12 +99,53 @@ def figure_table(record: Record, records: Sequence[Record] = ()) -> Table:
     for count, others in (("events", ["deliveries missing"]), ("kills noticed", [])):
         if not found[count]:
             found |= dict.fromkeys([count, *others])
-    head = "measured on our agents" if is_about_programs(record) else "what was measured"
-    return (head, "result"), [
-        (MEANINGS.get(name) or name.replace("_", " ").capitalize(), *_values(name, value))
+    never = _never(records or [record])
+    # These two stand in for a time until all nodes were reached.
+    if "event at all, s" not in never:
+        found["event at a node, worst s"] = None
+    if "kill noticed by all, s" not in never:
+        found["kill noticed by a node, worst s"] = None
+    rows: list[Sequence[str]] = [
+        (MEANINGS.get(name) or name.replace("_", " ").capitalize(), cell)
         for name in dict.fromkeys([*_FIGURES, *found])
-        if (value := found.get(name)) is not None
+        if (cell := _cell(name, found.get(name), never))
     ]
+    head = "measured on our agents" if is_about_programs(record) else "what was measured"
+    return (head, "result"), rows
+
+
+def _cell(name: str, value: float | None, never: Mapping[str, str]) -> str:
+    parts = [] if value is None else _values(name, value)
+    if name in never:
+        parts.append(never[name])
+    return "; ".join(parts)
+
+
+def _never(records: Sequence[Record]) -> dict[str, str]:
+    """Say, for each figure about all nodes, how often some node was never reached."""
+    events = [reach for record in records for reach in record.event_reaches().values()]
+    kills = [reach for record in records for reach in record.kill_reaches().values()]
+    found = {}
+    for noun, reaches, names in (
+        ("event", events, ["event at all, s", "event at all, worst s"]),
+        ("kill", kills, ["kill noticed by all, s"]),
+    ):
+        if count := sum(bool(reach.missed) for reach in reaches):
+            text = f"never for {count} of {len(reaches)} {noun}{'s' * (len(reaches) > 1)}"
+            found |= dict.fromkeys(names, text)
+    return found
+
+
+def excused_deliveries(record: Record) -> str:
+    """Explain why the figures count missing deliveries that do not fail the run, if they do."""
+    missing = sum(len(reach.missed) for reach in record.event_reaches().values())
+    if not missing or not (excused := missing - record.undelivered()):
+        return ""
+    subject = "1 missing delivery does" if excused == 1 else f"{excused} missing deliveries do"
+    return (
+        f"{subject} not fail the run: the node stopped later, "
+        "or the sender stopped before it passed the event on."
+    )
 
 
 def _values(name: str, *values: float | None) -> list[str]:
@@ -110,11 +159,17 @@ def _values(name: str, *values: float | None) -> list[str]:
 def step_table(record: Record, plan: Plan | None) -> Table:
     """Return the steps that were carried out and what came of them, by time."""
     rows: list[tuple[float, Sequence[str]]] = []
+    reached = _reached(record)
     for deed, took in record.recoveries():
-        when = f"{deed.at:.1f}" + (f" to {deed.until:.1f}" if deed.until > deed.at else "")
+        until = record.shown_until(deed)
+        when = f"{deed.at:.1f}" + (f" to {until:.1f}" if until > deed.at else "")
         whom = _names(deed.whom) or ("the whole network" if deed.what in _ON_ALL else "none")
-        followed = "; ".join(filter(None, (_effect(record, deed), _after(record, deed, took))))
-        rows.append((deed.at, (when, _labelled(plan, deed.step, deed.what), whom, followed)))
+        what = deed.what
+        if plan and deed.step is not None:
+            what = f"{what} {_details(plan.steps[deed.step])}".rstrip()
+        results = (_effect(record, deed), reached.get(deed.step), _after(record, deed, took))
+        followed = "; ".join(filter(None, results))
+        rows.append((deed.at, (when, _labelled(plan, deed.step, what), whom, followed)))
     for index, step in enumerate(plan.steps if plan else ()):
         if not (verdicts := [v for v in record.verdicts if v.step == index]):
             continue
@@ -143,6 +198,39 @@ def untouched(record: Record, plan: Plan | None) -> Iterator[str]:
 def _labelled(plan: Plan | None, index: int | None, what: str) -> str:
     label = plan.steps[index].label if plan and index is not None else ""
     return printable(f"{label}: {what}" if label else what)
+
+
+def _details(step: Step) -> str:
+    """Return what tells a step from others with its action, such as a rate."""
+    parts = []
+    if step.do in {"fire", "deliver", "ask"}:
+        parts.append(shortened(step.name, NAME_LENGTH))
+        if step.count > 1:
+            parts.append(f"{step.count} times")
+    if step.do in {"loss", "duplicate", "reorder"}:
+        parts.append(f"{100 * step.rate:g} %")
+    if step.delay:
+        parts.append(duration(step.delay))
+    if step.jitter:
+        parts.append(f"jitter {duration(step.jitter)}")
+    if step.kills_machine:
+        parts.append("(power)" if step.power else "(machine)")
+    return ", ".join(parts)
+
+
+def _reached(record: Record) -> dict[int | None, str]:
+    """Say whom the events or queries of each step reached."""
+    events: dict[int | None, list[Reach]] = {}
+    for key, reach in record.event_reaches().items():
+        events.setdefault(record.events[key].step, []).append(reach)
+    queries: dict[int | None, list[Query]] = {}
+    for query in record.queries:
+        queries.setdefault(query.step, []).append(query)
+    found = {step: events_text(reaches) for step, reaches in events.items()}
+    for step, some in queries.items():
+        found[step] = queries_text(some, {name for one in some for name in record.silent(one)})
+    found.pop(None, None)
+    return found
 
 
 def _effect(record: Record, deed: Deed) -> str:
@@ -300,6 +388,8 @@ def _agents(record: Record) -> Iterator[str]:
         missing = record.undelivered()
         events = f", and {missing} deliveries of events were missing" if missing else ""
         yield from (f"In the end {who} exactly the running nodes alive{events}.", "")
+    if excused := excused_deliveries(record):
+        yield from (excused, "")
     if record.origin == "processes":
         yield "The agents ran a plan and were observed through their HTTP API with blocking queries."
 
@@ -379,7 +469,7 @@ def _comparison_lines(comparison: Comparison, again: str) -> Iterator[str]:
 def verdict(comparison: Comparison) -> str:
     """Summarise which figures, if any, are outside the tolerance."""
     far = comparison.far()
-    if not far and all(apart is None for *_, apart in comparison.rows()):
+    if not far and all(apart is None for *_, apart in comparison.judged()):
         return "Nothing was compared: no event was fired, and no kill noticed."
     if not far:
         return f"Every compared figure of the simulator is within {WITHIN} of the agents'."
@@ -391,12 +481,23 @@ def verdict(comparison: Comparison) -> str:
 
 
 def compared(comparison: Comparison) -> Table:
-    """Return the figures of both sides, with their relative differences."""
+    """Return the figures of both sides. Those that are judged have their relative difference."""
     found = {name: rest for name, *rest in comparison.rows()}
+    judged = {name: rest for name, *rest in comparison.judged()}
+    nevers = _never([comparison.real]), _never(comparison.virtual)
     rows: list[Sequence[str]] = []
     for name, label in MEANINGS.items():
-        real, virtual, apart = found.get(name, (None, None, None))
-        if real is not None or virtual is not None:
-            difference = "" if apart is None else f"{100 * apart:+.0f} %"
-            rows.append((label, *_values(name, real, virtual), difference))
+        cells = _values(name, *found.get(name, (None, None))[:2])
+        for side, never in enumerate(nevers):
+            if name in never:
+                cells[side] = f"{cells[side]}; {never[name]}".removeprefix("-; ")
+        if cells == ["-", "-"]:
+            continue
+        real, virtual, apart = judged.get(name, (None, None, None))
+        difference = "" if apart is None else f"{100 * apart:+.0f} %"
+        if name not in judged or judged[name] == found[name]:
+            rows.append((label, *cells, difference))
+        else:
+            rows.append((label, *cells, ""))
+            rows.append((JUDGED, *_values(name, real, virtual), difference))
     return ("what was measured", "agents", "simulated", "difference"), rows

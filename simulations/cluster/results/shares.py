@@ -29,8 +29,8 @@ def record_plots(plan: Plan, record: Record) -> Iterator[Lines]:
         known = kind.of(record)
         if len(known) > MOST_CURVES:
             known = {"": _together(known.values())}
-        curves = {label: notices for label, notices in known.items() if notices.times}
-        if curves:
+        curves = {label: notices for label, notices in known.items() if notices.of}
+        if any(notices.times for notices in curves.values()):
             yield _shares(kind, where, curves, f"n = {_counted(kind, kind.of(record).values())}")
 
 
@@ -65,21 +65,20 @@ def _together(some: Iterable[_Notices]) -> _Notices:
 def _events(record: Record) -> dict[str, _Notices]:
     found = {}
     same = Counter[str]()
-    for key, times in record.spreads().items():
+    for key, reach in record.event_reaches().items():
         event = record.events[key]
-        of = sum(record.ran_on(name, event.at) for name in record.lives if name != event.by)
         label = f"event {shortened(event.name, 30)}, fired by {event.by} at {event.at:.1f} s"
         same[label] += 1
         if same[label] > 1:
             label += f", no. {same[label]}"
-        found[label] = _Notices(times, of)
+        found[label] = _Notices(reach.times, reach.others)
     return found
 
 
 def _kills(record: Record) -> dict[str, _Notices]:
-    of = record.witnesses()
     return {
-        f"kill of {key}": _Notices(times, of[key]) for key, times in record.detections().items()
+        f"kill of {key}": _Notices(reach.times, reach.others)
+        for key, reach in record.kill_reaches().items()
     }
 
 
@@ -105,9 +104,8 @@ KILLS = _Kind(
 def _counted(kind: _Kind, known: Iterable[_Notices]) -> str:
     some = list(known)
     s = "s" if len(some) > 1 else ""
-    return (
-        f"{sum(one.of for one in some)}: {len(some)} {kind.one}{s} at all other nodes that ran on"
-    )
+    total = sum(one.of for one in some)
+    return f"{total}: {len(some)} {kind.one}{s} at all other nodes that ran at the time"
 
 
 def _shares(kind: _Kind, where: str, curves: Mapping[str, _Notices], note: str) -> Lines:

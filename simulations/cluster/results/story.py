@@ -30,6 +30,8 @@ NAMED = 3
 """A step that affects more nodes than this is labelled with a count instead of names."""
 MOST_FAULT_ROWS = 24
 """Up to this many pairs of an action and its nodes get a row each above the user's programs."""
+MOST_TICKS = 1000
+"""Events are drawn at this many places along a lane. The picture has no more pixels."""
 STATES: Final = {
     "alive": "alive, say all others",
     "disputed": "the others disagree",
@@ -51,6 +53,11 @@ STATES: Final = {
     "failed read": "failed read",
     "stale": "stale read",
     "final reads": "final reads",
+    "agent events": "the members without a lane of their own",
+    "events": "the members without a lane of their own",
+    "event fired": "it fired an event",
+    "event arrived": "an event arrived",
+    "event missed": "an event that was fired then never arrived",
     "agent alive": "our agent is seen alive",
     "agent disputed": "our agents disagree about it",
     "agent failed": "our agent is seen failed",
@@ -67,7 +74,7 @@ def is_about_programs(record: Record) -> bool:
 def steps(record: Record, planned: Sequence[Step] = ()) -> list[Timed]:
     """Return the steps as plot annotations, under the labels of the `planned` steps."""
     return [
-        Timed(deed.at, deed.until, _action(deed, planned), _names(deed.whom))
+        Timed(deed.at, record.shown_until(deed), _action(deed, planned), _names(deed.whom))
         for deed in sorted(record.deeds, key=lambda deed: deed.at)
     ]
 
@@ -97,20 +104,11 @@ def _names(names: Sequence[str], most: int = NAMED) -> str:
 
 
 def lanes(record: Record, title: str, planned: Sequence[Step] = ()) -> Lanes:
-    """Plot each member's status in the other running nodes' views, programs and expectations.
+    """Plot each member's events and its status in the others' views, programs and expectations.
 
     The `planned` steps give their labels to the steps and lanes.
     """
-    found = [
-        Lane(name, list(_opinions(record, name)), _stopped(record, name)) for name in record.lives
-    ]
-    members, note = found, f"n = {len(found)} members"
-    if len(found) > MOST_LANES:
-        eventful = [lane for lane in found if lane.stopped or len(lane.states) > 1]
-        members = eventful[:MOST_LANES]
-        note = f"{len(members)} of n = {len(found)} members"
-        if len(members) == len(eventful):
-            note += "; the rest ran all the time, and was always said to be alive"
+    members, note = _members(record)
     kinds = {
         "operations": _operations(record),
         "expectations": _expectations(record, planned),
@@ -134,6 +132,60 @@ def lanes(record: Record, title: str, planned: Sequence[Step] = ()) -> Lanes:
         [replace(lane, name=shortened(lane.name, LABEL)) for lane in shown], STATES,
         "its process did not run, or was paused", note, timed,
     )  # fmt: skip
+
+
+def _members(record: Record) -> tuple[list[Lane], str]:
+    """Return the lanes of the members, and a note on which ones they are."""
+    ticks = _event_ticks(record)
+    found = [
+        Lane(name, list(_opinions(record, name)), _stopped(record, name), ticks=ticks[name])
+        for name in record.lives
+    ]
+    if len(found) <= MOST_LANES:
+        return found, f"n = {len(found)} members"
+    eventful = [
+        lane
+        for lane in found
+        if lane.stopped or len(lane.states) > 1 or "event missed" in lane.ticks
+    ]
+    members = eventful[:MOST_LANES]
+    note = f"{len(members)} of n = {len(found)} members"
+    if len(members) == len(eventful):
+        note += "; the rest ran all the time, and was always said to be alive"
+    rest = record.lives.keys() - {lane.name for lane in members}
+    shared: dict[str, set[float]] = {}
+    for name in rest:
+        for state, times in ticks[name].items():
+            shared.setdefault(state, set()).update(times)
+    if shared:
+        merged = {state: sorted(times) for state, times in shared.items()}
+        # The axis ends with the last state, and this may be the only lane.
+        whole = [(0.0, record.length, "events")]
+        members.append(Lane(f"{len(rest)} other members", whole, thin=True, ticks=merged))
+    return members, note
+
+
+def _event_ticks(record: Record) -> dict[str, dict[str, list[float]]]:
+    """Return when each node fired or received events, and when those that it missed were fired."""
+    grain = (record.length or 1.0) / MOST_TICKS
+    places: dict[str, dict[str, set[int]]] = {name: {} for name in record.lives}
+
+    def add(name: str, state: str, at: float) -> None:
+        if name in places:
+            places[name].setdefault(state, set()).add(round(at / grain))
+
+    for event in record.events.values():
+        add(event.by, "event fired", event.at)
+        for name, at in event.arrived.items():
+            if name != event.by:
+                add(name, "event arrived", at)
+    for key, reach in record.event_reaches().items():
+        for name in reach.missed:
+            add(name, "event missed", record.events[key].at)
+    return {
+        name: {state: [grain * place for place in sorted(some)] for state, some in own.items()}
+        for name, own in places.items()
+    }
 
 
 def _as_background(member: Lane) -> Lane:

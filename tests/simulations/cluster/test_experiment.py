@@ -113,7 +113,7 @@ async def test_process_network_disk_and_key_faults_affect_real_agents(
     assert values["kills noticed"] == 1
     assert values["running members said failed"] >= 2, "each side of the partition about the other"
     slow = next(event["seconds"] for event in found["events"] if event["name"] == "slow")
-    assert len(slow) == 3, "the one that was killed later does not count"
+    assert len(slow) == 4, "the one that was killed later counts too"
     assert min(slow) >= 0.025, "no packet takes less than half of the delay"
     assert found["facts"]["packets_duplicated"] > 0
     assert sorted(p.name for p in (scratch / "report").iterdir() if p.suffix != ".log") == [

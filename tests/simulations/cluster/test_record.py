@@ -45,7 +45,7 @@ def killed(record: Record, *, noticed: dict[str, float]) -> Record:
     return record
 
 
-def test_event_delays_count_from_firing_at_other_surviving_nodes() -> None:
+def test_event_delays_count_from_firing_at_the_other_nodes() -> None:
     record = three()
     record.arrived("1", "b", 5.2)  # may precede the response to the fire request
     record.fired("1", "deploy", "a", 5.0)
@@ -57,7 +57,7 @@ def test_event_delays_count_from_firing_at_other_surviving_nodes() -> None:
     assert record.overhead() == pytest.approx(0.1)
 
     record.ended("c", 8.0, "kill")
-    assert record.spreads()["1"] == pytest.approx([0.2])
+    assert record.spreads()["1"] == pytest.approx([0.2, 0.4])
 
 
 def test_an_event_that_a_node_never_showed_is_missing() -> None:
@@ -223,8 +223,9 @@ def test_a_fired_event_has_no_recovery_time_and_ends_none(step: str, followed: s
 def test_one_table_gives_each_figure_with_its_unit() -> None:
     record = killed(three(), noticed={"a": 4.0, "b": 5.0})
     record.fired("1", "deploy", "a", 5.0)
-    record.arrived("1", "b", 5.0006)
-    record.arrived("1", "c", 6.6)
+    record.arrived("1", "a", 5.0001)
+    record.arrived("1", "b", 5.0004)
+    record.arrived("1", "c", 5.0006)
 
     found = {row[0]: row[1] for row in figure_table(record)[1]}
 

@@ -1,0 +1,321 @@
+"""Figures count every node that ran at the time, and each step says whom it reached."""
+
+import json
+import random
+from math import inf
+from statistics import median
+
+import pytest
+
+from gossip.events import MemberStatus, UserEvent
+from simulations.cluster import virtual
+from simulations.cluster.experiment import run_processes
+from simulations.cluster.results.cases import pool_case
+from simulations.cluster.results.comparison import Comparison
+from simulations.cluster.results.live import record_lines
+from simulations.cluster.results.record import Record, figures
+from simulations.cluster.results.report import (
+    MEANINGS,
+    compared,
+    figure_table,
+    record_document,
+    step_table,
+)
+from simulations.cluster.results.story import lanes
+from simulations.cluster.virtual import _RecordedWorld, run_virtual
+from simulations.local.agent import FAILED
+from simulations.plans.plan import Plan
+from simulations.reports.page import html
+
+A, B, C = "node-000", "node-001", "node-002"
+CUT_OFF = {"at": 1, "do": "partition", "nodes": C, "seconds": 9}
+FIRE = {"at": 2, "do": "fire", "nodes": A, "name": "deploy"}
+
+
+def simulated(*steps, nodes=3, seconds=24):
+    plan = Plan.parse({"nodes": nodes, "seconds": seconds, "steps": list(steps)})
+    return plan, run_virtual(plan, 1)
+
+
+def followed(record, plan):
+    return {what: result for _, what, _, result in step_table(record, plan)[1]}
+
+
+def shown(record, figure):
+    return dict(figure_table(record)[1])[MEANINGS[figure]]
+
+
+def made_up(*nodes):
+    record = Record("processes")
+    record.begin(nodes)
+    record.length = 40.0
+    return record
+
+
+def test_a_later_restart_does_not_hide_a_slow_delivery():
+    _, record = simulated(CUT_OFF, FIRE, {"at": 21, "do": "restart", "nodes": C})
+
+    assert figures([record])["event at all, worst s"] > 8
+
+
+def test_a_node_that_never_got_an_event_is_named_everywhere():
+    plan, record = simulated(CUT_OFF, FIRE, {"at": 6, "do": "kill", "nodes": C})
+
+    document = record_document(plan, record, "again")
+    for text in ("\n".join(record_lines(record, plan)), html(document.lines, {})):
+        assert "reached 2 of 3 nodes in " in text
+        assert f": {A}, {B}; not {C}" in text
+        assert "never for 1 of 1 event" in text
+        assert "1 missing delivery does not fail the run" in text
+    assert document.data["events"][0]["missed"] == [C]
+    assert document.data["figures"]["event at all, worst s"] is None
+    assert document.data["figures"]["deliveries missing"] == 1
+    assert not pool_case(record).failed
+    ticks = {lane.name: list(lane.ticks) for lane in lanes(record, "").lanes}
+    assert ticks == {A: ["event fired"], B: ["event arrived"], C: ["event missed"]}
+
+
+def test_an_event_that_died_with_its_sender_is_missing_and_passes():
+    plan, record = simulated(CUT_OFF, FIRE | {"nodes": C}, {"at": 3, "do": "kill", "nodes": C})
+
+    assert followed(record, plan)["fire deploy"] == f"reached 1 of 3 nodes: {C}; not {A}, {B}"
+    assert figures([record])["deliveries missing"] == 2
+    assert not pool_case(record).failed
+
+
+def killed_and_noticed(**delays):
+    record = made_up("a", "b", "c")
+    record.ended("c", 10.0, "kill")
+    for by, delay in delays.items():
+        record.saw(by, "c", FAILED, 10.0 + delay)
+    return record
+
+
+def test_a_later_stop_does_not_hide_a_slow_detection():
+    record = killed_and_noticed(a=4, b=9)
+    record.ended("b", 30.0, "leave")
+
+    assert shown(record, "kill noticed by all, s") == "9 s"
+
+
+def test_a_kill_that_one_node_never_noticed_has_no_time_for_all():
+    record = killed_and_noticed(a=4)
+
+    assert shown(record, "kill noticed by all, s") == "never for 1 of 1 kill"
+    assert shown(record, "kill noticed by a node, worst s") == "4 s"
+
+
+def test_a_node_that_already_showed_a_member_as_failed_has_nothing_to_notice():
+    assert shown(killed_and_noticed(a=4, b=-2), "kill noticed by all, s") == "4 s"
+
+
+def test_the_victims_of_one_step_need_not_notice_each_other():
+    record = killed_and_noticed(a=4)
+    record.ended("b", 10.00001, "kill")
+    record.saw("a", "b", FAILED, 14.00001)
+    record.did(9.9999, 9.9999, "kill", ["c", "b"])
+
+    assert shown(record, "kill noticed by all, s") == "4 s"
+
+
+def test_a_comparison_shows_all_nodes_and_judges_those_that_ran_to_the_end():
+    real, other = killed_and_noticed(a=4, b=9), killed_and_noticed(a=4)
+    for record in (real, other):
+        record.ended("b", 30.0, "leave")
+    comparison = Comparison(Plan(), real, [other])
+
+    assert comparison.far() == []
+    row = (MEANINGS["kill noticed by all, s"], "9 s", "never for 1 of 1 kill", "")
+    assert row in compared(comparison)[1]
+
+
+def test_many_events_in_a_large_pool_make_a_short_row_with_their_length():
+    names = [f"node-{number:03}" for number in range(60)]
+    plan = Plan.parse({"nodes": 60, "steps": [FIRE | {"count": 50}]})
+    record = made_up(*names)
+    record.did(2, 2, "fire", [A], 0)
+    for number in range(50):
+        record.fired(str(number), "deploy", A, 2 + number / 2, 0)
+        for name in names[: 60 if number else 50]:
+            record.arrived(str(number), name, 2.25 + number / 2)
+
+    [(when, what, _, result)] = step_table(record, plan)[1]
+    story = lanes(record, "")
+
+    assert (when, what) == ("2.0 to 26.5", "fire deploy, 50 times")
+    assert result == (
+        "reached 50 of 60 nodes in 250 ms; "
+        "not node-050, node-051, node-052, node-053 and 6 more (1 of 50 events)"
+    )
+    assert shown(record, "event at all, s") == "250 ms; never for 1 of 50 events"
+    assert story.plan[0].until == 26.5
+    assert [lane.name for lane in story.lanes] == [*names[50:], "50 other members"]
+    assert not record.recovered_between(0, 40), "a fire is no fault"
+
+
+def test_the_steps_show_their_rate_time_and_kind():
+    steps = [
+        {"at": 1, "do": "loss", "rate": 0.3},
+        {"at": 2, "do": "delay", "delay": "200ms", "jitter": "50ms"},
+        {"at": 3, "do": "kill", "nodes": B, "machine": True},
+        {"at": 4, "do": "kill", "nodes": C, "power": True},
+    ]
+    record = made_up(A, B, C)
+    for number, step in enumerate(steps):
+        record.did(step["at"], step["at"], step["do"], [], number)
+
+    assert list(followed(record, Plan.parse({"steps": steps}))) == [
+        "loss 30 %", "delay 200 ms, jitter 50 ms", "kill (machine)", "kill (power)",
+    ]  # fmt: skip
+
+
+@pytest.mark.parametrize("on_processes", [False, pytest.param(True, marks=pytest.mark.slow)])
+def test_a_payload_is_expected_and_a_query_names_the_silent_node(on_processes):
+    expect = {"at": 0, "do": "expect", "nodes": B, "event": "deploy"}
+    steps = [
+        {"at": 0, "do": "pause", "nodes": C, "seconds": 8},
+        FIRE | {"at": 0, "payload": "vé1"},
+        expect | {"payload": "vé1", "within": 30},
+        expect | {"within": 30},
+        expect | {"payload": "vé2", "within": 2},
+        {"at": 0.5, "do": "ask", "nodes": A, "name": "uptime"},
+    ]
+    plan = Plan.parse({"nodes": 3, "seconds": 5, "steps": steps})
+
+    record = run_processes(plan, lambda _: None) if on_processes else run_virtual(plan, 1)
+
+    assert [verdict.why for verdict in record.verdicts] == [
+        "", "", "lacks the event deploy with payload 'vé2'",
+    ]  # fmt: skip
+    results = followed(record, plan)
+    assert results["ask uptime"] == f"acknowledged by 2 of 3 nodes: {A}, {B}; not {C}"
+    assert results["fire deploy"].startswith("reached all 3 nodes in ")
+
+
+# An independent count, from what each simulated process itself was told
+
+
+def random_plan(seed):
+    rng = random.Random(seed)
+    actions = [
+        *[lambda: {"do": "fire", "count": rng.choice((1, 1, 3))}] * 4,
+        lambda: {"do": "partition", "seconds": rng.uniform(1, 15)},
+        lambda: {"do": "pause", "seconds": rng.uniform(1, 8)},
+        lambda: {"do": "loss", "rate": 0.5, "seconds": rng.uniform(1, 8)},
+        lambda: {"do": "kill", "nodes": f"random:{rng.choice((1, 1, 2))}"},
+        lambda: {"do": "leave"},
+        lambda: {"do": "restart", "with_memory": rng.random() < 0.5},
+        lambda: {"do": "restart", "nodes": "dead:1", "with_memory": rng.random() < 0.5},
+    ]
+    times = sorted(rng.uniform(1, 40) for _ in range(14))
+    steps = [{"at": at, "nodes": "random:1", **rng.choice(actions)()} for at in times]
+    fields = {"nodes": rng.randint(3, 8), "seconds": 45, "allow_no_effect": True}
+    return Plan.parse(fields | {"steps": steps})
+
+
+class Counting(_RecordedWorld):
+    """Follows the hosts themselves, and never looks at the record."""
+
+    def begin(self):
+        super().begin()
+        self.fires, self.kills, self.arrivals, self.leaving = [], [], {}, set()
+
+    def up(self):
+        return [host for host in self.running() if host not in self.leaving]
+
+    def leave(self, host):
+        self.leaving.add(host)
+        super().leave(host)
+
+    def fire(self, host, *arguments):
+        nodes = [one.name for one in self.up()]
+        ltime = super().fire(host, *arguments)
+        own = next(one for one in reversed(host.told(UserEvent)) if one.ltime == ltime)
+        self.fires.append((json.loads(own.payload)["ID"], self.now, host.name, nodes))
+        return ltime
+
+    def restart(self, host, **options):
+        self.leaving.add(host)  # its end is no kill
+        return super().restart(host, **options)
+
+    def kill(self, host, **options):
+        if self.is_recording and host in self.up():
+            others = [one for one in self.up() if one is not host]
+            knew = {one.name for one in others if shows_failed(one, host.name)}
+            kill = {"host": host, "at": self.now, "knew": knew, "noticed": {}}
+            self.kills.append(kill | {"nodes": {one.name for one in others}, "failed": set(knew)})
+            for other in self.kills:
+                if other["at"] == self.now:
+                    other["nodes"].discard(host.name)
+        super().kill(host, **options)
+
+    def _told(self, host, events):
+        super()._told(host, events)
+        if not self.is_recording:
+            return
+        for event in events:
+            if isinstance(event, UserEvent):
+                self.arrivals.setdefault((json.loads(event.payload)["ID"], host.name), self.now)
+        for kill in self.kills:
+            victim = kill["host"]
+            if not shows_failed(host, victim.name):
+                kill["failed"].discard(host.name)
+            elif self.hosts[victim.name] is victim and host.name not in kill["failed"]:
+                kill["noticed"].setdefault(host.name, self.now - kill["at"])
+
+
+def shows_failed(host, name):
+    return host.statuses().get(name) is MemberStatus.FAILED
+
+
+def counted(world):
+    """Return the figures, with infinity for a node that was never reached."""
+    events = [
+        [world.arrivals.get((key, name), inf) - at for name in nodes if name != by]
+        for key, at, by, nodes in world.fires
+    ]
+    kills = [
+        [
+            kill["noticed"].get(name, inf)
+            for name in kill["nodes"]
+            if name in kill["noticed"] or name not in kill["knew"]
+        ]
+        for kill in world.kills
+    ]
+
+    def of(summary, times):
+        return summary(times) if times and summary(times) < inf else None
+
+    deliveries = [time for times in events for time in times if time < inf]
+    detections = [time for times in kills for time in times if time < inf]
+    first = [min(times) for times in kills if min(times, default=inf) < inf]
+    return {
+        "events": len(events),
+        "deliveries missing": sum(times.count(inf) for times in events),
+        "event at a node, s": of(median, deliveries),
+        "event at a node, worst s": of(max, deliveries),
+        "event at all, s": of(median, [max(times) for times in events if times]),
+        "event at all, worst s": of(max, [max(times) for times in events if times]),
+        "kills noticed": len(first),
+        "kill noticed first, s": of(median, first),
+        "kill noticed by a node, s": of(median, detections),
+        "kill noticed by a node, worst s": of(max, detections),
+        "kill noticed by all, s": of(median, [max(times) for times in kills if times]),
+    }
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize("seed", range(6))
+def test_the_figures_equal_a_count_from_the_nodes(seed, monkeypatch):
+    worlds = []
+
+    def build(*arguments, **options):
+        worlds.append(Counting(*arguments, **options))
+        return worlds[-1]
+
+    monkeypatch.setattr(virtual, "_RecordedWorld", build)
+
+    found = figures([run_virtual(random_plan(seed), seed)])
+
+    expected = counted(worlds[0])
+    assert {name: found[name] for name in expected} == pytest.approx(expected)

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Self
 
 from simulations.cluster.results.cases import cases_of, pool_case, summary
 from simulations.cluster.results.live import live_table
+from simulations.cluster.results.workload import doubts_about_losses
 from simulations.commands.run_files import files_of, move, remove
 from simulations.local.jobs import Jobs
 from simulations.local.lateness import Lateness
@@ -86,10 +87,15 @@ def run_task(
     table = live_table(task.plan, say, task.seed)
     with Lateness() as lateness:
         record = run_plan(task.plan, table, logs=folder, seed=task.seed)
-    if busy := lateness.warning(record.epoch, record.length):
+    busy = "" if _has_proven_loss(record) else lateness.warning(record.epoch, record.length)
+    if busy:
         record.warnings.append(busy)
     record.end_faults(min(task.plan.seconds, record.length))
     return Run(record, [*cases_of(task.plan, record), pool_case(record)], folder, busy)
+
+
+def _has_proven_loss(record: Record) -> bool:
+    return record.workload is not None and record.workload.has_proven_loss
 
 
 class Runs:
@@ -108,6 +114,8 @@ class Runs:
         self._began = time.monotonic()
         self._warnings: dict[str, str] = {}
         """The first run that had each warning."""
+        self._doubts: set[str] = set()
+        """The warnings that a proven loss in another run settles."""
         self._totals = Counter[str]()
 
     def __enter__(self) -> Self:
@@ -138,7 +146,9 @@ class Runs:
             self._say(f"{title} {summary(run.cases)}")
         for warning in run.record.warnings:
             self._warnings.setdefault(warning, f"Seed {task.seed}")
+        self._doubts.add(run.busy)
         if run.record.workload is not None:
+            self._doubts.update(doubts_about_losses(run.record.workload))
             counts = run.record.workload.to_dict()
             self._totals.update({key: counts[key] or 0 for key in _TOTALS}, seeds=1)
         return run
@@ -150,14 +160,16 @@ class Runs:
             raise outcome.error
         if outcome.busy:
             self._warnings.setdefault(outcome.busy, "A try of shrinking")
+            self._doubts.add(outcome.busy)
         return outcome
 
     def warnings_beside(self, reported: Run) -> list[str]:
         """Return the warnings of the other runs. The verdict rests on those runs too."""
+        settled = self._doubts if _has_proven_loss(reported.record) else set()
         others = [
             f"{source}: {warning}"
             for warning, source in self._warnings.items()
-            if warning not in reported.record.warnings
+            if warning not in reported.record.warnings and warning not in settled
         ]
         if len(others) > MAX_WARNINGS:
             others[MAX_WARNINGS:] = [f"The other runs had {len(others)} warnings in all."]

@@ -71,7 +71,7 @@ def _undamaged_files(plan: Plan, record: Record) -> Iterator[str]:
         if plan.workload or any(run.node in deed.whom for run in record.runs):
             yield (
                 f"{plan.steps[deed.step].display_name(deed.step)} damaged only the agent's snapshot. "
-                "It cannot reach the files of your programs, and no fault drops unsynced data."
+                "It cannot reach the files of your programs."
             )
 
 

@@ -9,6 +9,7 @@ from bisect import bisect_left
 from dataclasses import dataclass, field
 from enum import Enum
 from itertools import filterfalse, islice, pairwise
+from math import inf
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 if TYPE_CHECKING:
@@ -76,6 +77,12 @@ class Findings:
     lost: list[Write] = field(default_factory=list)
     recovery: Recovery | None = None
     """None if the run was stopped early."""
+    recovered: set[str] = field(default_factory=set)
+    """The nodes on which a write that began after the final heal was acknowledged."""
+    starts: list[float] = field(default_factory=list)
+    """When a node or a program was started during the run."""
+    read_losses: list[Write] = field(default_factory=list)
+    """The lost writes that some read had shown. These cannot be merely late."""
     vanished: dict[int, Read] = field(default_factory=dict)
     """Unknown writes that were read and are in no final read, each with its first read."""
     disputed: set[int] = field(default_factory=set)
@@ -91,6 +98,25 @@ class Findings:
         """Whether `lost` is known."""
         return self.final is not None and self.final.is_conclusive
 
+    @property
+    def may_be_loading(self) -> bool:
+        """Whether the store came back from a start without any earlier write, and lost no later one.
+
+        A store that takes writes while it still loads its data looks the same.
+        """
+        if not self.read_losses:
+            return False
+        lost = {write.value for write in self.lost}
+        kept = (write.end for write in self.history.acknowledged() if write.value not in lost)
+        first_kept = min(kept, default=inf)
+        last_lost = max(write.start for write in self.read_losses)
+        return any(last_lost <= start <= first_kept for start in self.starts)
+
+    @property
+    def has_proven_loss(self) -> bool:
+        """Whether an acknowledged write was read and is gone, which no slowness explains."""
+        return bool(self.read_losses) and not self.may_be_loading
+
     def to_dict(self) -> dict[str, Any]:
         """Return the counts, for ``report.json``."""
         acknowledged = len(self.history.acknowledged())
@@ -99,6 +125,7 @@ class Findings:
             "acknowledged": acknowledged,
             "unknown": len(self.history.writes) - acknowledged,
             "lost": len(self.lost) if self.is_conclusive else None,
+            "lost_after_read": len(self.read_losses) if self.is_conclusive else None,
             "vanished": len(self.vanished) if self.is_conclusive else None,
             "recovery": self.recovery.value if self.recovery else None,
             "never_written": len(self.unwritten),
@@ -125,6 +152,7 @@ def check(history: History, final: FinalReads | None, wrote_until: float) -> Fin
         if final.is_conclusive:
             writes = {write.value: write for write in acknowledged}
             found.lost = [writes[value] for value in lost_values(writes, anywhere)]
+            found.read_losses = _shown(found.lost, reads)
             absent = {write.value for write in history.writes if not write.ok} - anywhere
             for read in reads:
                 for value in absent.intersection(read.values):
@@ -137,6 +165,19 @@ def check(history: History, final: FinalReads | None, wrote_until: float) -> Fin
     lost = {write.value for write in found.lost}
     found.stale = list(_stale(reads, [write for write in acknowledged if write.value not in lost]))
     return found
+
+
+def _shown(writes: Sequence[Write], reads: Sequence[Read]) -> list[Write]:
+    """Return the writes that a read showed. A value read before its write began is another one."""
+    by_value = {write.value: write for write in writes}
+    wanted = set(by_value)
+    shown = {
+        value
+        for read in (reads if writes else ())
+        for value in wanted.intersection(read.values)
+        if by_value[value].start <= read.end
+    }
+    return [write for write in writes if write.value in shown]
 
 
 def _unwritten(reads: Sequence[Read], writes: Sequence[Write]) -> dict[int, Read]:

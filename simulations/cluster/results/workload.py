@@ -24,6 +24,7 @@ __all__ = [
     "GROUP",
     "HISTORY",
     "LOST",
+    "doubts_about_losses",
     "lost_lines",
     "warnings_of",
     "workload_cases",
@@ -106,6 +107,8 @@ def workload_lines(found: Findings, cases: Sequence[Case]) -> Iterator[str]:
     counts = found.to_dict()
     if found.is_conclusive and not found.lost:
         yield f"0 of {counts['acknowledged']} acknowledged writes were lost"
+    if 0 < len(found.read_losses) < len(found.lost):
+        yield f"{len(found.read_losses)} of the lost writes had been read before, and are gone"
     if counts["reads"] and "stale" not in failures:
         stale = _stale(found)
         yield f"{stale.message} (allowed)" if stale else f"0 of {counts['reads']} reads were stale"
@@ -139,7 +142,7 @@ def warnings_of(found: Findings, nodes: Collection[str]) -> Iterator[str]:
         )
     if not _has_early_read(found):
         yield f"{_NO_EARLY_READ.capitalize()}."
-    yield from _doubts_about_losses(found)
+    yield from doubts_about_losses(found)
     if idle := set(nodes) - {write.node for write in found.history.acknowledged()}:
         yield f"No write was acknowledged on {_listed(idle)}."
     last_writes = {write.node: write for write in found.history.writes}
@@ -148,28 +151,24 @@ def warnings_of(found: Findings, nodes: Collection[str]) -> Iterator[str]:
             "Each node's last write failed, so the run does not show that writing recovers. "
             "That is no failure only because the plan leaves a node or a program down."
         )
-    elif stuck := {node for node in asked - idle if not last_writes[node].ok}:
-        yield (
-            f"The last write failed on {_listed(stuck)}, so the run shows no recovery there. "
-            "If a node may return late and discard writes, raise workload.agree_within."
-        )
+    elif stuck := {node for node in asked - idle - found.recovered if not last_writes[node].ok}:
+        warning = f"The last write failed on {_listed(stuck)}, so the run shows no recovery there."
+        if not found.has_proven_loss:
+            warning += " If a node may return late and discard writes, raise workload.agree_within."
+        yield warning
     if texts := [read.text for read in found.history.reads if read.text]:
         yield f"{_count(len(texts), 'read')} counted as failed for printing text, such as '{texts[0]}'."
 
 
-def _doubts_about_losses(found: Findings) -> Iterator[str]:
-    if not found.lost:
-        return
-    unread = _count_unread_losses(found)
-    if unread == len(found.lost):
-        yield "No read ever showed a lost write. If the store may just be slow, raise workload.agree_within."
-        return
-    if unread:
+def doubts_about_losses(found: Findings) -> Iterator[str]:
+    """Yield how the lost writes could still appear. A proven loss has no such warning."""
+    if found.may_be_loading:
         yield (
-            f"No read ever showed {unread} of the lost writes, so these may only be late. "
-            "The others were read and are gone."
+            "After a start, the store showed none of the earlier writes. "
+            "If it takes writes while it still loads its data, raise workload.stable_for."
         )
-    yield "If the store takes writes while it still loads its data, raise workload.stable_for."
+    elif found.lost and not found.read_losses:
+        yield "No read ever showed a lost write. If the store may just be slow, raise workload.agree_within."
 
 
 def lost_lines(found: Findings) -> Iterator[str]:
@@ -270,12 +269,6 @@ def _undecided(found: Findings, workload: Workload) -> _Problem | None:
 
 def _has_early_read(found: Findings) -> bool:
     return any(read.ok and not read.final for read in found.history.reads)
-
-
-def _count_unread_losses(found: Findings) -> int:
-    """Count the lost writes that no read has shown."""
-    lost = {write.value for write in found.lost}
-    return len(lost.difference(*(read.values for read in found.history.reads)))
 
 
 def _excerpts(problem: _Problem, record: Record) -> Iterator[Excerpt]:

@@ -54,6 +54,7 @@ class WorkloadRunner:
         self._wrote_until = 0.0
         self._values = itertools.count(1)
         self._history = History()
+        self._recovered: set[str] = set()
         self._file: TextIO | None = None
 
     async def prepare(self) -> None:
@@ -85,6 +86,8 @@ class WorkloadRunner:
             final = await self._read_until_stable(healed_at)
         found = check(self._history, final, self._wrote_until)
         found.recovery = recovery
+        found.recovered = self._recovered
+        found.starts = self._record.starts()
         self._record.workload = found
         self._record.warnings += warnings_of(found, self._nodes)
         if found.lost and self._folder is not None:
@@ -162,7 +165,7 @@ class WorkloadRunner:
         workload = self._workload
         deadline = self._clock() + workload.agree_within
         writers = {write.node for write in self._history.acknowledged()}
-        recovered: set[str] = set()
+        recovered = self._recovered
         while any(client.host.running for client in self._clients.values()):
             is_last_try = self._clock() >= deadline
             clients = self._running_clients()

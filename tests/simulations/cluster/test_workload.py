@@ -17,6 +17,8 @@ from simulations.cluster.results.set_checks import FinalReads, check
 from simulations.cluster.results.story import lanes
 from simulations.cluster.results.workload import warnings_of
 from simulations.cluster.workload.agreement import Agreement
+from simulations.commands.process_runs import Runs, Task
+from simulations.local.lateness import Lateness
 from simulations.plans.plan import Plan, PlanError
 from simulations.reports.page import html
 
@@ -245,8 +247,57 @@ def test_a_node_that_never_wrote_again_is_named(why, is_named):
 @pytest.mark.parametrize("shown", [[1], ALL])
 def test_a_loss_that_was_not_waited_for_names_the_remedy(shown):
     record, _ = judged(lambda _n, _t: [], reads=[read(shown, 5)])
+    record.workload.starts = [8]
 
     assert "raise workload.stable_for" in " ".join(warnings_of(record.workload, [A, B]))
+    assert not record.workload.has_proven_loss
+
+
+@pytest.mark.parametrize(
+    ("shown", "final", "starts"),
+    [
+        pytest.param(ALL, [], [], id="nothing restarted"),
+        pytest.param([1], [], [], id="others were never read"),
+        pytest.param(ALL, [1], [8], id="it has loaded older data"),
+        pytest.param(ALL, [], [0.5], id="written after the start"),
+    ],
+)
+def test_a_write_that_was_read_and_is_gone_is_not_doubted(shown, final, starts):
+    record, cases = judged(lambda _n, _t: final, reads=[read(shown, 5)])
+    record.workload.starts = starts
+
+    assert reasons(cases) == ["lost"]
+    assert list(warnings_of(record.workload, [A])) == []
+
+
+def test_a_loss_that_no_read_showed_may_be_late():
+    record, _ = judged(lambda _n, _t: [1], reads=[read([1], 5)])
+
+    [warning] = warnings_of(record.workload, [A])
+
+    assert "raise workload.agree_within" in warning
+
+
+def test_a_failed_write_after_an_acknowledged_one_does_not_deny_the_recovery():
+    writes = [wrote(1, 1), wrote(2, 10.5), wrote(3, 11, "conflict")]
+    record, _ = judged(lambda _n, _t: [1, 2], writes, [read([1], 5)])
+    record.workload.recovered = {A}
+
+    assert list(warnings_of(record.workload, [A])) == []
+
+
+@pytest.mark.parametrize(("shown", "is_doubted"), [(ALL, False), ([1], True)])
+def test_a_busy_machine_does_not_excuse_a_proven_loss(shown, is_doubted, tmp_path, monkeypatch):
+    monkeypatch.setattr(Lateness, "warning", lambda *_: "too busy")
+    passed, _ = judged(lambda _n, _t: ALL)
+    failed, _ = judged(lambda _n, _t: [1], reads=[read(shown, 5)])
+    records = iter([passed, failed])
+
+    with Runs(lambda *_, **_options: next(records), 1, tmp_path, lambda _line: None) as runs:
+        for seed in (1, 2):
+            run = runs.run_seed(iter([Task(plan_with(), seed)]), tmp_path, seed, 2)
+
+    assert [*run.record.warnings, *runs.warnings_beside(run)] == ["too busy"] * is_doubted
 
 
 @pytest.mark.slow

@@ -99,7 +99,7 @@ class Expectations:
         def objection() -> str:
             if node not in views:
                 return "is not running"
-            has_event = claim.event in observer.events[node]
+            has_event = (claim.event, claim.payload) in observer.events[node]
             return claim.objection(views[node], has_event=has_event)
 
         for seconds, holding in ((step.within, False), (step.throughout, True)):

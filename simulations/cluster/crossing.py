@@ -9,8 +9,7 @@ from urllib.parse import quote
 from simulations.cluster.results.datacenters import Crossing
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
+    from simulations.cluster.observe import Observer
     from simulations.cluster.pool import Host
     from simulations.cluster.results.datacenters import DatacentersRecord
     from simulations.plans.plan import Step
@@ -22,18 +21,26 @@ ANSWER_WITHIN = 60.0
 
 
 async def fire_across(
-    host: Host, step: Step, number: int, record: DatacentersRecord, clock: Callable[[], float]
-) -> None:
-    """Fire one event of the step with this index. Raise OSError if the agent does not confirm it."""
-    # We choose the ID, to recognise an event that arrives although its confirmation was lost.
-    key = str(uuid.uuid4())
-    path = f"/v1/event/fire/{quote(step.name)}?dc={step.datacenter}&id={key}"
-    at = clock()
-    error = ""
-    try:
-        await host.agent.call("PUT", path, step.payload.encode(), within=ANSWER_WITHIN)
-    except OSError as failure:
-        error = str(failure) or type(failure).__name__
-    record.crossed(Crossing(key, step.name, host.name, step.datacenter, number, at, clock(), error))
-    if error:
-        raise OSError(f"{host.name} could not confirm the event for {step.datacenter}: {error}")
+    host: Host, step: Step, number: int, record: DatacentersRecord, observer: Observer
+) -> str:
+    """Fire the events of the step with this index, up to the first failure. Return that, or "".
+
+    It is not raised, so that the step waits for the answers to its other nodes too.
+    """
+    for _ in range(step.count):
+        # We choose the ID, to recognise an event that arrives although its confirmation was lost.
+        key = str(uuid.uuid4())
+        path = f"/v1/event/fire/{quote(step.name)}?dc={step.datacenter}&id={key}"
+        at = observer.now
+        error = ""
+        try:
+            await host.agent.call("PUT", path, step.payload.encode(), within=ANSWER_WITHIN)
+        except OSError as failure:
+            # The request and the path of a temporary socket would only hide the agent's reason.
+            error = str(failure).split(f"{host.agent.socket}: ", 1)[-1] or type(failure).__name__
+        record.crossed(
+            Crossing(key, step.name, host.name, step.datacenter, number, at, observer.now, error)
+        )
+        if error:
+            return f"{host.name} could not confirm the event for {step.datacenter}: {error}"
+    return ""

@@ -20,6 +20,7 @@ from simulations.cluster.observe import Observer, one_way_time
 from simulations.cluster.pool import Pool
 from simulations.cluster.readiness import Readiness
 from simulations.cluster.results.cases import cases_of, has_failed, pool_case
+from simulations.cluster.results.datacenters import DatacentersRecord
 from simulations.cluster.results.live import Row
 from simulations.cluster.results.program_warnings import program_warnings
 from simulations.cluster.results.record import ONE_WAY, Record
@@ -159,6 +160,8 @@ class _Experiment:
         self._pool = Pool(plan, folder, self._ports, router, self._observer, logs=logs)
         self._network = Network(router, self._pool.addresses, folder)
         self._record = Record("processes")
+        if plan.datacenters:
+            self._record = DatacentersRecord(plan.datacenters, self._observer.wan_changes)
         self._faults = RealFaults(self._pool, self._network, self._observer, self._record, seed)
         self._commands = NodeCommands(self._pool)
         self._files = SavedFiles(logs, self._record)

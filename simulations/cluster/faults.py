@@ -18,9 +18,11 @@ from typing import TYPE_CHECKING, Final
 from urllib.parse import quote
 
 from simulations.campaign.faults import stranger_packet
+from simulations.cluster.crossing import fire_across
 from simulations.cluster.network.network import BY_RULES, BY_THE_RELAY
 from simulations.cluster.pool import check_settings
 from simulations.cluster.programs import check_executables
+from simulations.cluster.results.datacenters import DatacentersRecord
 from simulations.cluster.results.reach import Query
 from simulations.cluster.servers import check_servers
 from simulations.local.power_disk import check_power_disks
@@ -385,6 +387,11 @@ class RealFaults:
         return hosts
 
     async def _fire(self, host: Host, step: Step, number: int) -> None:
+        if step.datacenter not in {"", host.datacenter}:
+            assert isinstance(self._record, DatacentersRecord)  # noqa: S101 - checked with the plan
+            if error := await fire_across(host, step, number, self._record, self._observer):
+                self._record.step_failed(number, step, error)
+            return
         for _ in range(step.count):
             at = self._observer.now
             key = await host.agent.fire(step.name, step.payload.encode())

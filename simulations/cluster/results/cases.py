@@ -16,6 +16,7 @@ from simulations.cluster.results.evidence import (
 )
 from simulations.cluster.results.outcomes import event_text
 from simulations.cluster.results.workload import workload_cases
+from simulations.plans.steps import WAN
 from simulations.reports.junit import Case
 from simulations.reports.text import shortened
 
@@ -96,6 +97,8 @@ def expected(step: Step) -> str:
     """Describe what an ``expect`` or ``run`` step asks for."""
     claims = {"alive": step.alive, "failed": step.failed, "left": step.left}
     parts = [f"sees {whom} {status}" for status, whom in claims.items() if whom]
+    if step.pool == WAN:
+        parts[0] = f"in the WAN pool {parts[0]}"
     if step.event:
         parts.append(f"has {event_text(step.event, step.payload)}")
     if step.command:

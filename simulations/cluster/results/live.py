@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from simulations.cluster.results.cases import summary
+from simulations.cluster.results.pool_tables import pool_tables
 from simulations.cluster.results.report import (
     compared,
     excused_deliveries,
@@ -96,9 +97,9 @@ def result_lines(
     if remarks := list(_remarks(record, plan)):
         yield from ("", *remarks)
     yield from evidence
-    head, rows = step_table(record, plan)
-    if rows:
-        yield from ("", *text_table(head, rows))
+    for head, rows in (step_table(record, plan), *pool_tables(record).values()):
+        if rows:
+            yield from ("", *text_table(head, rows))
     yield from ("", *text_table(*figure_table(record)), "")
     if excused := excused_deliveries(record):
         yield excused
@@ -118,7 +119,8 @@ def record_lines(
     record: Record, plan: Plan | None = None, records: Sequence[Record] = ()
 ) -> Iterator[str]:
     """Yield the text summary of a run. The figures cover all `records`, if given."""
-    for head, rows in (step_table(record, plan), figure_table(record, records)):
+    pools = pool_tables(record).values()
+    for head, rows in (step_table(record, plan), *pools, figure_table(record, records)):
         if rows:
             yield from ("", *text_table(head, rows))
     yield ""

@@ -11,7 +11,7 @@ from simulations.cluster.results.reach import Reach
 from simulations.local.agent import ALIVE, FAILED
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
+    from collections.abc import Collection, Iterable, Iterator, Sequence
     from pathlib import Path
 
     from simulations.cluster.results.outcomes import ProgramRun, Verdict
@@ -82,6 +82,13 @@ class Fired:
     """The arrival time at each node, in seconds since the start."""
     step: int | None = None
     """The index of the step that fired it."""
+    via: str = ""
+    """The server that accepted it, if it was fired for another datacenter."""
+
+    @property
+    def source(self) -> str:
+        """The node that spreads it in its pool."""
+        return self.via or self.by
 
 
 @dataclass(slots=True)
@@ -235,9 +242,13 @@ class Record:
         nodes = [life.began for lives in self.lives.values() for life in lives]
         return [at for at in (*nodes, *(run.began for run in self.runs)) if at > 0]
 
-    def running_at(self, at: float) -> list[str]:
-        """Return the nodes that were running at time `at`."""
-        return [name for name in self.lives if self.running(name, at)]
+    def pool_of(self, name: str) -> Collection[str]:  # noqa: ARG002 - for datacenters
+        """Return the nodes that share a LAN pool with this member."""
+        return self.lives
+
+    def running_at(self, at: float, member: str) -> list[str]:
+        """Return the nodes of a member's pool that were running at time `at`."""
+        return [name for name in self.pool_of(member) if self.running(name, at)]
 
     def ran_on(self, name: str, since: float) -> bool:
         """Return whether one process of the node ran from `since` to the end.
@@ -257,7 +268,7 @@ class Record:
         for key, event in self.events.items():
             if not event.by:  # a program fired it
                 continue
-            nodes = self.running_at(event.at)
+            nodes = self.running_at(event.at, event.source)
             arrived = event.arrived
             delays = {name: arrived[name] - event.at for name in nodes if name in arrived}
             missed = [name for name in nodes if name not in arrived]
@@ -271,7 +282,7 @@ class Record:
     def silent(self, query: Query) -> list[str]:
         """Return the nodes that ran when a query was sent, and did not reply."""
         replied = {*query.acknowledged, *query.answered}
-        return [name for name in self.running_at(query.at) if name not in replied]
+        return [name for name in self.running_at(query.at, query.by) if name not in replied]
 
     def shown_until(self, deed: Deed) -> float:
         """Return the end of a step in reports. Many events take time to fire.
@@ -298,8 +309,9 @@ class Record:
         return sum(
             name not in event.arrived
             for event in self.events.values()
-            if event.by and (self.ran_on(event.by, event.at) or event.arrived.keys() - {event.by})
-            for name in self.lives
+            if event.by
+            and (self.ran_on(event.source, event.at) or event.arrived.keys() - {event.source})
+            for name in self.pool_of(event.source)
             if self.ran_on(name, event.at)
         )
 
@@ -338,7 +350,7 @@ class Record:
         for deed in self.deeds:
             if deed.what == "kill" and name in deed.whom and deed.at <= killed <= deed.at + _STEP:
                 excused.update(deed.whom)
-        nodes = self.running_at(killed)
+        nodes = self.running_at(killed, name)
         return Reach(
             killed,
             {by: first[by] for by in nodes if by in first},

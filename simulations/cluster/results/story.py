@@ -6,6 +6,7 @@ from dataclasses import replace
 from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
+from simulations.cluster.results.datacenters import DatacentersRecord
 from simulations.local.agent import ALIVE, FAILED, LEAVING, LEFT
 from simulations.reports.scenario import Lane, Lanes, Timed
 from simulations.reports.text import shortened
@@ -109,6 +110,7 @@ def lanes(record: Record, title: str, planned: Sequence[Step] = ()) -> Lanes:
     The `planned` steps give their labels to the steps and lanes.
     """
     members, note = _members(record)
+    members += _wan_members(record)
     kinds = {
         "operations": _operations(record),
         "expectations": _expectations(record, planned),
@@ -163,6 +165,17 @@ def _members(record: Record) -> tuple[list[Lane], str]:
         whole = [(0.0, record.length, "events")]
         members.append(Lane(f"{len(rest)} other members", whole, thin=True, ticks=merged))
     return members, note
+
+
+def _wan_members(record: Record) -> list[Lane]:
+    """Return a lane for each server, as the other datacenters saw it."""
+    if not isinstance(record, DatacentersRecord):
+        return []
+    wan = record.wan()
+    return [
+        Lane(f"{name} in the WAN pool", list(_opinions(wan, name)), _stopped(wan, name))
+        for name in list(wan.lives)[:MOST_LANES]
+    ]
 
 
 def _event_ticks(record: Record) -> dict[str, dict[str, list[float]]]:
@@ -310,7 +323,7 @@ def _expectations(record: Record, planned: Sequence[Step]) -> list[Lane]:
 
 def _opinions(record: Record, about: str) -> Iterator[tuple[float, float, str]]:
     """Yield (start, end, state) intervals for one member."""
-    running = {name for name, lives in record.lives.items() if not lives[0].began}
+    running = {name for name in record.pool_of(about) if not record.lives[name][0].began}
     said = dict.fromkeys(running, ALIVE if about in running else 0)
     turns: list[tuple[float, str, int | None]] = [
         (at, by, status) for at, by, subject, status in record.changes if subject == about

@@ -60,7 +60,7 @@ def test_events_and_queries_are_owed_to_one_datacenter():
     assert record.undelivered() == 2
     assert record.silent(Query(1.0, "load", "west-000", 0, ["west-000"])) == ["west-001"]
     assert pool_tables(record)["Events between datacenters"][1] == [
-        ("1.0", "deploy", "east", "west", "0.25 s", "never")
+        ("1.0", "deploy", "east", "west", "250 ms", "never")
     ]
 
 

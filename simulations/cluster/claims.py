@@ -52,6 +52,6 @@ def claims_of(step: Step, pool: Pool, rng: Random) -> list[tuple[Host, Claim]]:
             for name, status in claim.statuses.items()
             if pool.hosts[name].datacenter == host.datacenter
         }
-        if statuses or step.event or step.command:
+        if statuses or step.event or step.command or not host.running:  # a stopped node fails
             claims.append((host, replace(claim, statuses=statuses)))
     return claims

@@ -154,9 +154,7 @@ class Plan:
     """The folder in which commands run. By default it is that of the plan file."""
 
     def __post_init__(self) -> None:
-        if self.datacenters:
-            check_table(self.datacenters)
-            object.__setattr__(self, "nodes", sum(self.datacenters.values()))
+        self._count_nodes()
         if not 1 <= self.nodes <= MAX_NODES:
             raise PlanError(f"nodes {self.nodes} is not between 1 and {MAX_NODES}")
         if not 0 < self.seconds <= MAX_SECONDS:
@@ -184,12 +182,20 @@ class Plan:
         self._check_workload()
         self._check_names()
         self._check_program_steps()
-        for number, step in enumerate(self.steps):
-            check_pools(step, self.datacenters, step_place(number, step.label))
+        self._check_pools()
         if self.chaos:
             self.chaos.check(self.names, self.seconds)
             places = {program.name: self.nodes_of(program) for program in self.programs}
             self.chaos.check_program(self.names, places)
+
+    def _count_nodes(self) -> None:
+        if self.datacenters:
+            check_table(self.datacenters)
+            object.__setattr__(self, "nodes", sum(self.datacenters.values()))
+
+    def _check_pools(self) -> None:
+        for number, step in enumerate(self.steps):
+            check_pools(step, self.datacenters, step_place(number, step.label))
 
     def _check_network(self) -> None:
         if self.network not in NETWORKS:

@@ -398,6 +398,15 @@ def check_step(step: Step, where: str, seconds: float) -> None:
     if step.do == "join" and names_in(step.nodes) != step.names():
         raise PlanError(f"{where}.nodes {step.nodes!r}: join takes names")
     _check_combination(step, where)
+    _check_pool(step, where)
+
+
+def _check_pool(step: Step, where: str) -> None:
+    if step.pool not in {LAN, WAN}:
+        hint = suggestion(step.pool, (LAN, WAN), "it is lan or wan; dc:NAME selects a datacenter")
+        raise PlanError(f"{where}.pool {step.pool!r} is unknown{hint}")
+    if step.pool == WAN and (step.command or step.event):
+        raise PlanError(f'{where}: pool = "wan" is only for alive, failed and left; use two steps')
 
 
 def _check_combination(step: Step, where: str) -> None:
@@ -413,11 +422,6 @@ def _check_combination(step: Step, where: str) -> None:
         raise PlanError(f"{where}: expect needs command, or some of {', '.join(_CLAIMS)}")
     if step.do == "expect" and step.payload and not step.event:
         raise PlanError(f"{where}: payload needs event")
-    if step.pool not in {LAN, WAN}:
-        hint = suggestion(step.pool, (LAN, WAN), "it is lan or wan; dc:NAME selects a datacenter")
-        raise PlanError(f"{where}.pool {step.pool!r} is unknown{hint}")
-    if step.pool == WAN and (step.command or step.event):
-        raise PlanError(f'{where}: pool = "wan" is only for alive, failed and left; use two steps')
     if step.command:
         check_command(step.command, f"{where}.command")
         if claims:

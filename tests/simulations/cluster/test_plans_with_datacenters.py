@@ -57,6 +57,25 @@ def test_each_datacenter_has_its_own_members_events_and_seeds(tmp_path):
     assert sorted(report["crossings"][0]["reached"])[:2] == ["west-000", "west-001"]
 
 
+@pytest.mark.slow
+def test_an_expectation_that_no_running_node_can_judge_is_unmet(tmp_path):
+    steps = [
+        step(0, "expect", "first:1", alive="dc:west"),
+        step(0.1, "kill", "dc:west"),
+        step(0.5, "expect", "east-000,west-000", alive="all"),
+        step(1, "restart", "dc:west"),
+    ]
+    plan = {"datacenters": {"east": 1, "west": 1}, "seconds": 1, "steps": steps}
+
+    _, report, _ = run(tmp_path, plan)
+
+    assert [verdict["why"] for verdict in report["expectations"]] == [
+        "no selected node is in the datacenter of west-000",
+        "",
+        "is not running",
+    ]
+
+
 @pytest.mark.system
 def test_a_new_node_shares_the_cut_of_its_datacenter_and_a_fire_across_it_fails(tmp_path):
     require_machines()

@@ -60,7 +60,7 @@ STATE_TICKS = {
     "stale": ("x", "#7b3294", 4),
     "event arrived": (".", "#000000", 6),
     "event fired": (">", "#000000", 5),
-    "event missed": ("x", "#000000", 7),
+    "event missed": ("x", "#c00000", 7),
 }
 """Mark, colour and size. Later ones are drawn on top, so that one lost write shows among many."""
 STATE_MARKS = {

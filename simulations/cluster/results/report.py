@@ -170,7 +170,12 @@ def step_table(record: Record, plan: Plan | None) -> Table:
         results = (_effect(record, deed), reached.get(deed.step), _after(record, deed, took))
         followed = "; ".join(filter(None, results))
         rows.append((deed.at, (when, _labelled(plan, deed.step, what), whom, followed)))
+    finished = {deed.step for deed in record.deeds}
     for index, step in enumerate(plan.steps if plan else ()):
+        if index in reached and index not in finished:  # as when its node died amid many events
+            what = _labelled(plan, index, f"{step.do} {_details(step)}")
+            result = f"{reached[index]}; DID NOT FINISH"
+            rows.append((step.at, (f"{step.at:.1f}", what, shortened(step.nodes, 50), result)))
         if not (verdicts := [v for v in record.verdicts if v.step == index]):
             continue
         at, ends = verdicts[0].at, [v.until for v in verdicts if v.until is not None]

@@ -105,7 +105,10 @@ def _counted(kind: _Kind, known: Iterable[_Notices]) -> str:
     some = list(known)
     s = "s" if len(some) > 1 else ""
     total = sum(one.of for one in some)
-    return f"{total}: {len(some)} {kind.one}{s} at all other nodes that ran at the time"
+    text = f"{total}: {len(some)} {kind.one}{s} at all other nodes that ran at the time"
+    if never := total - sum(len(one.times) for one in some):
+        text += f", of which {never} never showed it"
+    return text
 
 
 def _shares(kind: _Kind, where: str, curves: Mapping[str, _Notices], note: str) -> Lines:

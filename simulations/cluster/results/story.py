@@ -57,7 +57,7 @@ STATES: Final = {
     "events": "the members without a lane of their own",
     "event fired": "it fired an event",
     "event arrived": "an event arrived",
-    "event missed": "an event that was fired then never arrived",
+    "event missed": "it never got the event of this moment",
     "agent alive": "our agent is seen alive",
     "agent disputed": "our agents disagree about it",
     "agent failed": "our agent is seen failed",

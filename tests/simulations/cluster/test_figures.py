@@ -153,6 +153,17 @@ def test_many_events_in_a_large_pool_make_a_short_row_with_their_length():
     assert not record.recovered_between(0, 40), "a fire is no fault"
 
 
+def test_a_fire_that_did_not_finish_says_whom_it_reached():
+    plan = Plan.parse({"nodes": 2, "steps": [FIRE | {"count": 9}]})
+    record = made_up(A, B)
+    record.fired("1", "deploy", A, 2, 0)
+    record.arrived("1", A, 2)
+
+    assert followed(record, plan) == {
+        "fire deploy, 9 times": f"reached 1 of 2 nodes: {A}; not {B}; DID NOT FINISH"
+    }
+
+
 def test_the_steps_show_their_rate_time_and_kind():
     steps = [
         {"at": 1, "do": "loss", "rate": 0.3},

@@ -51,8 +51,9 @@ class Router:
                 return None
         except OSError:  # the namespace was created, but cannot be configured
             return None
-        # Disable rp_filter, because relayed packets arrive on another interface.
-        for switch in ("ip_forward=1", "conf/all/rp_filter=0", "conf/default/rp_filter=0"):
+        # Relayed packets arrive on another interface, and some have the router's own address.
+        relayed = ("conf/all/rp_filter=0", "conf/default/rp_filter=0", "conf/all/accept_local=1")
+        for switch in ("ip_forward=1", *relayed):
             name, _, value = switch.partition("=")
             Path(f"/proc/sys/net/ipv4/{name}").write_text(value)
         return Router()

@@ -211,3 +211,17 @@ def test_a_user_without_root_keeps_the_ids_and_gains_no_rights(tmp_path):
     ordinary = f"Uid:{' 1234' * 4} Gid:{' 4321' * 4} CapEff: {'0' * 16}"
     found = (tmp_path / "found").read_text().splitlines()
     assert found == [ordinary] * 3, "the agent, the keeper and the command"
+
+
+def test_a_strangers_packets_arrive_during_a_delay(tmp_path):
+    require_tun()
+    received = ["awk", "/^Udp: [0-9]/ { exit $2 < 150 }", "/proc/net/snmp"]
+    steps = [
+        {"at": 0, "do": "delay", "delay": 0.01},
+        {"at": 1, "do": "plaintext", "nodes": B, "count": 200},
+        {"at": 1, "do": "expect", "nodes": B, "command": received, "within": 10},
+    ]
+
+    done, _ = cluster(tmp_path, 2, *steps, encrypted=True)
+
+    assert done.returncode == 0, done.stdout + done.stderr

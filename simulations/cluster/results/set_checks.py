@@ -100,7 +100,7 @@ class Findings:
 
     @property
     def may_be_loading(self) -> bool:
-        """Whether the store came back from a start without any earlier write, and lost no later one.
+        """Whether the store came back empty from a start, and lost no later write.
 
         A store that takes writes while it still loads its data looks the same.
         """

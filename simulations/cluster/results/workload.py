@@ -168,7 +168,10 @@ def doubts_about_losses(found: Findings) -> Iterator[str]:
             "If it takes writes while it still loads its data, raise workload.stable_for."
         )
     elif found.lost and not found.read_losses:
-        yield "No read ever showed a lost write. If the store may just be slow, raise workload.agree_within."
+        yield (
+            "No read ever showed a lost write. "
+            "If the store may just be slow, raise workload.agree_within."
+        )
 
 
 def lost_lines(found: Findings) -> Iterator[str]:

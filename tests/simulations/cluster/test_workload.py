@@ -65,6 +65,13 @@ def reasons(cases):
     return [case.reason for case in cases if case.failed]
 
 
+def warnings_about_a(record):
+    """Return the warnings of a history in which only A wrote, without the one that says so."""
+    warnings = list(warnings_of(record.workload, [A, B]))
+    warnings.remove(f"No write was acknowledged on {B}.")
+    return warnings
+
+
 ALL = [1, 2, 3]
 STORES = {
     "correct": (lambda _n, _t: ALL, [], 6),
@@ -267,13 +274,13 @@ def test_a_write_that_was_read_and_is_gone_is_not_doubted(shown, final, starts):
     record.workload.starts = starts
 
     assert reasons(cases) == ["lost"]
-    assert list(warnings_of(record.workload, [A])) == []
+    assert warnings_about_a(record) == []
 
 
 def test_a_loss_that_no_read_showed_may_be_late():
     record, _ = judged(lambda _n, _t: [1], reads=[read([1], 5)])
 
-    [warning] = warnings_of(record.workload, [A])
+    [warning] = warnings_about_a(record)
 
     assert "raise workload.agree_within" in warning
 
@@ -283,7 +290,7 @@ def test_a_failed_write_after_an_acknowledged_one_does_not_deny_the_recovery():
     record, _ = judged(lambda _n, _t: [1, 2], writes, [read([1], 5)])
     record.workload.recovered = {A}
 
-    assert list(warnings_of(record.workload, [A])) == []
+    assert warnings_about_a(record) == []
 
 
 @pytest.mark.parametrize(("shown", "is_doubted"), [(ALL, False), ([1], True)])

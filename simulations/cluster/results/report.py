@@ -125,7 +125,7 @@ def _never(records: Sequence[Record]) -> dict[str, str]:
     """Say, for each figure about all nodes, how often some node was never reached."""
     events = [reach for record in records for reach in record.event_reaches().values()]
     kills = [reach for record in records for reach in record.kill_reaches().values()]
-    found = {}
+    found: dict[str, str] = {}
     for noun, reaches, names in (
         ("event", events, ["event at all, s", "event at all, worst s"]),
         ("kill", kills, ["kill noticed by all, s"]),

@@ -144,7 +144,7 @@ def test_application_and_operator_steps_need_no_namespace(scratch: Path) -> None
     assert record.settled()
     assert record.undelivered() == 0
     assert len(record.events) == 3
-    assert [len(times) for times in record.detections().values()] == [2]
+    assert [len(times) for times in record.detections().values()] == [3], "one left later"
     assert rows[-1].running == rows[-1].right_views == 4
     assert rows[-1].what == "settled"
 

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from simulations.cluster.disks import Disks
 from simulations.cluster.faults import RealFaults
 from simulations.cluster.network.network import Network
 from simulations.cluster.observe import Observer
@@ -34,7 +35,7 @@ def host(tmp_path: Path) -> Host:
     agent = LocalAgent(
         "one", ["agent"], http_socket=tmp_path / "http", gossip_port=1, folder=tmp_path
     )
-    return Host(agent, None, {})
+    return Host(agent, None, {}, Disks(Plan()))
 
 
 async def test_a_pause_ends_with_the_process_that_was_paused(pool: Pool, tmp_path: Path) -> None:

@@ -230,11 +230,6 @@ class Record:
             for life in self.lives.get(name, ())
         )
 
-    def starts(self) -> list[float]:
-        """Return when a node or a program was started after second 0."""
-        nodes = [life.began for lives in self.lives.values() for life in lives]
-        return [at for at in (*nodes, *(run.began for run in self.runs)) if at > 0]
-
     def running_at(self, at: float) -> list[str]:
         """Return the nodes that were running at time `at`."""
         return [name for name in self.lives if self.running(name, at)]

@@ -9,7 +9,6 @@ from bisect import bisect_left
 from dataclasses import dataclass, field
 from enum import Enum
 from itertools import filterfalse, islice, pairwise
-from math import inf
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 if TYPE_CHECKING:
@@ -79,8 +78,8 @@ class Findings:
     """None if the run was stopped early."""
     recovered: set[str] = field(default_factory=set)
     """The nodes on which a write that began after the final heal was acknowledged."""
-    starts: list[float] = field(default_factory=list)
-    """When a node or a program was started during the run."""
+    stable_for: float = 0.0
+    """The seconds for which the final reads had to stay the same."""
     read_losses: list[Write] = field(default_factory=list)
     """The lost writes that some read had shown. These cannot be merely late."""
     vanished: dict[int, Read] = field(default_factory=dict)
@@ -99,23 +98,9 @@ class Findings:
         return self.final is not None and self.final.is_conclusive
 
     @property
-    def may_be_loading(self) -> bool:
-        """Whether the store came back empty from a start, and lost no later write.
-
-        A store that takes writes while it still loads its data looks the same.
-        """
-        if not self.read_losses:
-            return False
-        lost = {write.value for write in self.lost}
-        kept = (write.end for write in self.history.acknowledged() if write.value not in lost)
-        first_kept = min(kept, default=inf)
-        last_lost = max(write.start for write in self.read_losses)
-        return any(last_lost <= start <= first_kept for start in self.starts)
-
-    @property
     def has_proven_loss(self) -> bool:
         """Whether an acknowledged write was read and is gone, which no slowness explains."""
-        return bool(self.read_losses) and not self.may_be_loading
+        return bool(self.read_losses)
 
     def to_dict(self) -> dict[str, Any]:
         """Return the counts, for ``report.json``."""

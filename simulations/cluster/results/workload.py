@@ -107,8 +107,11 @@ def workload_lines(found: Findings, cases: Sequence[Case]) -> Iterator[str]:
     counts = found.to_dict()
     if found.is_conclusive and not found.lost:
         yield f"0 of {counts['acknowledged']} acknowledged writes were lost"
-    if 0 < len(found.read_losses) < len(found.lost):
-        yield f"{len(found.read_losses)} of the lost writes had been read before, and are gone"
+    if found.read_losses:
+        yield (
+            f"{len(found.read_losses)} of the lost writes had been read, and stayed away for all "
+            f"{found.stable_for:g} s of workload.stable_for"
+        )
     if counts["reads"] and "stale" not in failures:
         stale = _stale(found)
         yield f"{stale.message} (allowed)" if stale else f"0 of {counts['reads']} reads were stale"
@@ -162,12 +165,7 @@ def warnings_of(found: Findings, nodes: Collection[str]) -> Iterator[str]:
 
 def doubts_about_losses(found: Findings) -> Iterator[str]:
     """Yield how the lost writes could still appear. A proven loss has no such warning."""
-    if found.may_be_loading:
-        yield (
-            "After a start, the store showed none of the earlier writes. "
-            "If it takes writes while it still loads its data, raise workload.stable_for."
-        )
-    elif found.lost and not found.read_losses:
+    if found.lost and not found.read_losses:
         yield (
             "No read ever showed a lost write. "
             "If the store may just be slow, raise workload.agree_within."

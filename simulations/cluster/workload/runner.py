@@ -87,7 +87,7 @@ class WorkloadRunner:
         found = check(self._history, final, self._wrote_until)
         found.recovery = recovery
         found.recovered = self._recovered
-        found.starts = self._record.starts()
+        found.stable_for = self._workload.stable_for
         self._record.workload = found
         self._record.warnings += warnings_of(found, self._nodes)
         if found.lost and self._folder is not None:

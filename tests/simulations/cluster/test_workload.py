@@ -15,7 +15,7 @@ from simulations.cluster.results.record import Record
 from simulations.cluster.results.report import record_document
 from simulations.cluster.results.set_checks import FinalReads, check
 from simulations.cluster.results.story import lanes
-from simulations.cluster.results.workload import warnings_of
+from simulations.cluster.results.workload import warnings_of, workload_lines
 from simulations.cluster.workload.agreement import Agreement
 from simulations.commands.process_runs import Runs, Task
 from simulations.local.lateness import Lateness
@@ -252,26 +252,26 @@ def test_a_node_that_never_wrote_again_is_named(why, is_named):
 
 
 @pytest.mark.parametrize("shown", [[1], ALL])
-def test_a_loss_that_was_not_waited_for_names_the_remedy(shown):
-    record, _ = judged(lambda _n, _t: [], reads=[read(shown, 5)])
-    record.workload.starts = [8]
+def test_a_loss_says_how_long_it_was_waited_for(shown):
+    record, cases = judged(lambda _n, _t: [], reads=[read(shown, 5)])
+    record.workload.stable_for = 2
 
-    assert "raise workload.stable_for" in " ".join(warnings_of(record.workload, [A, B]))
-    assert not record.workload.has_proven_loss
+    assert (
+        f"{len(shown)} of the lost writes had been read, and stayed away for all 2 s of "
+        "workload.stable_for"
+    ) in workload_lines(record.workload, cases)
 
 
 @pytest.mark.parametrize(
-    ("shown", "final", "starts"),
+    ("shown", "final"),
     [
-        pytest.param(ALL, [], [], id="nothing restarted"),
-        pytest.param([1], [], [], id="others were never read"),
-        pytest.param(ALL, [1], [8], id="it has loaded older data"),
-        pytest.param(ALL, [], [0.5], id="written after the start"),
+        pytest.param(ALL, [], id="it came back empty"),
+        pytest.param([1], [], id="others were never read"),
+        pytest.param(ALL, [1], id="it has loaded older data"),
     ],
 )
-def test_a_write_that_was_read_and_is_gone_is_not_doubted(shown, final, starts):
+def test_a_write_that_was_read_and_is_gone_is_not_doubted(shown, final):
     record, cases = judged(lambda _n, _t: final, reads=[read(shown, 5)])
-    record.workload.starts = starts
 
     assert reasons(cases) == ["lost"]
     assert warnings_about_a(record) == []

@@ -237,11 +237,6 @@ class Record:
             for life in self.lives.get(name, ())
         )
 
-    def starts(self) -> list[float]:
-        """Return when a node or a program was started after second 0."""
-        nodes = [life.began for lives in self.lives.values() for life in lives]
-        return [at for at in (*nodes, *(run.began for run in self.runs)) if at > 0]
-
     def pool_of(self, name: str) -> Collection[str]:  # noqa: ARG002 - for datacenters
         """Return the nodes that share a LAN pool with this member."""
         return self.lives

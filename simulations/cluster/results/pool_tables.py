@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from simulations.cluster.results.record import Record
     from simulations.cluster.results.report import Table
 
-__all__ = ["pool_tables"]
+__all__ = ["pool_notes", "pool_tables"]
 
 NAME_LENGTH = 30
 """Characters of an event's name."""
@@ -43,6 +43,17 @@ def pool_tables(record: Record) -> dict[str, Table]:
         rows = [_crossing_row(record, some) for some in groups.values()]
         tables["Events between datacenters"] = (_CROSSINGS, rows)
     return tables
+
+
+def pool_notes(record: Record) -> list[str]:
+    """Return the lines of Markdown that explain the tables."""
+    if not isinstance(record, DatacentersRecord) or not record.crossings:
+        return []
+    note = (
+        "The time to cross runs from the fire until the first node of the other datacenter showed "
+        "the event. It includes opening the connection between the servers, if none was open."
+    )
+    return [note, ""]
 
 
 def _pool_row(name: str, pool: Record) -> Sequence[str]:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 from simulations.cluster.results.cases import cases_of, expected, summary
 from simulations.cluster.results.comparison import WITHIN
 from simulations.cluster.results.evidence import time_stamp
-from simulations.cluster.results.pool_tables import pool_tables
+from simulations.cluster.results.pool_tables import pool_notes, pool_tables
 from simulations.cluster.results.reach import events_text, queries_text
 from simulations.cluster.results.record import ONE_WAY, figures
 from simulations.cluster.results.shares import compared_plots, record_plots
@@ -366,6 +366,7 @@ def _record_lines(
             yield ""
     for title, table in pool_tables(record).items():
         yield from (f"## {title}", "", *_markdown(table), "")
+    yield from pool_notes(record)
     yield from _evidence([case for case in cases if case.failed])
     yield from _passed_output(plan, record)
     yield from _files(record)

@@ -97,6 +97,7 @@ def test_a_new_node_shares_the_cut_of_its_datacenter_and_a_fire_across_it_fails(
 
 
 @pytest.mark.system
+@pytest.mark.timeout(180)  # the plan lasts 115 s
 def test_the_bundled_plan_crosses_a_slow_link_and_repairs_a_cut(tmp_path):
     require_machines()
     require_tun()

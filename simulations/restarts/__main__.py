@@ -5,6 +5,7 @@ the snapshot is corrupt, or rejoining takes over 35 s. With ``-agent`` a whole a
 is 1 if a feed lacks an accepted event, repeats one or breaks a sender's order. With ``-handlers``
 it is 1 if the events fired, the runs of the handlers and the receipts disagree under faults. With
 ``-rollouts`` it is 1 if a rollout is unsafe, or reports something other than what its handlers did.
+With ``-power``, which needs root, it is 1 if a power cut costs more than the manual says.
 """
 
 from __future__ import annotations
@@ -21,11 +22,14 @@ from itertools import cycle, islice
 from pathlib import Path
 
 from simulations.deployments.story import play
+from simulations.local.power_disk import check_power_disks, private_mounts
 from simulations.peers.find import PeerMissingError
 from simulations.restarts.cycles import run_cycles
 from simulations.restarts.feed import kill_agent
 from simulations.restarts.handlers import disturb_handlers
 from simulations.restarts.history import FAULTS, met
+from simulations.restarts.power import rules as power_rules
+from simulations.restarts.power.rounds import cut_power
 from simulations.restarts.rollouts import rules
 from simulations.restarts.rollouts.record import ON_PROCESSES, Kind
 from simulations.restarts.rollouts.rounds import disturb_rollouts
@@ -41,6 +45,7 @@ def main() -> int:
     mode.add_argument("-agent", action="store_true", help="kill an agent, and check the feeds")
     mode.add_argument("-handlers", action="store_true", help="check handlers and receipts")
     mode.add_argument("-rollouts", action="store_true", help="check rollouts and their receipts")
+    mode.add_argument("-power", action="store_true", help="cut the power of agents; needs root")
     rollouts = parser.add_argument_group("with -rollouts")
     rollouts.add_argument(
         "-kind", action="append", type=Kind, choices=list(Kind), help="only such rounds; repeatable"
@@ -52,9 +57,17 @@ def main() -> int:
     possible = list(ON_PROCESSES if options.release else Kind)
     if not set(options.kind or ()) <= set(possible):
         parser.error(f"-release needs a -kind that runs on processes: {', '.join(possible)}")
+    if options.power:
+        try:
+            check_power_disks()
+            private_mounts()
+        except OSError as error:
+            parser.error(f"-power cannot run here: {error}")
     logging.disable(logging.WARNING)  # warnings about the killed member are expected
     with tempfile.TemporaryDirectory(prefix="gossip-restarts-") as folder:
         run = _handlers if options.handlers else _kill_agent if options.agent else _kill_node
+        if options.power:
+            run = _power
         if options.rollouts:
             run = partial(_rollouts, kinds=options.kind or possible, release=options.release)
         try:
@@ -81,6 +94,24 @@ def _handlers(cycles: int, folder: Path, seed: int | None) -> list[str]:
     states = Counter(one["State"] for receipts in members for one in receipts.values())
     print(f"receipts                   {', '.join(f'{n} {s}' for s, n in states.most_common())}")
     return wrong
+
+
+def _power(cycles: int, folder: Path, seed: int | None) -> list[str]:
+    seed = random.randrange(1 << 32) if seed is None else seed
+    progress = partial(print, file=sys.stderr)
+    progress(f"seed {seed}")
+    records = asyncio.run(cut_power(cycles, folder, seed=seed, progress=progress))
+    verdicts = [
+        (cut.title, wrong)
+        for record in records
+        for cut, wrong in zip(record.cuts, power_rules.judge(record), strict=True)
+    ]
+    failures = Counter(title for title, wrong in verdicts if wrong)
+    for title, cuts in sorted(Counter(title for title, _ in verdicts).items()):
+        print(f"{title:27}{cuts}, of which {failures[title]} failed")
+    for name, number in sum(map(power_rules.costs, records), Counter[str]()).items():
+        print(f"{name:27}{number}")
+    return [f"{title}: {line}" for title, wrong in verdicts for line in wrong]
 
 
 def _rollouts(

@@ -1,0 +1,1 @@
+"""Cuts the power of real agents at work, and checks what the manual says that they keep."""

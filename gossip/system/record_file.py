@@ -1,7 +1,7 @@
 """A file to which records are appended, and which is rewritten when most of them are obsolete.
 
 It consists of the checked lines of `gossip.system.records`. The first is ``{"version": 1}``.
-Appends are not synced: they survive a kill and a clean reboot, but a power cut can lose the last.
+Appends survive a kill and a clean reboot. A power cut can lose those since the last synced one.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import os
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
-from gossip.system.files import make_private_folder, remove_unfinished, write_private
+from gossip.system.files import make_private_folder, remove_unfinished, sync_folder, write_private
 from gossip.system.log_values import Value
 from gossip.system.records import checked_line, from_data, read_line, to_data
 from gossip.system.writer import Job, Writer
@@ -51,6 +51,7 @@ class RecordFile(Generic[T]):
         self._current = current
         self._writer = Writer(path.name if path else "", self._next_job, self._written)
         self._pending: list[T] = []
+        self._must_sync = False
         self._room = SLACK  # the lines that may still be appended; below 0, a rewrite is due
         self.error: OSError | None = None
 
@@ -73,9 +74,10 @@ class RecordFile(Generic[T]):
             log.warning("damaged records are lost file=%s lines=%d", file, damaged)
             self.rewrite()
 
-    def add(self, records: Sequence[T]) -> None:
-        """Begin to append records. `current` must reflect them already."""
+    def add(self, records: Sequence[T], *, sync: bool = False) -> None:
+        """Begin to append records, and with `sync` to sync them. `current` must have them already."""
         if self._path is not None and records:
+            self._must_sync |= sync
             self._room -= len(records)
             if self._room >= 0:
                 self._pending += records
@@ -121,8 +123,9 @@ class RecordFile(Generic[T]):
             self._room = SLACK + len(records)
             work = self._replacement(self._path, records)
         else:
-            work = partial(_append, self._path, self._pending)
+            work = partial(_append, self._path, self._pending, sync=self._must_sync)
         self._pending = []
+        self._must_sync = False  # a rewrite is always synced
         return work
 
     def _written(self, error: OSError | None) -> None:
@@ -243,7 +246,7 @@ def _replace(path: Path, records: Sequence[object]) -> None:
     write_private(path, _HEADER + _lines(records))
 
 
-def _append(path: Path, records: Sequence[object]) -> None:
+def _append(path: Path, records: Sequence[object], *, sync: bool) -> None:
     flags = os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK
     try:
         descriptor = os.open(path, flags, 0o600)
@@ -254,3 +257,7 @@ def _append(path: Path, records: Sequence[object]) -> None:
         if not file.tell():
             file.write(_HEADER)
         file.write(_lines(records))
+        if sync:
+            file.flush()
+            os.fsync(descriptor)
+            sync_folder(path.parent)  # an unsynced append may have created the file

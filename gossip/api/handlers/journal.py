@@ -3,7 +3,8 @@
 The rules are in `gossip.api.handlers.record`. This module has the files and the clocks.
 
 A run is noted as `running` before its handler starts. One that the next start finds so was
-interrupted.
+interrupted. For a `latest` name that note is synced, or a power cut could repeat a deployment or
+bring an older one back. The outcome is not: the cut may also have undone what the handler wrote.
 
 A run from before a move to another pool still rules out a second run of its event. But it supersedes
 nothing and is not reported as the last, unless the events of that pool are adopted.
@@ -198,7 +199,14 @@ class RunJournal:
                 moves=self._aside.moves,
             )
             runs.append(self._for_disk(self._table.add(run)))
-        self._file.add(runs)
+        is_latest = any(run.name in options.latest for run in runs)
+        self._file.add(runs, sync=is_latest and outcome.state is ReceiptState.RUNNING)
+
+    async def wait_for_disk(self, deadline: float) -> None:
+        """Wait until the notes so far are written, but not beyond a time of the loop."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout_at(deadline):
+                await self._file.written()
 
     def _stored_id(self, retained: FiredEvent) -> str:
         """Put a retained rollout beside this member's turn, so that it hides no failure there."""

@@ -1,6 +1,6 @@
 """Answers "has this handler run this event, and how did it end?". It does no I/O.
 
-Two files have a part of the answer. Neither is synced, so either can be behind after a restart.
+Two files have a part of the answer. Most writes are not synced, so either can be behind.
 
 * The handler's *progress file* has its position, its high-water marks and the rank of its last run
   of some names. It has no outcomes, but it can be overwritten on a full disk.

@@ -26,7 +26,7 @@ __all__ = ["Machines"]
 
 DISK_SIZE = 64 << 20
 _HANDLER = r"""
-read -r label
+read -r label || exit  # its agent is gone, and a real cut would have ended this process too
 echo start $$ "$2" "$SERF_USER_EVENT" "${GOSSIP_EVENTS_MISSED:-0}" "$label" >>"$1"
 """
 """It writes to the journal, which is on none of the disks."""

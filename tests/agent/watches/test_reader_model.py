@@ -262,7 +262,7 @@ class ReaderMachine(RuleBasedStateMachine):
     def fail_writes(self):
         """Let all writes to one file fail until the next start."""
 
-        def fail(path, _content):
+        def fail(path, _content, **_):
             if self.fragile == "cursors":
                 path.write_bytes(b"")  # as a failed write leaves it
             raise OSError(errno.ENOSPC, "No space left on device")

@@ -8,6 +8,10 @@ frame.
 While nobody waits for new entries, their write is *put off*. It then takes place in a turn of the
 driver that was due anyway, which saves a wake-up, and it serves all events since the last one.
 After a write of several entries, the next one *gathers*: it waits until the loop stops adding more.
+
+Appends are not synced, because other members supply what a power cut takes. The exceptions are the
+first write of a start, and those that store the floor: a log without one makes a newcomer of its
+member, which then skips the events that it has missed.
 """
 
 from __future__ import annotations
@@ -234,9 +238,10 @@ class EventLogWriter:
             self._submit(lambda: file.rewrite(frames))
             self._whole = False
         elif stored.unsaved:
+            sync = stored.has_new_floor
             frames = stored.take(now, self._machine.wall())
             self._stats["event_log_writes"] += 1
-            self._submit(lambda: file.append(b"".join(frames), sync=False))
+            self._submit(lambda: file.append(b"".join(frames), sync=sync))
 
     def _submit(self, work: Callable[[], None]) -> None:
         self._idle.clear()

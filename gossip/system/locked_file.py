@@ -85,6 +85,8 @@ class LockedFile:
         self.size += len(data)
         if sync:
             os.fsync(self._file)
+            with contextlib.suppress(PermissionError):  # it may be writable but not readable
+                sync_folder(self._path.parent)  # `open` may have created the file
 
     def rewrite(self, pieces: Iterable[bytes]) -> None:
         """Replace the file atomically.

@@ -150,7 +150,6 @@ async def _examine(agent: LocalAgent, shared: set[str]) -> Found:
         version=labels.get(LATEST, ""),
         # An event that came without its sequence number has no order.
         feed=[(event["Run"] or event["ID"], _label(event)) for event in events],
-        notices=len(entries) - len(events),
         doubts="" if retained["Complete"] else retained["Reason"],
     )
 

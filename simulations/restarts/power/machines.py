@@ -26,10 +26,11 @@ __all__ = ["Machines"]
 
 DISK_SIZE = 64 << 20
 _HANDLER = r"""
-read -r label || exit  # its agent is gone, and a real cut would have ended this process too
-echo start $$ "$2" "$SERF_USER_EVENT" "${GOSSIP_EVENTS_MISSED:-0}" "$label" >>"$1"
+folder=$1 member=$2
+read -r label && [ ! -e "$folder/$member/off" ] || exit
+echo start $$ $member $SERF_USER_EVENT ${GOSSIP_EVENTS_MISSED:-0} $label >>"$folder/journal"
 """
-"""It writes to the journal, which is on none of the disks."""
+"""The journal is on none of the disks. A run outlives its agent, so it checks that it has power."""
 
 
 class Machines:
@@ -57,7 +58,7 @@ class Machines:
         stack.push_async_callback(self.cluster.close)
 
     def _settings(self, folder: Path, name: str) -> dict[str, object]:
-        command = shlex.join(["sh", str(folder / "handler"), str(folder / "journal"), name])
+        command = shlex.join(["sh", str(folder / "handler"), str(folder), name])
         return {
             "encrypt": encode_key(self.key),
             "event_handlers": [f"user:{JOB}={command}", f"latest:{LATEST}={command}"],
@@ -79,8 +80,15 @@ class Machines:
         """Freeze the agents, and drop what their disks have not saved."""
         for name in members:
             self.agents[name].process.pause()
+            (self.agents[name].folder / "off").touch()
         for name in members:
             self._disks[name].cut()
+
+    async def start(self, members: Sequence[str]) -> None:
+        """Start agents after `restore`, without waiting for an answer."""
+        for name in members:
+            (self.agents[name].folder / "off").unlink()
+            await self.agents[name].start()
 
     async def restore(self, members: Sequence[str]) -> None:
         """Kill the frozen agents, and give them their disks back."""

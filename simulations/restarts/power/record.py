@@ -53,7 +53,6 @@ class Found:
 
     Attributes:
         feed: the sender's series and the label of each event, in the order of the feed.
-        notices: the other entries of the feed, which are gaps and notices of missed events.
         doubts: why its list of retained events is not complete.
     """
 
@@ -61,7 +60,6 @@ class Found:
     things: set[str]
     version: str
     feed: list[tuple[str, str]]
-    notices: int = 0
     doubts: str = ""
 
 
@@ -70,6 +68,7 @@ class Cut:
     """One power cut of `members`.
 
     Attributes:
+        at: a time while they were off.
         acknowledged: the requests that the work of this kind had completed.
         node_ids: by member, from before the cut.
         fired: the sender of each event of this round that was accepted before the cut.

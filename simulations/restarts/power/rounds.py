@@ -146,21 +146,20 @@ class _Pool:
 
     def _cut(self, cut: Cut) -> None:
         self._machines.cut(cut.members)
-        cut.at = self._machines.journal.now()
         cut.promises = copy.deepcopy(self._clients.promises)
 
     async def _recover(self, cut: Cut) -> None:
         """Start the members again. Events are fired as soon as any member is up."""
         await self._machines.restore(cut.members)
-        first, *others = self._dice.sample(cut.members, len(cut.members))
-        down = [self._machines.agents[name] for name in (others or [first])]
-        if others:
-            await self._cluster.start([self._machines.agents[first]])
+        cut.at = self._machines.journal.now()
+        down = self._dice.sample(cut.members, len(cut.members))
+        if len(down) == len(MEMBERS):
+            await self._machines.start([first := down.pop()])
+            await self._machines.agents[first].ready(WITHIN)
         if cut.kind is not Kind.BOOT:
             sender = self._dice.choice(self._cluster.running())
             cut.later.append(await self._clients.fire(sender, JOB))
-        for agent in down:
-            await agent.start()
+        await self._machines.start(down)
         await asyncio.gather(*(agent.ready(WITHIN) for agent in self._cluster.agents))
         if cut.kind is Kind.BOOT:
             await self._cluster.join()

@@ -24,15 +24,16 @@ FINAL = ("identity", "twice", "order", "repeated", "latest")
 def judge(record: Record) -> list[list[str]]:
     """Return the violations of each cut. Each begins with the name of its rule."""
     verdicts = []
-    for cut, until in _periods(record):
+    for cut, (since, until) in zip(record.cuts, _periods(record), strict=False):
         wrong = list(_of_pool(cut))
         for member, found in cut.found.items():
             runs = [run for run in record.runs if run.member == member and run.start < until]
             lines = (
                 *_kept(cut, member, found),
                 *_delivered(cut, found),
-                *_jobs(record, cut, found, runs),
-                *_deployments(cut, runs),
+                *_unhandled(cut, found, runs),
+                *_repeated(record, runs, since),
+                *_not_newer(runs, since),
             )
             wrong += (f"{line} (at {member})" for line in lines)
         verdicts.append(wrong)
@@ -54,10 +55,9 @@ def costs(record: Record) -> Counter[str]:
     return counted
 
 
-def _periods(record: Record) -> Iterator[tuple[Cut, float]]:
-    """Yield each cut with the time of the next."""
-    ends = [*(cut.at for cut in record.cuts[1:]), math.inf]
-    return zip(record.cuts, ends, strict=False)
+def _periods(record: Record) -> Iterator[tuple[float, float]]:
+    """Divide time among the cuts. Each has the runs up to the next, and the first all before."""
+    return pairwise([0, *(cut.at for cut in record.cuts[1:]), math.inf])
 
 
 def _of_pool(cut: Cut) -> Iterator[str]:
@@ -99,34 +99,33 @@ def _delivered(cut: Cut, found: Found) -> Iterator[str]:
         newest[series] = _number(label)
 
 
-def _jobs(record: Record, cut: Cut, found: Found, runs: list[Run]) -> Iterator[str]:
-    """An ordinary handler may repeat an event only across a cut, and must hear of what it skips."""
-    runs = [run for run in runs if run.handler == JOB]
+def _unhandled(cut: Cut, found: Found, runs: list[Run]) -> Iterator[str]:
+    """Handlers run all later events. An ordinary one must hear of an earlier one that it skips."""
     ran = {label for run in runs for label in run.events}
-    if skipped := {label for label in cut.later if label.startswith(JOB)} - ran:
+    if skipped := set(cut.later) - ran:
         yield f"skipped: no run for {_some(skipped)}, fired after the cut"
     logged = {label for _, label in found.feed if label.startswith(JOB)}
-    is_told = any(run.missed and run.start > cut.at for run in runs)
+    is_told = any(run.handler == JOB and run.missed and run.start > cut.at for run in runs)
     if not is_told and (untold := (logged & cut.fired.keys()) - ran):
         yield f"untold: no run and no loss for {_some(untold)}"
-    last_start: dict[str, int] = {}
-    for run in runs:
-        cuts = [one.at for one in record.cuts if run.member in one.members]
-        for label in run.events:
-            before = last_start.get(label)
-            last_start[label] = run.start
-            if before and run.start > cut.at and not any(before < at < run.start for at in cuts):
+
+
+def _repeated(record: Record, runs: list[Run], since: float) -> Iterator[str]:
+    """An ordinary handler may repeat an event only across a cut of its member."""
+    starts: dict[str, int] = {}
+    for run in (run for run in runs if run.handler == JOB):
+        (label,) = run.events
+        if label in starts and run.start > since:
+            cuts = (cut.at for cut in record.cuts if run.member in cut.members)
+            if not any(starts[label] < at < run.start for at in cuts):
                 yield f"repeated: {label} ran again without a cut"
+        starts[label] = run.start
 
 
-def _deployments(cut: Cut, runs: list[Run]) -> Iterator[str]:
-    runs = [run for run in runs if run.handler == LATEST]
-    for before, run in pairwise(runs):
-        if run.start > cut.at and run.events <= before.events:
+def _not_newer(runs: list[Run], since: float) -> Iterator[str]:
+    for before, run in pairwise(run for run in runs if run.handler == LATEST):
+        if run.start > since and run.events <= before.events:
             yield f"latest: {run.events[0]} ran after {before.events[0]}"
-    ran = {label for run in runs for label in run.events}
-    if skipped := {label for label in cut.later if label.startswith(LATEST)} - ran:
-        yield f"skipped: no run for {_some(skipped)}, fired after the cut"
 
 
 def _held(cut: Cut) -> set[str]:

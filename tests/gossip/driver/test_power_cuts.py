@@ -1,0 +1,103 @@
+"""What a member syncs so that a power cut does no harm, and what it leaves to the kernel."""
+
+import asyncio
+import os
+import threading
+from pathlib import Path
+
+import pytest
+
+from gossip import Cluster, Config
+from gossip.api.handlers import event_reader
+from tests.support.agents import eventually
+from tests.support.driver import address
+
+
+def config(name):
+    return Config.local(name, bind="127.0.0.1", port=0, leave_propagate_delay=0.01)
+
+
+@pytest.fixture
+def synced(monkeypatch):
+    """The path and the content of each file at its sync. A folder has no content."""
+    found = []
+    sync = os.fsync
+
+    def watched(descriptor):
+        path = Path(f"/proc/self/fd/{descriptor}").readlink()
+        content = path.read_bytes() if path.is_file() else None
+        sync(descriptor)
+        found.append((path, content))
+
+    monkeypatch.setattr(os, "fsync", watched)
+    return found
+
+
+def outcomes(synced):
+    return [content for path, content in synced if path.name == "outcomes"]
+
+
+async def test_a_member_that_joined_just_before_a_cut_gets_what_it_missed(tmp_path, synced):
+    file = tmp_path / "log"
+    async with Cluster(config("pool")) as pool:
+        async with Cluster(config("member"), event_log=file) as member:
+            await member.join([address(pool)])
+            await eventually(lambda: member.node.event_log.settled)
+            await member.leave()
+        file.write_bytes(dict(synced).get(file, b""))
+        await pool.fire("missed")
+
+        async with Cluster(config("member"), event_log=file) as member:
+            assert member.node.event_log.floor is not None
+            events = member.subscribe(after="now")
+            await member.join([address(pool)])
+            async with asyncio.timeout(20):
+                assert (await anext(events)).name == "missed"
+
+
+async def test_a_latest_handler_starts_after_its_run_is_synced(tmp_path, synced, monkeypatch):
+    monkeypatch.setattr(event_reader, "MAX_WAIT", 20, raising=False)  # the machine may be busy
+    seen = asyncio.Queue()
+
+    async def deploy(_event):
+        seen.put_nowait(list(synced))
+
+    cluster = Cluster(config("member"), event_log=tmp_path / "log")
+    cluster.on_event("deploy", deploy, latest=True)
+    async with cluster:
+        await cluster.fire("deploy", b"v1")
+        before_the_run = await seen.get()
+
+    (content,) = outcomes(before_the_run)
+    assert b"deploy" in content
+    assert outcomes(synced) == [content]  # the handler's own files may not be on the disk
+
+
+async def test_a_sync_that_hangs_does_not_stop_a_latest_handler(tmp_path, monkeypatch):
+    disk, ran = threading.Event(), asyncio.Event()
+
+    async def deploy(_event):
+        ran.set()
+
+    cluster = Cluster(config("member"), event_log=tmp_path / "log")
+    cluster.on_event("deploy", deploy, latest=True)
+    async with cluster:
+        monkeypatch.setattr(os, "fsync", lambda _: disk.wait())
+        try:
+            await cluster.fire("deploy", b"v1")
+            await asyncio.wait_for(ran.wait(), 20)
+        finally:
+            disk.set()
+
+
+async def test_ordinary_events_and_their_runs_cost_no_sync(tmp_path, synced):
+    file, ran = tmp_path / "log", asyncio.Queue()
+    cluster = Cluster(config("member"), event_log=file)
+    cluster.on_event("job", ran.put)
+    async with cluster:
+        for _ in range(20):
+            await cluster.fire("job")
+            await ran.get()
+
+    assert not outcomes(synced)
+    assert [path for path, _ in synced].count(file) <= 1  # the first event sets the floor

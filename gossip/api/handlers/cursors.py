@@ -7,6 +7,9 @@ that one.
 
 The file itself is overwritten, without a sync, and whatever a kill leaves behind it is ignored. No
 older state is kept, because going back to one would repeat events.
+
+Only a file's first state is synced. A power cut could otherwise leave no state at all, and the next
+start could not tell that the stored runs belong to its event log.
 """
 
 from __future__ import annotations
@@ -23,7 +26,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from gossip.errors import CursorError
 from gossip.serf.event_log.entries import check_cursor
-from gossip.system.files import make_private_folder
+from gossip.system.files import make_private_folder, sync_folder
 from gossip.system.log_values import Value
 from gossip.system.machine import machine_of
 from gossip.system.records import checked_line, read_line
@@ -120,6 +123,7 @@ class ProgressFile:
         self.name = name
         self.state = state
         self._submitted = state
+        self._is_new = state is None or state == UNKNOWN  # the disk has no usable state yet
         self.is_deleted = False
         self._path = path
         self._worker = worker
@@ -168,13 +172,13 @@ class ProgressFile:
     def _next_job(self) -> Job | None:
         if self._path and self.state and self.state != self._submitted:
             self._submitted = self.state
-            return partial(_write, self._path, _encode(self.state))
+            return partial(_write, self._path, _encode(self.state), sync=self._is_new)
         self._is_slow = False  # the disk has caught up
         return None
 
     def _written(self, error: OSError | None) -> None:
         if error is None:
-            self._is_failing = False
+            self._is_failing = self._is_new = False
             return
         if not self._is_failing:
             log.warning("cannot write a handler's cursor, trying again error=%s", Value(error))
@@ -344,7 +348,7 @@ def _read(path: Path) -> ReaderState:
         return UNKNOWN
 
 
-def _write(path: Path, line: bytes) -> None:
+def _write(path: Path, line: bytes, *, sync: bool) -> None:
     flags = os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK
     try:
         try:
@@ -356,6 +360,9 @@ def _write(path: Path, line: bytes) -> None:
             if os.write(file, line) < len(line):
                 raise OSError("the disk is full")
             os.ftruncate(file, len(line))
+            if sync:
+                os.fsync(file)
+                sync_folder(path.parent)
         finally:
             os.close(file)
     except OSError:

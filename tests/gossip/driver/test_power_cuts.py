@@ -101,3 +101,45 @@ async def test_ordinary_events_and_their_runs_cost_no_sync(tmp_path, synced):
 
     assert not outcomes(synced)
     assert [path for path, _ in synced].count(file) <= 1  # the first event sets the floor
+
+
+@pytest.mark.slow
+async def test_a_latest_handler_does_not_go_back_after_a_cut_of_a_new_pool(tmp_path, synced):
+    """The member has skipped the first event. The disk of the pool lacks the second."""
+    ran, may_end = [], asyncio.Event()
+    pool_log, member_log = tmp_path / "pool" / "log", tmp_path / "member" / "log"
+
+    async def deploy(event):
+        ran.append(event.payload)
+        await may_end.wait()
+
+    def new_member():
+        member = Cluster(config("member"), event_log=member_log)
+        member.on_event("deploy", deploy, latest=True)
+        return member
+
+    async with Cluster(config("pool"), event_log=pool_log) as pool, new_member() as member:
+        await member.join([address(pool)])
+        await eventually(lambda: member.node.event_log.settled and member_log in dict(synced))
+        await pool.deliver("deploy", b"busy")
+        await eventually(lambda: ran)
+        await pool.deliver("deploy", b"first")
+        await eventually(lambda: b"first" in pool_log.read_bytes())
+        disks = {pool_log: pool_log.read_bytes()}
+        await pool.deliver("deploy", b"second")
+        await eventually(lambda: b"second" in member_log.read_bytes())
+        may_end.set()
+        await eventually(lambda: b"second" in ran)
+    disks = dict(synced) | disks
+    for path in (*pool_log.parent.glob("*"), *member_log.parent.rglob("*")):
+        if path in disks and path.is_file():
+            path.write_bytes(disks[path])
+        elif path == member_log or path.parent.name == "log.cursors":
+            path.write_bytes(b"")
+
+    async with Cluster(config("pool"), event_log=pool_log) as pool, new_member() as member:
+        assert member.node.event_clock.time > 3  # otherwise the second run no longer counts
+        await member.join([address(pool)])
+        await pool.deliver("deploy", b"third", handled=True)
+
+    assert ran == [b"busy", b"second", b"third"]

@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from gossip.serf.event_log.latest import StoredLatest
     from gossip.system.worker import Worker
 
-__all__ = ["MAX_WAIT", "ProgressFile", "ProgressFiles", "ReaderState"]
+__all__ = ["ProgressFile", "ProgressFiles", "ReaderState"]
 
 log = logging.getLogger(__name__)
 

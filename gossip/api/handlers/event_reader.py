@@ -31,7 +31,6 @@ from typing import TYPE_CHECKING, TypeAlias
 
 from gossip.api.handlers.backlog import Backlog, Skip
 from gossip.api.handlers.catch_up import CatchUp
-from gossip.api.handlers.cursors import MAX_WAIT
 from gossip.api.handlers.outcomes import INTERRUPTED, NEVER_STARTED, failure
 from gossip.api.handlers.reporter import Reporter
 from gossip.api.handlers.runner import NotStartedError
@@ -366,11 +365,10 @@ class EventReader:
         if not self._runner.options.idempotent:  # it gets neither again after a kill
             marks = self._record.marks_with(events)
             state = state._replace(missed=self.missed - missed, high_water_marks=marks)
-        deadline = asyncio.get_running_loop().time() + MAX_WAIT
         try:
             await self._file.save_now(state)
             if any(taken.event.name in self._runner.options.latest for taken in events):
-                await self._journal.wait_for_disk(deadline)  # the run's beginning is synced
+                await self._journal.wait_for_disk()  # the run's beginning is synced
         except asyncio.CancelledError:
             self._run_state = RunState.STARTING
             self._reporter.note_not_started(events, "a stop or reload came first")

@@ -13,6 +13,7 @@ nothing and is not reported as the last, unless the events of that pool are adop
 from __future__ import annotations
 
 import asyncio
+import logging
 from base64 import b64encode
 from contextlib import suppress
 from typing import TYPE_CHECKING, Protocol
@@ -50,6 +51,10 @@ if TYPE_CHECKING:
 
 __all__ = ["RunJournal"]
 
+log = logging.getLogger(__name__)
+
+MAX_SYNC_WAIT = 2.0
+"""Seconds that a run waits for the sync of its note. A busy disk can take several tenths."""
 MAX_PAYLOAD = 512
 """Bytes that are kept of the payload of a name's last event."""
 
@@ -202,11 +207,13 @@ class RunJournal:
         is_latest = any(run.name in options.latest for run in runs)
         self._file.add(runs, sync=is_latest and outcome.state is ReceiptState.RUNNING)
 
-    async def wait_for_disk(self, deadline: float) -> None:
-        """Wait until the notes so far are written, but not beyond a time of the loop."""
-        with suppress(TimeoutError):
-            async with asyncio.timeout_at(deadline):
+    async def wait_for_disk(self) -> None:
+        """Wait until the notes so far are written, for `MAX_SYNC_WAIT` at most."""
+        try:
+            async with asyncio.timeout(MAX_SYNC_WAIT):
                 await self._file.written()
+        except TimeoutError:
+            log.warning("a run starts before the disk has its record; a power cut could repeat it")
 
     def _stored_id(self, retained: FiredEvent) -> str:
         """Put a retained rollout beside this member's turn, so that it hides no failure there."""

@@ -51,6 +51,7 @@ class Machines:
             disk = PowerDisk(folder / name / "disk", DISK_SIZE)
             self._disks[name] = stack.enter_context(contextlib.closing(disk))
             config = folder / name / "config.json"
+            config.touch(0o600)
             config.write_text(json.dumps(self._settings(folder, name)))
             data = disk.folder / "lib" / "gossip"  # the agent must make both folders
             flags = (f"-config-file={config}", f"-data-dir={data}")

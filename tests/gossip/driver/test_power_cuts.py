@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from gossip import Cluster, Config
-from gossip.api.handlers import event_reader
+from gossip.api.handlers import journal
 from tests.support.agents import eventually
 from tests.support.driver import address
 
@@ -56,7 +56,7 @@ async def test_a_member_that_joined_just_before_a_cut_gets_what_it_missed(tmp_pa
 
 
 async def test_a_latest_handler_starts_after_its_run_is_synced(tmp_path, synced, monkeypatch):
-    monkeypatch.setattr(event_reader, "MAX_WAIT", 20, raising=False)  # the machine may be busy
+    monkeypatch.setattr(journal, "MAX_SYNC_WAIT", 20)  # the machine may be busy
     seen = asyncio.Queue()
 
     async def deploy(_event):
@@ -73,7 +73,8 @@ async def test_a_latest_handler_starts_after_its_run_is_synced(tmp_path, synced,
     assert outcomes(synced) == [content]  # the handler's own files may not be on the disk
 
 
-async def test_a_sync_that_hangs_does_not_stop_a_latest_handler(tmp_path, monkeypatch):
+async def test_a_sync_that_hangs_does_not_stop_a_latest_handler(tmp_path, monkeypatch, caplog):
+    monkeypatch.setattr(journal, "MAX_SYNC_WAIT", 0.01)
     disk, ran = threading.Event(), asyncio.Event()
 
     async def deploy(_event):
@@ -88,6 +89,8 @@ async def test_a_sync_that_hangs_does_not_stop_a_latest_handler(tmp_path, monkey
             await asyncio.wait_for(ran.wait(), 20)
         finally:
             disk.set()
+
+    assert "a power cut could repeat it" in caplog.text
 
 
 async def test_ordinary_events_and_their_runs_cost_no_sync(tmp_path, synced):

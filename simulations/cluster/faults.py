@@ -13,6 +13,7 @@ import json
 import random
 import signal
 import socket
+from functools import partial
 from typing import TYPE_CHECKING, Final
 from urllib.parse import quote
 
@@ -20,7 +21,9 @@ from simulations.campaign.faults import stranger_packet
 from simulations.cluster.network.network import BY_RULES, BY_THE_RELAY
 from simulations.cluster.pool import check_settings
 from simulations.cluster.programs import check_executables
+from simulations.cluster.results.reach import Query
 from simulations.cluster.servers import check_servers
+from simulations.local.power_disk import check_power_disks
 from simulations.plans.active import Fault, shortfall
 from simulations.plans.plan import PlanError
 from simulations.world.disk import damaged
@@ -65,6 +68,18 @@ def check(plan: Plan) -> None:
             raise PlanError(f"steps[{number}]: {step.do} is for the simulator only, {reason}")
     check_executables(plan)
     check_servers(plan)
+    _check_power(plan)
+
+
+def _check_power(plan: Plan) -> None:
+    if cuts := [number for number, step in enumerate(plan.steps) if step.power]:
+        try:
+            check_power_disks()
+        except OSError as error:
+            raise PlanError(
+                f"steps[{cuts[0]}]: the power cannot be cut here: {error}. "
+                "machine = true works without that, but keeps unsynced data"
+            ) from None
 
 
 def needs_machines(plan: Plan) -> str:
@@ -72,9 +87,12 @@ def needs_machines(plan: Plan) -> str:
     if plan.network == "isolated":
         return 'network = "isolated"'
     for number, step in enumerate(plan.steps):
-        if step.do in _ON_THE_NETWORK or step.do == "disk_full" or step.machine or step.new_address:
-            extra = " of a machine" * step.machine + " with new_address" * step.new_address
-            return f"steps[{number}]: {step.do}{extra}"
+        if step.do in _ON_THE_NETWORK or step.do == "disk_full":
+            return f"steps[{number}]: {step.do}"
+        if step.kills_machine:
+            return f"steps[{number}]: {step.do} of a machine"
+        if step.new_address:
+            return f"steps[{number}]: {step.do} with new_address"
     return _drawn(plan, _ON_THE_NETWORK)
 
 
@@ -92,8 +110,8 @@ def _drawn(plan: Plan, actions: Sequence[str]) -> str:
 
 
 def needs_mounts(plan: Plan) -> bool:
-    """Whether some step fills a disk."""
-    return any(step.do == "disk_full" for step in plan.steps)
+    """Whether some step fills a disk, or cuts its power."""
+    return any(step.do == "disk_full" or step.power for step in plan.steps)
 
 
 class RealFaults:
@@ -196,9 +214,11 @@ class RealFaults:
     async def _apply(self, changed: Sequence[Fault]) -> None:
         """Derive the disks and the network from the active faults."""
         for name in {name for f in changed if f.step.do == "disk_full" for name in f.nodes}:
-            for program, disk in self._pool.hosts[name].disks.items():
-                disk.set_full(full=self._active.disk_is_full(name, program))
+            self._fill_disks(self._pool.hosts[name])
         await self._network.apply()
+
+    def _fill_disks(self, host: Host) -> None:
+        host.disks.set_full(partial(self._active.disk_is_full, host.name))
 
     async def heal(self) -> None:
         """End all network and machine faults. Killed nodes are not restarted."""
@@ -227,7 +247,7 @@ class RealFaults:
         hosts = self._chosen(step, number, running=True)
         for host in hosts:
             self._record.ended(host.name, self._observer.now, "leave")
-        await asyncio.gather(*(self._pool.leave(host) for host in hosts))
+        await asyncio.gather(*(self._pool.leave(host, step.timeout) for host in hosts))
         return hosts
 
     async def _do_force_leave(self, step: Step, number: int) -> list[Host]:
@@ -241,12 +261,20 @@ class RealFaults:
 
     async def _do_kill(self, step: Step, number: int) -> list[Host]:
         hosts = self._chosen(step, number, running=True)
-        if step.machine:
+        if step.kills_machine:
             self._network.bury(host.name for host in hosts)
         for host in hosts:
             self._record.ended(host.name, self._observer.now, "kill")
-        await asyncio.gather(*(self._pool.kill(host) for host in hosts))
+        await asyncio.gather(*(self._kill(host, step) for host in hosts))
         return hosts
+
+    async def _kill(self, host: Host, step: Step) -> None:
+        if step.kills_machine:
+            await self._pool.kill_machine(host, power=step.power)
+        else:
+            await self._pool.kill(host)
+        if step.power:  # the cut has also undone the last change of a disk_full
+            self._fill_disks(host)
 
     async def _do_restart(self, step: Step, number: int) -> list[Host]:
         hosts = self._chosen(step, number, running=False)
@@ -265,7 +293,7 @@ class RealFaults:
             connect=self._network.revive,
         )
         if self._active.disk_is_full(host.name):  # a restart without memory has emptied it
-            host.disks[""].set_full(full=True)
+            self._fill_disks(host)
 
     async def _do_pause(self, step: Step, number: int) -> list[Host]:
         hosts = self._chosen(step, number, running=True)
@@ -310,21 +338,28 @@ class RealFaults:
 
     async def _do_ask(self, step: Step, number: int) -> list[Host]:
         hosts = self._chosen(step, number, running=True)
-        path = f"/v1/agent/query/{quote(step.name)}?ack=1"
-        body = step.payload.encode()
-        await asyncio.gather(*(host.agent.call("PUT", path, body, within=60) for host in hosts))
+        await asyncio.gather(*(self._ask(host, step, number) for host in hosts))
         return hosts
+
+    async def _ask(self, host: Host, step: Step, number: int) -> None:
+        query = Query(self._observer.now, step.name, host.name, number)
+        path = f"/v1/agent/query/{quote(step.name)}?ack=1"
+        answer = await host.agent.call("PUT", path, step.payload.encode(), within=60)
+        for reply in answer.json()["Replies"]:
+            nodes = query.acknowledged if reply["Type"] == "ack" else query.answered
+            nodes.append(reply["From"])
+        self._record.queries.append(query)
 
     async def _do_fire(self, step: Step, number: int) -> list[Host]:
         hosts = self._chosen(step, number, running=True)
-        await asyncio.gather(*(self._fire(host, step) for host in hosts))
+        await asyncio.gather(*(self._fire(host, step, number) for host in hosts))
         return hosts
 
-    async def _fire(self, host: Host, step: Step) -> None:
+    async def _fire(self, host: Host, step: Step, number: int) -> None:
         for _ in range(step.count):
             at = self._observer.now
             key = await host.agent.fire(step.name, step.payload.encode())
-            self._record.fired(key, step.name, host.name, at)
+            self._record.fired(key, step.name, host.name, at, number)
 
     async def _do_tags(self, step: Step, number: int) -> list[Host]:
         hosts = self._chosen(step, number, running=True)
@@ -343,8 +378,12 @@ class RealFaults:
         others = self._chosen(step, number, step.to, running=False) if step.to else []
         return await self._begin(step, number, hosts, others)
 
+    async def _do_delay(self, step: Step, number: int) -> Sequence[Host]:
+        hosts = self._chosen(step, number, running=False) if step.nodes else []
+        return await self._begin(step, number, hosts)
+
     _do_partition = _do_cut
-    _do_duplicate = _do_reorder = _do_delay = _do_loss
+    _do_duplicate = _do_reorder = _do_loss
 
     async def _do_heal(self, _step: Step, _number: int) -> list[Host]:
         await self.heal()

@@ -76,6 +76,12 @@ class Findings:
     lost: list[Write] = field(default_factory=list)
     recovery: Recovery | None = None
     """None if the run was stopped early."""
+    recovered: set[str] = field(default_factory=set)
+    """The nodes on which a write that began after the final heal was acknowledged."""
+    stable_for: float = 0.0
+    """The seconds for which the final reads had to stay the same."""
+    read_losses: list[Write] = field(default_factory=list)
+    """The lost writes that some read had shown. These cannot be merely late."""
     vanished: dict[int, Read] = field(default_factory=dict)
     """Unknown writes that were read and are in no final read, each with its first read."""
     disputed: set[int] = field(default_factory=set)
@@ -91,6 +97,11 @@ class Findings:
         """Whether `lost` is known."""
         return self.final is not None and self.final.is_conclusive
 
+    @property
+    def has_proven_loss(self) -> bool:
+        """Whether an acknowledged write was read and is gone, which no slowness explains."""
+        return bool(self.read_losses)
+
     def to_dict(self) -> dict[str, Any]:
         """Return the counts, for ``report.json``."""
         acknowledged = len(self.history.acknowledged())
@@ -99,6 +110,7 @@ class Findings:
             "acknowledged": acknowledged,
             "unknown": len(self.history.writes) - acknowledged,
             "lost": len(self.lost) if self.is_conclusive else None,
+            "lost_after_read": len(self.read_losses) if self.is_conclusive else None,
             "vanished": len(self.vanished) if self.is_conclusive else None,
             "recovery": self.recovery.value if self.recovery else None,
             "never_written": len(self.unwritten),
@@ -125,6 +137,7 @@ def check(history: History, final: FinalReads | None, wrote_until: float) -> Fin
         if final.is_conclusive:
             writes = {write.value: write for write in acknowledged}
             found.lost = [writes[value] for value in lost_values(writes, anywhere)]
+            found.read_losses = _shown(found.lost, reads)
             absent = {write.value for write in history.writes if not write.ok} - anywhere
             for read in reads:
                 for value in absent.intersection(read.values):
@@ -137,6 +150,19 @@ def check(history: History, final: FinalReads | None, wrote_until: float) -> Fin
     lost = {write.value for write in found.lost}
     found.stale = list(_stale(reads, [write for write in acknowledged if write.value not in lost]))
     return found
+
+
+def _shown(writes: Sequence[Write], reads: Sequence[Read]) -> list[Write]:
+    """Return the writes that a read showed. A value read before its write began is another one."""
+    by_value = {write.value: write for write in writes}
+    wanted = set(by_value)
+    shown = {
+        value
+        for read in (reads if writes else ())
+        for value in wanted.intersection(read.values)
+        if by_value[value].start <= read.end
+    }
+    return [write for write in writes if write.value in shown]
 
 
 def _unwritten(reads: Sequence[Read], writes: Sequence[Write]) -> dict[int, Read]:

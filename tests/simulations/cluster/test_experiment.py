@@ -113,7 +113,7 @@ async def test_process_network_disk_and_key_faults_affect_real_agents(
     assert values["kills noticed"] == 1
     assert values["running members said failed"] >= 2, "each side of the partition about the other"
     slow = next(event["seconds"] for event in found["events"] if event["name"] == "slow")
-    assert len(slow) == 3, "the one that was killed later does not count"
+    assert len(slow) == 4, "the one that was killed later counts too"
     assert min(slow) >= 0.025, "no packet takes less than half of the delay"
     assert found["facts"]["packets_duplicated"] > 0
     assert sorted(p.name for p in (scratch / "report").iterdir() if p.suffix != ".log") == [
@@ -144,7 +144,7 @@ def test_application_and_operator_steps_need_no_namespace(scratch: Path) -> None
     assert record.settled()
     assert record.undelivered() == 0
     assert len(record.events) == 3
-    assert [len(times) for times in record.detections().values()] == [2]
+    assert [len(times) for times in record.detections().values()] == [3], "one left later"
     assert rows[-1].running == rows[-1].right_views == 4
     assert rows[-1].what == "settled"
 

@@ -15,8 +15,10 @@ from simulations.cluster.results.record import Record
 from simulations.cluster.results.report import record_document
 from simulations.cluster.results.set_checks import FinalReads, check
 from simulations.cluster.results.story import lanes
-from simulations.cluster.results.workload import warnings_of
+from simulations.cluster.results.workload import warnings_of, workload_lines
 from simulations.cluster.workload.agreement import Agreement
+from simulations.commands.process_runs import Runs, Task
+from simulations.local.lateness import Lateness
 from simulations.plans.plan import Plan, PlanError
 from simulations.reports.page import html
 
@@ -61,6 +63,13 @@ def judged(store, writes=None, reads=(), **keys):
 
 def reasons(cases):
     return [case.reason for case in cases if case.failed]
+
+
+def warnings_about_a(record):
+    """Return the warnings of a history in which only A wrote, without the one that says so."""
+    warnings = list(warnings_of(record.workload, [A, B]))
+    warnings.remove(f"No write was acknowledged on {B}.")
+    return warnings
 
 
 ALL = [1, 2, 3]
@@ -243,10 +252,59 @@ def test_a_node_that_never_wrote_again_is_named(why, is_named):
 
 
 @pytest.mark.parametrize("shown", [[1], ALL])
-def test_a_loss_that_was_not_waited_for_names_the_remedy(shown):
-    record, _ = judged(lambda _n, _t: [], reads=[read(shown, 5)])
+def test_a_loss_says_how_long_it_was_waited_for(shown):
+    record, cases = judged(lambda _n, _t: [], reads=[read(shown, 5)])
+    record.workload.stable_for = 2
 
-    assert "raise workload.stable_for" in " ".join(warnings_of(record.workload, [A, B]))
+    assert (
+        f"{len(shown)} of the lost writes had been read, and stayed away for all 2 s of "
+        "workload.stable_for"
+    ) in workload_lines(record.workload, cases)
+
+
+@pytest.mark.parametrize(
+    ("shown", "final"),
+    [
+        pytest.param(ALL, [], id="it came back empty"),
+        pytest.param([1], [], id="others were never read"),
+        pytest.param(ALL, [1], id="it has loaded older data"),
+    ],
+)
+def test_a_write_that_was_read_and_is_gone_is_not_doubted(shown, final):
+    record, cases = judged(lambda _n, _t: final, reads=[read(shown, 5)])
+
+    assert reasons(cases) == ["lost"]
+    assert warnings_about_a(record) == []
+
+
+def test_a_loss_that_no_read_showed_may_be_late():
+    record, _ = judged(lambda _n, _t: [1], reads=[read([1], 5)])
+
+    [warning] = warnings_about_a(record)
+
+    assert "raise workload.agree_within" in warning
+
+
+def test_a_failed_write_after_an_acknowledged_one_does_not_deny_the_recovery():
+    writes = [wrote(1, 1), wrote(2, 10.5), wrote(3, 11, "conflict")]
+    record, _ = judged(lambda _n, _t: [1, 2], writes, [read([1], 5)])
+    record.workload.recovered = {A}
+
+    assert warnings_about_a(record) == []
+
+
+@pytest.mark.parametrize(("shown", "is_doubted"), [(ALL, False), ([1], True)])
+def test_a_busy_machine_does_not_excuse_a_proven_loss(shown, is_doubted, tmp_path, monkeypatch):
+    monkeypatch.setattr(Lateness, "warning", lambda *_: "too busy")
+    passed, _ = judged(lambda _n, _t: ALL)
+    failed, _ = judged(lambda _n, _t: [1], reads=[read(shown, 5)])
+    records = iter([passed, failed])
+
+    with Runs(lambda *_, **_options: next(records), 1, tmp_path, lambda _line: None) as runs:
+        for seed in (1, 2):
+            run = runs.run_seed(iter([Task(plan_with(), seed)]), tmp_path, seed, 2)
+
+    assert [*run.record.warnings, *runs.warnings_beside(run)] == ["too busy"] * is_doubted
 
 
 @pytest.mark.slow

@@ -367,6 +367,8 @@ class EventReader:
             state = state._replace(missed=self.missed - missed, high_water_marks=marks)
         try:
             await self._file.save_now(state)
+            if any(taken.event.name in self._runner.options.latest for taken in events):
+                await self._journal.wait_for_disk()  # the run's beginning is synced
         except asyncio.CancelledError:
             self._run_state = RunState.STARTING
             self._reporter.note_not_started(events, "a stop or reload came first")

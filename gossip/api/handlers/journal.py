@@ -3,7 +3,8 @@
 The rules are in `gossip.api.handlers.record`. This module has the files and the clocks.
 
 A run is noted as `running` before its handler starts. One that the next start finds so was
-interrupted.
+interrupted. For a `latest` name that note is synced, or a power cut could repeat a deployment or
+bring an older one back. The outcome is not: the cut may also have undone what the handler wrote.
 
 A run from before a move to another pool still rules out a second run of its event. But it supersedes
 nothing and is not reported as the last, unless the events of that pool are adopted.
@@ -12,6 +13,7 @@ nothing and is not reported as the last, unless the events of that pool are adop
 from __future__ import annotations
 
 import asyncio
+import logging
 from base64 import b64encode
 from contextlib import suppress
 from typing import TYPE_CHECKING, Protocol
@@ -49,6 +51,10 @@ if TYPE_CHECKING:
 
 __all__ = ["RunJournal"]
 
+log = logging.getLogger(__name__)
+
+MAX_SYNC_WAIT = 2.0
+"""Seconds that a run waits for the sync of its note. A busy disk can take several tenths."""
 MAX_PAYLOAD = 512
 """Bytes that are kept of the payload of a name's last event."""
 
@@ -198,7 +204,16 @@ class RunJournal:
                 moves=self._aside.moves,
             )
             runs.append(self._for_disk(self._table.add(run)))
-        self._file.add(runs)
+        is_latest = any(run.name in options.latest for run in runs)
+        self._file.add(runs, sync=is_latest and outcome.state is ReceiptState.RUNNING)
+
+    async def wait_for_disk(self) -> None:
+        """Wait until the notes so far are written, for `MAX_SYNC_WAIT` at most."""
+        try:
+            async with asyncio.timeout(MAX_SYNC_WAIT):
+                await self._file.written()
+        except TimeoutError:
+            log.warning("a run starts before the disk has its record; a power cut could repeat it")
 
     def _stored_id(self, retained: FiredEvent) -> str:
         """Put a retained rollout beside this member's turn, so that it hides no failure there."""

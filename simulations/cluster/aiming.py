@@ -10,8 +10,9 @@ from simulations.cluster.node_commands import TRY_WITHIN
 from simulations.reports.text import shortened
 
 if TYPE_CHECKING:
+    from simulations.cluster.host import Host
     from simulations.cluster.node_commands import NodeCommands
-    from simulations.cluster.pool import Host, Pool
+    from simulations.cluster.pool import Pool
     from simulations.plans.plan import Step
 
 __all__ = ["AimError", "Aiming"]

@@ -14,7 +14,8 @@ from simulations.plans.steps import WAN, datacenters_in, names_in
 if TYPE_CHECKING:
     from random import Random
 
-    from simulations.cluster.pool import Host, Pool
+    from simulations.cluster.host import Host
+    from simulations.cluster.pool import Pool
     from simulations.plans.plan import Step
 
 __all__ = ["SelectionError", "claims_of"]

@@ -9,8 +9,8 @@ from urllib.parse import quote
 from simulations.cluster.results.datacenters import Crossing
 
 if TYPE_CHECKING:
+    from simulations.cluster.host import Host
     from simulations.cluster.observe import Observer
-    from simulations.cluster.pool import Host
     from simulations.cluster.results.datacenters import DatacentersRecord
     from simulations.plans.plan import Step
 

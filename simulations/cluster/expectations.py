@@ -21,8 +21,9 @@ from simulations.cluster.results.outcomes import Claim, Verdict
 from simulations.plans.steps import WAN
 
 if TYPE_CHECKING:
+    from simulations.cluster.host import Host
     from simulations.cluster.observe import Observer
-    from simulations.cluster.pool import Host, Pool
+    from simulations.cluster.pool import Pool
     from simulations.cluster.results.record import Record
     from simulations.cluster.saved_files import SavedFiles
     from simulations.plans.plan import Step

@@ -34,9 +34,10 @@ from simulations.world.disk import damaged
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Sequence
 
+    from simulations.cluster.host import Host
     from simulations.cluster.network.network import Network
     from simulations.cluster.observe import Observer
-    from simulations.cluster.pool import Host, Pool
+    from simulations.cluster.pool import Pool
     from simulations.cluster.results.record import Record
     from simulations.plans.plan import Plan, Step
 

@@ -14,7 +14,8 @@ from simulations.local.program import Program
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Mapping, Sequence
 
-    from simulations.cluster.pool import Host, Pool
+    from simulations.cluster.host import Host
+    from simulations.cluster.pool import Pool
 
 __all__ = ["HANGS_AFTER", "TRY_WITHIN", "NodeCommand", "NodeCommands", "wait_to_retry"]
 

@@ -14,8 +14,9 @@ from simulations.reports.text import printable, shortened
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from simulations.cluster.host import Host
     from simulations.cluster.node_commands import NodeCommand, NodeCommands
-    from simulations.cluster.pool import Host, Pool
+    from simulations.cluster.pool import Pool
     from simulations.plans.plan import PlannedProgram
 
 __all__ = ["Readiness"]

@@ -12,9 +12,10 @@ import pytest
 
 from simulations.cluster.disks import Disks
 from simulations.cluster.faults import RealFaults
+from simulations.cluster.host import Host
 from simulations.cluster.network.network import Network
 from simulations.cluster.observe import Observer
-from simulations.cluster.pool import Host, Pool
+from simulations.cluster.pool import Pool
 from simulations.cluster.results.record import Record
 from simulations.local.agent import LocalAgent
 from simulations.local.ports import Ports

@@ -12,7 +12,8 @@ from simulations.local.program import Program
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
-    from simulations.cluster.pool import Host, Pool
+    from simulations.cluster.host import Host
+    from simulations.cluster.pool import Pool
     from simulations.cluster.results.history import Operation, Read, Write
     from simulations.plans.workload_table import Workload
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 import shutil
 import sys
@@ -96,6 +97,7 @@ class NodeProgram:
         self._clock = clock
         self._turn = asyncio.Lock()
         self._paused = False
+        self._stopping_since: float | None = None
         self._watching: asyncio.Task[None] | None = None
         folder.mkdir(parents=True)
 
@@ -121,6 +123,9 @@ class NodeProgram:
     async def kill(self) -> None:
         """Kill the program and its descendants."""
         self._end_run()
+        if self._run and self._stopping_since is not None and self._process.has_processes:
+            self._run.killed_after = self._clock() - self._stopping_since
+        self._stopping_since = None
         async with self._turn:
             await self._process.kill()
 
@@ -128,13 +133,11 @@ class NodeProgram:
         """Ask the program to end, and kill it after `within` seconds."""
         self._end_run()
         run = self._run
+        self._stopping_since = self._clock()
         async with self._turn:
             await self._process.terminate()
-        try:
+        with contextlib.suppress(TimeoutError):
             await asyncio.wait_for(self._process.wait_for_descendants(), within)
-        except TimeoutError:
-            if run is not None and self._run is run:
-                run.killed_after = within
         if self._run is run:  # otherwise the node was restarted meanwhile
             await self.kill()
 

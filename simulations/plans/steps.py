@@ -332,11 +332,17 @@ def parse_step(data: object, where: str) -> Step:
     for key in _ALWAYS:
         if key not in table:
             raise PlanError(f"{where} has no {key}")
+    _check_texts(table, where)
+    return Step(**given)
+
+
+def _check_texts(table: Mapping[str, Any], where: str) -> None:
     if len(label := table.get("label", "")) > MAX_LABEL or not label.isprintable():
         raise PlanError(f"{where}.label must be at most {MAX_LABEL} printable characters")
+    if table.get("datacenter") == "":  # as from an unset variable
+        raise PlanError(f"{where}.datacenter is empty; omit it for the sender's own datacenter")
     for tag, value in table.get("tags", {}).items():
         check_type(value, str, f"{where}.tags.{tag}")
-    return Step(**given)
 
 
 def parse_selector(value: object, where: str) -> str:

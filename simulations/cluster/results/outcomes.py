@@ -37,7 +37,7 @@ class ProgramRun:
     daemon_status: int = 0
     """If the command exited with 0: the exit status of the last process that it left behind."""
     killed_after: float | None = None
-    """If it outlasted the timeout of a ``leave``: the seconds from SIGTERM to SIGKILL."""
+    """If it was killed while it stopped for a ``leave``: the seconds from SIGTERM to SIGKILL."""
 
 
 @dataclass(slots=True)

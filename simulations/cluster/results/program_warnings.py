@@ -53,8 +53,8 @@ def _forced_stops(plan: Plan, record: Record) -> Iterator[str]:
         if killed:
             yield (
                 f"Program {program.name} got SIGTERM {_when_and_where(killed)}, and was killed "
-                f"because it still ran {killed[0].killed_after:g} s later. "
-                "So that was no clean stop. Give the leave step a longer timeout."
+                f"because it still ran {killed[0].killed_after:.1f} s later. So that was no clean "
+                "stop. A leave kills it after its timeout, and so does a join or restart of its node."
             )
 
 

@@ -376,14 +376,29 @@ class Record:
         right = self._right_spans()
         ends = [end for _, end in right]
         found: list[tuple[Deed, float | None]] = []
-        deeds = sorted(self.deeds, key=lambda deed: deed.at)
-        for deed in deeds:
+        for deed in sorted(self.deeds, key=lambda deed: deed.at):
             since = self._done_at(deed)
-            limit = min((o.at for o in deeds if o.at > since and o.affects_members), default=_NEVER)
+            limit = self._next_step_after(since)
             at = bisect_right(ends, since)
             took = max(0.0, right[at][0] - since) if at < len(right) else _NEVER
             found.append((deed, took if since + took < limit or not took else None))
         return found
+
+    def relapses(self) -> dict[int | None, float]:
+        """Return, by step, how long its agreement held, if that ended before the next step."""
+        right = self._right_spans()
+        ends = [end for _, end in right]
+        found = {}
+        for deed in self.deeds:
+            since = self._done_at(deed)
+            at = bisect_right(ends, since)
+            if at < len(right) and ends[at] < self._next_step_after(since):
+                found[deed.step] = ends[at] - max(since, right[at][0])
+        return found
+
+    def _next_step_after(self, second: float) -> float:
+        later = (deed.at for deed in self.deeds if deed.at > second and deed.affects_members)
+        return min(later, default=_NEVER)
 
     def _done_at(self, deed: Deed) -> float:
         """Return when a step finished, including the process starts and exits it caused."""
@@ -391,7 +406,8 @@ class Record:
             turn
             for name in deed.whom
             for life in self.lives.get(name, ())
-            for turn in (life.began, life.ended)
+            # A start that soon follows a kill belongs to another step.
+            for turn in (life.ended, None if deed.what == "kill" else life.began)
             if turn is not None and deed.at <= turn <= deed.at + _STEP
         ]
         return max([deed.until, *turns])

@@ -161,6 +161,7 @@ def step_table(record: Record, plan: Plan | None) -> Table:
     """Return the steps that were carried out and what came of them, by time."""
     rows: list[tuple[float, Sequence[str]]] = []
     reached = _reached(record)
+    relapses = record.relapses()
     for deed, took in record.recoveries():
         until = record.shown_until(deed)
         when = f"{deed.at:.1f}" + (f" to {until:.1f}" if until > deed.at else "")
@@ -168,7 +169,8 @@ def step_table(record: Record, plan: Plan | None) -> Table:
         what = deed.what
         if plan and deed.step is not None:
             what = f"{what} {_details(plan.steps[deed.step])}".rstrip()
-        results = (_effect(record, deed), reached.get(deed.step), _after(record, deed, took))
+        after = _after(record, deed, took, relapses.get(deed.step))
+        results = (_effect(record, deed), reached.get(deed.step), after)
         followed = "; ".join(filter(None, results))
         rows.append((deed.at, (when, _labelled(plan, deed.step, what), whom, followed)))
     finished = {deed.step for deed in record.deeds}
@@ -251,12 +253,14 @@ def _names(names: Sequence[str]) -> str:
     return ", ".join(names) if len(names) <= NAMED else f"{len(names)} nodes"
 
 
-def _after(record: Record, deed: Deed, took: float | None) -> str:
-    """Say how long the pool took to recover from a step."""
+def _after(record: Record, deed: Deed, took: float | None, held: float | None) -> str:
+    """Say how long the pool took to recover from a step, and how long that `held` if it ended."""
     if deed.step in record.failed_steps:
         return "DID NOT WORK"
     if not deed.affects_members or is_about_programs(record):  # it would be read as theirs
         return ""
+    if took is not None and held is not None:
+        return f"all agreed {took:.2f} s later, but only for {held:.2f} s"
     if took is not None:
         return f"all agreed {took:.2f} s later"
     if any(other.at > deed.until and other.affects_members for other in record.deeds):

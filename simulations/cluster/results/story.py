@@ -97,6 +97,8 @@ def _steps_by_nodes(record: Record, planned: Sequence[Step]) -> list[Timed]:
 def _action(deed: Deed, planned: Sequence[Step]) -> str:
     if planned and deed.step is not None and (label := planned[deed.step].label):
         return shortened(label, LABEL)
+    if planned and deed.step is not None and planned[deed.step].power:
+        return "power cut"
     return deed.what.replace("_", " ") if deed.on_pool else shortened(deed.what, LABEL)
 
 

@@ -150,7 +150,8 @@ def test_the_timeout_of_a_leave_survives_writing_the_plan(given, seconds):
 
 
 @pytest.mark.slow
-def test_a_stop_that_turns_into_a_kill_is_reported(tmp_path):
+@pytest.mark.parametrize("by_a_join", [False, True])
+def test_a_stop_that_turns_into_a_kill_is_reported(tmp_path, by_a_join):
     def program(node, on_term):
         script = f"trap '{on_term}' TERM; touch $GOSSIP_FOLDER/up; sleep 600 & wait; wait"
         ready = sh("test -e $GOSSIP_FOLDER/up")
@@ -158,11 +159,13 @@ def test_a_stop_that_turns_into_a_kill_is_reported(tmp_path):
 
     steps = [
         {"at": 0, "do": "leave", "nodes": A, "timeout": 60},
-        {"at": 0, "do": "leave", "nodes": B, "timeout": 0.1},
+        {"at": 0, "do": "leave", "nodes": B, "timeout": 60 if by_a_join else 0.1},
     ]
+    if by_a_join:
+        steps.append({"at": 0.5, "do": "join", "nodes": B})
     data = {"nodes": 3, "seconds": 1, "programs": [program(A, "exit"), program(B, "")]}
 
     record = run_processes(Plan.parse(data | {"steps": steps}, tmp_path), lambda _: None)
 
     (warning,) = [text for text in record.warnings if "SIGTERM" in text]
-    assert f"on {B}, and was killed because it still ran 0.1 s later" in warning
+    assert f"on {B}, and was killed because it still ran" in warning

@@ -63,6 +63,7 @@ def test_every_time_may_be_a_duration():
         (plan_data(KILL | {"nodes": "node1"}), "did you mean 'node-001'?"),
         (plan_data(KILL | {"nodes": "lats:1"}), "did you mean 'last:1'?"),
         (plan_data(KILL | {"program": "ap"}, programs=[APP]), "did you mean 'app'?"),
+        (plan_data(FIRE | {"datacenter": ""}), "datacenter is empty"),
         (plan_data(KILL | {"label": "a\nb"}), "printable characters"),
         (plan_data(KILL | {"label": "a"}, FIRE | {"label": "a"}), "steps[0] has the same label"),
         (plan_data(KILL | {"nodes_from": ["true"]}), "nodes_from replaces nodes"),

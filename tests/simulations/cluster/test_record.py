@@ -109,6 +109,23 @@ def test_recovery_is_none_if_the_next_step_comes_first() -> None:
     assert [took for _, took in record.recoveries()] == [None, pytest.approx(3.0)]
 
 
+def test_an_agreement_that_ends_before_the_next_step_says_how_long_it_held() -> None:
+    record = killed(three(), noticed={"a": 4.0, "b": 5.0})
+    record.saw("a", "b", FAILED, 15.5)
+
+    assert "all agreed 5.00 s later, but only for 0.50 s" in "\n".join(record_lines(record))
+
+
+def test_a_kill_does_not_borrow_the_agreement_of_a_restart_that_follows_at_once() -> None:
+    record = killed(three(), noticed={})
+    record.began("c", 10.5)
+    record.did(10.5, 10.5, "restart", ["c"])
+    for about in NAMES:
+        record.saw("c", about, ALIVE, 11.5)
+
+    assert [took for _, took in record.recoveries()] == [None, 1.0]
+
+
 def test_a_step_on_a_program_does_not_cut_a_recovery_short() -> None:
     record = killed(three(), noticed={"a": 4.0, "b": 5.0})
     record.did(12.0, 12.0, "kill app", ["a"])

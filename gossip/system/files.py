@@ -21,6 +21,7 @@ __all__ = [
     "remove_private",
     "remove_unfinished",
     "sync_folder",
+    "try_to_sync_folder",
     "write_private",
 ]
 
@@ -129,6 +130,12 @@ def remove_private(path: Path) -> None:
     path.unlink(missing_ok=True)
     with suppress(FileNotFoundError):  # the folder was never made
         sync_folder(path.parent)
+
+
+def try_to_sync_folder(path: Path) -> None:
+    """Like `sync_folder`, where a failure must not undo a write. Some shared folders refuse it."""
+    with suppress(OSError):
+        sync_folder(path)
 
 
 def sync_folder(path: Path) -> None:

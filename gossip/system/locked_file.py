@@ -9,7 +9,7 @@ import os
 from typing import TYPE_CHECKING
 
 from gossip.errors import ConfigError
-from gossip.system.files import create_private, make_private_folder, sync_folder
+from gossip.system.files import create_private, make_private_folder, sync_folder, try_to_sync_folder
 from gossip.system.ownership import problem_with, problem_with_file
 
 if TYPE_CHECKING:
@@ -85,8 +85,7 @@ class LockedFile:
         self.size += len(data)
         if sync:
             os.fsync(self._file)
-            with contextlib.suppress(PermissionError):  # it may be writable but not readable
-                sync_folder(self._path.parent)  # `open` may have created the file
+            try_to_sync_folder(self._path.parent)  # `open` may have created the file
 
     def rewrite(self, pieces: Iterable[bytes]) -> None:
         """Replace the file atomically.

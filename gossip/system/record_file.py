@@ -12,7 +12,12 @@ import os
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
-from gossip.system.files import make_private_folder, remove_unfinished, sync_folder, write_private
+from gossip.system.files import (
+    make_private_folder,
+    remove_unfinished,
+    try_to_sync_folder,
+    write_private,
+)
 from gossip.system.log_values import Value
 from gossip.system.records import checked_line, from_data, read_line, to_data
 from gossip.system.writer import Job, Writer
@@ -260,4 +265,4 @@ def _append(path: Path, records: Sequence[object], *, sync: bool) -> None:
         if sync:
             file.flush()
             os.fsync(descriptor)
-            sync_folder(path.parent)  # an unsynced append may have created the file
+            try_to_sync_folder(path.parent)  # an unsynced append may have created the file

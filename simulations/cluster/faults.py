@@ -301,10 +301,13 @@ class RealFaults:
         return hosts
 
     async def _kill(self, host: Host, step: Step) -> None:
-        if step.kills_machine:
-            await self._pool.kill_machine(host, power=step.power)
-        else:
+        if not step.kills_machine:
             await self._pool.kill(host)
+        elif why := await self._pool.kill_machine(host, power=step.power):
+            self._record.warnings.append(
+                f"Unlike a dead machine, {host.name} keeps its connections, and sends their "
+                f"buffers when it returns ({why})."
+            )
         if step.power:  # the cut has also undone the last change of a disk_full
             self._fill_disks(host)
 

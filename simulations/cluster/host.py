@@ -32,8 +32,7 @@ class Host:
         programs: the node's programs by name, in the order of the plan.
         commands: the other commands that may run on the node, such as those of a workload.
         disks: those that a step may fill, or whose power it may cut.
-        is_off: the machine was killed, and has not been started since.
-        switching: held while the machine goes off or on.
+        going_down: held while the node is killed, so that it does not start in the meantime.
     """
 
     def __init__(
@@ -51,8 +50,7 @@ class Host:
         self.programs: dict[str, NodeProgram] = {}
         self.commands: list[Program] = []
         self.disks = disks
-        self.is_off = False
-        self.switching = asyncio.Lock()
+        self.going_down = asyncio.Lock()
 
     @property
     def name(self) -> str:

@@ -212,8 +212,8 @@ class Pool:
 
         `connect` gets the node's name once its address is known, before it sends a packet.
         """
-        await self.kill(host)
-        await self._switch_on(host)
+        async with host.going_down:
+            await self.kill(host)
         if new_address:
             assert self._router is not None  # noqa: S101 - checked with the plan
             old = host.machine
@@ -239,23 +239,22 @@ class Pool:
             await host.agent.process.kill()
         await programs
 
-    async def kill_machine(self, host: Host, *, power: bool) -> None:
-        """Kill a node whose packets are already dropped. With `power`, it loses unsynced data."""
-        async with host.switching:
-            host.is_off = True
+    async def kill_machine(self, host: Host, *, power: bool) -> str:
+        """Kill a node whose packets are already dropped. With `power`, it loses unsynced data.
+
+        Return why it has kept its connections, or an empty string.
+        """
+        assert host.machine is not None  # noqa: S101 - checked with the plan
+        async with host.going_down:
             await self.kill(host)
-            await self._servers.kill_store(host.address)
             if power:
                 await asyncio.gather(*(command.kill() for command in host.commands))
                 await asyncio.to_thread(host.disks.lose_power)
-
-    async def _switch_on(self, host: Host) -> None:
-        """Boot a machine that was killed. Like a real one, it knows none of its old connections."""
-        async with host.switching:
-            if host.is_off and host.machine is not None:
-                host.is_off = False
-                await asyncio.to_thread(host.machine.reboot)
-                await self._servers.restart_store(host.address)
+            try:
+                await asyncio.to_thread(host.machine.drop_connections)
+            except OSError as error:
+                return str(error)
+        return ""
 
     async def leave(self, host: Host, within: float) -> None:
         """Stop a node's programs, then make it leave. It may be killed or restarted meanwhile.

@@ -21,7 +21,6 @@ if TYPE_CHECKING:
     from simulations.cluster.logs import Logs
     from simulations.local.agent import LocalAgent
     from simulations.local.ports import Ports
-    from simulations.local.process import Process
     from simulations.peers.etcd import EtcdCluster, Place
     from simulations.plans.plan import Plan
 
@@ -72,20 +71,6 @@ class Servers:
         for member in etcd.members:
             logs.limit(member.process.log)
         self._etcd = await self._stack.enter_async_context(etcd)
-
-    async def kill_store(self, address: str) -> None:
-        """Kill the member of etcd on a machine, if it has one."""
-        for process in self._store_at(address):
-            await process.kill()
-
-    async def restart_store(self, address: str) -> None:
-        """Start the member that `kill_store` killed, with its data."""
-        for process in self._store_at(address):
-            await process.start()
-
-    def _store_at(self, address: str) -> list[Process]:
-        members = self._etcd.members if self._etcd else []
-        return [one.process for one in members if one.address.startswith(f"{address}:")]
 
     def configuration(self, name: str) -> dict[str, Any]:
         """Return the keys that a node's configuration needs for its role."""

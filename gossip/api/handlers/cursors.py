@@ -8,8 +8,8 @@ that one.
 The file itself is overwritten, without a sync, and whatever a kill leaves behind it is ignored. No
 older state is kept, because going back to one would repeat events.
 
-Only a file's first state is synced. A power cut could otherwise leave no state at all, and the next
-start could not tell that the stored runs belong to its event log.
+A file is synced only once, before a handler's first `latest` run. A power cut could otherwise leave
+no state at all, and the next start could not tell that the stored runs belong to its event log.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from gossip.errors import CursorError
 from gossip.serf.event_log.entries import check_cursor
-from gossip.system.files import make_private_folder, sync_folder
+from gossip.system.files import make_private_folder, try_to_sync_folder
 from gossip.system.log_values import Value
 from gossip.system.machine import machine_of
 from gossip.system.records import checked_line, read_line
@@ -123,7 +123,7 @@ class ProgressFile:
         self.name = name
         self.state = state
         self._submitted = state
-        self._is_new = state is None or state == UNKNOWN  # the disk has no usable state yet
+        self._is_synced = self._must_sync = False
         self.is_deleted = False
         self._path = path
         self._worker = worker
@@ -141,9 +141,11 @@ class ProgressFile:
         if self._path and state != self._submitted:
             self._writer.write_within(within)
 
-    async def save_now(self, state: ReaderState) -> None:
+    async def save_now(self, state: ReaderState, *, sync_once: bool = False) -> None:
         """Set the state and wait until it is written, unless the disk is slow."""
         self.state = state
+        if sync_once and not self._is_synced:
+            self._is_synced = self._must_sync = True
         if not self._is_slow and not await self._writer.flush(MAX_WAIT):
             self._is_slow = True
             log.warning(
@@ -172,17 +174,19 @@ class ProgressFile:
     def _next_job(self) -> Job | None:
         if self._path and self.state and self.state != self._submitted:
             self._submitted = self.state
-            return partial(_write, self._path, _encode(self.state), sync=self._is_new)
+            sync, self._must_sync = self._must_sync, False
+            return partial(_write, self._path, _encode(self.state), sync=sync)
         self._is_slow = False  # the disk has caught up
         return None
 
     def _written(self, error: OSError | None) -> None:
         if error is None:
-            self._is_failing = self._is_new = False
+            self._is_failing = False
             return
         if not self._is_failing:
             log.warning("cannot write a handler's cursor, trying again error=%s", Value(error))
         self._is_failing, self._submitted = True, None
+        self._is_synced = False
 
 
 class ProgressFiles:
@@ -362,7 +366,7 @@ def _write(path: Path, line: bytes, *, sync: bool) -> None:
             os.ftruncate(file, len(line))
             if sync:
                 os.fsync(file)
-                sync_folder(path.parent)
+                try_to_sync_folder(path.parent)
         finally:
             os.close(file)
     except OSError:

@@ -365,9 +365,10 @@ class EventReader:
         if not self._runner.options.idempotent:  # it gets neither again after a kill
             marks = self._record.marks_with(events)
             state = state._replace(missed=self.missed - missed, high_water_marks=marks)
+        is_latest = any(taken.event.name in self._runner.options.latest for taken in events)
         try:
-            await self._file.save_now(state)
-            if any(taken.event.name in self._runner.options.latest for taken in events):
+            await self._file.save_now(state, sync_once=is_latest)
+            if is_latest:
                 await self._journal.wait_for_disk()  # the run's beginning is synced
         except asyncio.CancelledError:
             self._run_state = RunState.STARTING

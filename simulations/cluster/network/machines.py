@@ -34,6 +34,8 @@ _NETWORK = "10.77.0.0/16"
 _RELAY_TABLE = "77"
 _RELAY_RULE = f"not iif {RELAY_DEVICE} to {_NETWORK} lookup {_RELAY_TABLE} priority 1000"
 _NEW_NETWORK = 0x4000_0000
+_OPEN_STATES = ("established", "fin-wait-1", "close-wait", "last-ack", "closing")
+"""The states of a TCP connection that has yet to tell its peer something."""
 
 
 class Router:
@@ -90,46 +92,45 @@ class Machine:
         if not 0 < number <= MAX_MACHINES:
             raise OSError(f"machine {number}: there are addresses for {MAX_MACHINES}")
         self.address = f"10.77.{(number - 1) // 250}.{(number - 1) % 250 + 1}"
-        self._link = f"m{number}"
         self.namespace = _new_namespace()
-        try:
-            self._plug_in()
-        except OSError:
-            self.close()
-            raise
-
-    def reboot(self) -> None:
-        """Replace the namespace with a new one, which has the same address and no sockets.
-
-        The sockets of killed processes would otherwise send their buffers, and then close politely.
-        `namespace` keeps its number, so all that refers to this machine follows it.
-        """
-        _ip(f"link del {self._link}")
-        new = _new_namespace()
-        os.dup2(new, self.namespace, inheritable=False)
-        os.close(new)
-        self._plug_in()
-
-    def _plug_in(self) -> None:
         outside = os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
-        peer = f"peer name {self._link} netns /proc/{os.getpid()}/fd/{outside}"
         try:
             _ip(
                 "link set lo up",
-                f"link add eth0 type veth {peer}",
+                f"link add eth0 type veth peer name m{number} netns /proc/{os.getpid()}/fd/{outside}",
                 f"addr add {self.address}/32 dev eth0",
                 "link set eth0 up",
                 f"route add {GATEWAY} dev eth0",
                 f"route add default via {GATEWAY}",
                 inside=self,
             )
+        except OSError:
+            self.close()
+            raise
         finally:
             os.close(outside)
         _ip(
-            f"addr add {GATEWAY}/32 dev {self._link}",
-            f"link set {self._link} up",
-            f"route add {self.address} dev {self._link}",
+            f"addr add {GATEWAY}/32 dev m{number}",
+            f"link set m{number} up",
+            f"route add {self.address} dev m{number}",
         )
+
+    def drop_connections(self) -> None:
+        """Destroy the TCP connections to other machines, with their buffers. Raises OSError.
+
+        The sockets of killed processes would otherwise send their data, and then close politely.
+        Drop the machine's packets first, or its peers are told.
+        """
+        self._sockets("--kill", "state", "connected")
+        # ss succeeds even if the kernel cannot destroy sockets.
+        if self._sockets(*(word for state in _OPEN_STATES for word in ("state", state))):
+            raise OSError("this kernel cannot destroy sockets: it lacks CONFIG_INET_DIAG_DESTROY")
+
+    def _sockets(self, *arguments: str) -> str:
+        """Run ``ss`` inside the namespace, for the connections to other machines."""
+        others = f"dst {_NETWORK} and not dst {self.address}"
+        command = ["ss", "--tcp", "--numeric", "--no-header", *arguments, others]
+        return _run(command, inside=self).strip()
 
     def enter(self) -> None:
         """Move the calling thread, or a child before exec, into this namespace."""
@@ -158,13 +159,18 @@ def _new_namespace() -> int:
 
 def _ip(*commands: str, inside: Machine | None = None) -> None:
     """Run commands of iproute2."""
+    _run(["ip", "-batch", "-"], "\n".join(commands), inside=inside)
+
+
+def _run(command: list[str], text: str = "", *, inside: Machine | None) -> str:
     done = subprocess.run(
-        ["ip", "-batch", "-"],
-        input="\n".join(commands),
+        command,
+        input=text,
         text=True,
         capture_output=True,
         check=False,
         preexec_fn=None if inside is None else inside.enter,
     )
     if done.returncode:
-        raise OSError(f"ip: {done.stderr.strip()}")
+        raise OSError(f"{command[0]}: {done.stderr.strip()}")
+    return done.stdout

@@ -1,13 +1,12 @@
 """Which nodes an event, a query or the news of a kill reached, as figures and in words.
 
 Every node that ran at the time counts, whatever happened to it later. A node that was never
-reached has no delay, so the time until *all* were reached is then infinite.
+reached has no delay. The figures then take the time that it waited, which is a lower bound.
 """
 
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from math import inf
 from typing import TYPE_CHECKING
 
 from simulations.reports.units import duration
@@ -31,6 +30,8 @@ class Reach:
     """The seconds until each node showed it."""
     missed: Sequence[str]
     """The nodes that had not shown it when the run ended."""
+    waited: float
+    """The longest time for which one of the `missed` nodes could have shown it."""
     origin: str = ""
     """The node that fired the event. Its own delay says nothing about the network."""
 
@@ -46,8 +47,8 @@ class Reach:
 
     @property
     def until_all(self) -> float:
-        """The seconds until the last node showed it. Infinite if one never did."""
-        return inf if self.missed else max(self.times, default=0.0)
+        """The seconds until the last node showed it. Only a lower bound if one never did."""
+        return max([self.waited, *self.times])
 
 
 @dataclass(slots=True)

@@ -267,7 +267,7 @@ class Record:
             arrived = event.arrived
             delays = {name: arrived[name] - event.at for name in nodes if name in arrived}
             missed = [name for name in nodes if name not in arrived]
-            found[key] = Reach(event.at, delays, missed, event.by)
+            found[key] = Reach(event.at, delays, missed, self._waited(missed, event.at), event.by)
         return found
 
     def spreads(self) -> dict[str, list[float]]:
@@ -346,11 +346,19 @@ class Record:
             if deed.what == "kill" and name in deed.whom and deed.at <= killed <= deed.at + _STEP:
                 excused.update(deed.whom)
         nodes = self.running_at(killed, name)
-        return Reach(
-            killed,
-            {by: first[by] for by in nodes if by in first},
-            [by for by in nodes if by not in first and by not in excused],
-        )
+        delays = {by: first[by] for by in nodes if by in first}
+        missed = [by for by in nodes if by not in first and by not in excused]
+        return Reach(killed, delays, missed, min(self._waited(missed, killed), restarted - killed))
+
+    def _waited(self, names: Iterable[str], since: float) -> float:
+        """Return the longest time for which one of the nodes ran on after `since`, without a stop."""
+        ends = [
+            self.length if life.ended is None else life.ended
+            for name in names
+            for life in self.lives[name]
+            if life.began <= since
+        ]
+        return max([since, *ends]) - since
 
     def detections(self) -> dict[str, list[float]]:
         """Return the sorted detection delays of each kill that some node noticed."""
@@ -522,8 +530,8 @@ class Record:
 def figures(records: Sequence[Record]) -> dict[str, float | None]:
     """Summarise one or more runs of a plan.
 
-    A figure without samples is None. So is a time until all nodes were reached, if that never
-    happened: for the slowest time once, and for the median in half of the cases.
+    A figure without samples is None. A time until all nodes were reached is only a lower bound
+    if some node never was, which other figures count. Kills that no node noticed have no time.
     """
     events = [reach for record in records for reach in record.event_reaches().values()]
     kills = [reach for record in records for reach in record.kill_reaches().values()]
@@ -537,13 +545,14 @@ def figures(records: Sequence[Record]) -> dict[str, float | None]:
         "deliveries missing": sum(len(reach.missed) for reach in events) / runs,
         "event at a node, s": _median(deliveries),
         "event at a node, worst s": max(deliveries, default=None),
-        "event at all, s": _finite(_median(at_all)),
-        "event at all, worst s": _finite(max(at_all, default=None)),
+        "event at all, s": _median(at_all),
+        "event at all, worst s": max(at_all, default=None),
         "kills noticed": len(detections) / runs,
         "kill noticed first, s": _median([times[0] for times in detections]),
         "kill noticed by a node, s": _median([t for times in detections for t in times]),
         "kill noticed by a node, worst s": max((times[-1] for times in detections), default=None),
-        "kill noticed by all, s": _finite(_median([reach.until_all for reach in kills])),
+        "kill noticed by all, s": _median([reach.until_all for reach in kills if reach.delays]),
+        "detections missing": sum(len(reach.missed) for reach in kills) / runs,
         "running members said failed": sum(record.false_alarms() for record in records) / runs,
         "views right after a start, s": _after(_STARTS, recoveries),
         "views right after a cut, s": _after(_CUTS, recoveries),
@@ -556,10 +565,6 @@ def _kill(name: str, at: float) -> str:
 
 def _after(kinds: frozenset[str], recoveries: Iterable[tuple[Deed, float | None]]) -> float | None:
     return _median([took for deed, took in recoveries if took is not None and deed.what in kinds])
-
-
-def _finite(seconds: float | None) -> float | None:
-    return None if seconds == _NEVER else seconds
 
 
 def _median(values: Sequence[float]) -> float | None:

@@ -58,6 +58,7 @@ _FIGURES: Final = {
     "kill noticed by a node, s": ("Time until a node noticed a kill (median)", "s"),
     "kill noticed by a node, worst s": ("Time until a node noticed a kill (slowest)", "s"),
     "kill noticed by all, s": ("Time until all nodes noticed a kill (median)", "s"),
+    "detections missing": ("Times that a running node never noticed a kill", ""),
     "running members said failed": ("Times that a running node was called failed, as in a partition", ""),
     "views right after a start, s": ("Time until all nodes agreed after a node's start (median)", "s"),
     "views right after a cut, s": ("Time until all nodes agreed after a partition ended (median)", "s"),
@@ -101,6 +102,7 @@ def figure_table(record: Record, records: Sequence[Record] = ()) -> Table:
         if not found[count]:
             found |= dict.fromkeys([count, *others])
     never = _never(records or [record])
+    found["detections missing"] = found["detections missing"] or None
     # These two stand in for a time until all nodes were reached.
     if "event at all, s" not in never:
         found["event at a node, worst s"] = None
@@ -118,7 +120,7 @@ def figure_table(record: Record, records: Sequence[Record] = ()) -> Table:
 def _cell(name: str, value: float | None, never: Mapping[str, str]) -> str:
     parts = [] if value is None else _values(name, value)
     if name in never:
-        parts.append(never[name])
+        parts = [*(f"at least {part}" for part in parts), never[name]]
     return "; ".join(parts)
 
 
@@ -505,7 +507,7 @@ def compared(comparison: Comparison) -> Table:
         cells = _values(name, *found.get(name, (None, None))[:2])
         for side, never in enumerate(nevers):
             if name in never:
-                cells[side] = f"{cells[side]}; {never[name]}".removeprefix("-; ")
+                cells[side] = _cell(name, found[name][side], never)
         if cells == ["-", "-"]:
             continue
         real, virtual, apart = judged.get(name, (None, None, None))

@@ -1,6 +1,7 @@
 """What a member syncs so that a power cut does no harm, and what it leaves to the kernel."""
 
 import asyncio
+import errno
 import os
 import threading
 from pathlib import Path
@@ -93,6 +94,25 @@ async def test_a_sync_that_hangs_does_not_stop_a_latest_handler(tmp_path, monkey
     assert "a power cut could repeat it" in caplog.text
 
 
+async def test_a_folder_that_refuses_a_sync_keeps_the_cursor(tmp_path, monkeypatch):
+    def refuse_folders(descriptor):
+        if Path(f"/proc/self/fd/{descriptor}").is_dir():
+            raise OSError(errno.EINVAL, "Invalid argument")
+
+    async def run_once(payload):
+        ran, missed = asyncio.Queue(), []
+        cluster = Cluster(config("member"), event_log=tmp_path / "log")
+        cluster.on_event("deploy", ran.put, latest=True, on_missed=missed.append)
+        async with cluster:
+            await cluster.deliver("deploy", payload, handled=True)
+        return ran.get_nowait().payload, missed
+
+    await run_once(b"v1")
+    monkeypatch.setattr(os, "fsync", refuse_folders)
+
+    assert [await run_once(b"v2"), await run_once(b"v3")] == [(b"v2", []), (b"v3", [])]
+
+
 async def test_ordinary_events_and_their_runs_cost_no_sync(tmp_path, synced):
     file, ran = tmp_path / "log", asyncio.Queue()
     cluster = Cluster(config("member"), event_log=file)
@@ -103,6 +123,7 @@ async def test_ordinary_events_and_their_runs_cost_no_sync(tmp_path, synced):
             await ran.get()
 
     assert not outcomes(synced)
+    assert not [path for path, _ in synced if path.parent.name == "log.cursors"]
     assert [path for path, _ in synced].count(file) <= 1  # the first event sets the floor
 
 

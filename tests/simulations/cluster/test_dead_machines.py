@@ -57,7 +57,9 @@ def test_a_dead_machine_returns_without_its_connections_and_tells_nobody(tmp_pat
     ]
     is_back = "test -e $GOSSIP_SHARED/back"
     forgot = "! grep ':0202 ' /proc/net/tcp && touch $GOSSIP_SHARED/back"
+    spans_the_kill = f"until {is_back}; do sleep 0.1; done; ip route get 10.77.0.1"
     steps = [
+        {"at": 0, "do": "run", "nodes": B, "command": sh(spans_the_kill)},
         {"at": 0, "do": "kill", "nodes": B, "machine": True},
         {"at": 0.2, "do": "restart", "nodes": B},
         expect(0.3, B, within=30, command=sh(forgot)),
@@ -68,7 +70,7 @@ def test_a_dead_machine_returns_without_its_connections_and_tells_nobody(tmp_pat
 
 @pytest.mark.system
 @pytest.mark.timeout(260)
-def test_the_etcd_member_of_a_dead_machine_returns_with_it(tmp_path):
+def test_the_etcd_member_of_a_dead_machine_connects_again(tmp_path):
     require("etcd")
     put = (
         "import os, urllib.request as r; address = os.environ['CONSUL_HTTP_ADDR'];"
@@ -127,6 +129,20 @@ def test_redis_loses_writes_in_a_power_cut_unless_it_syncs(tmp_path):
     assert careless.returncode == 1, careless.stdout + careless.stderr
     assert "acknowledged writes were lost, all made on node-000" in careless.stdout
     assert careful.returncode == 0, careful.stdout + careful.stderr
+
+
+@pytest.mark.system
+def test_a_machine_that_keeps_its_connections_is_reported(tmp_path):
+    (tmp_path / "ss").write_text("#!/bin/sh\necho ESTAB\n")
+    (tmp_path / "ss").chmod(0o755)
+    steps = [{"at": 0, "do": "kill", "nodes": "all", "machine": True}]
+    (plan := tmp_path / "plan.json").write_text(
+        json.dumps({"nodes": 1, "seconds": 1, "steps": steps})
+    )
+
+    done = simulate(plan, tmp_path, PATH=f"{tmp_path}{os.pathsep}{os.environ['PATH']}")
+
+    assert f"Unlike a dead machine, {A} keeps its connections" in done.stdout
 
 
 def test_without_root_a_power_cut_is_refused_before_anything_starts(monkeypatch):

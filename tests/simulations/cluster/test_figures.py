@@ -68,7 +68,7 @@ def test_a_node_that_never_got_an_event_is_named_everywhere():
         assert "never for 1 of 1 event" in text
         assert "1 missing delivery does not fail the run" in text
     assert document.data["events"][0]["missed"] == [C]
-    assert document.data["figures"]["event at all, worst s"] is None
+    assert document.data["figures"]["event at all, worst s"] == pytest.approx(4)
     assert document.data["figures"]["deliveries missing"] == 1
     assert not pool_case(record).failed
     ticks = {lane.name: list(lane.ticks) for lane in lanes(record, "").lanes}
@@ -98,11 +98,19 @@ def test_a_later_stop_does_not_hide_a_slow_detection():
     assert shown(record, "kill noticed by all, s") == "9 s"
 
 
-def test_a_kill_that_one_node_never_noticed_has_no_time_for_all():
+def test_a_kill_that_one_node_never_noticed_has_only_a_lower_bound():
     record = killed_and_noticed(a=4)
 
-    assert shown(record, "kill noticed by all, s") == "never for 1 of 1 kill"
+    assert shown(record, "kill noticed by all, s") == "at least 30 s; never for 1 of 1 kill"
     assert shown(record, "kill noticed by a node, worst s") == "4 s"
+
+
+def test_a_witness_that_dies_soon_leaves_the_figure_a_number():
+    record = killed_and_noticed(a=4)
+    record.ended("b", 11.0, "leave")
+
+    found = figures([record])
+    assert (found["kill noticed by all, s"], found["detections missing"]) == (4, 1)
 
 
 def test_a_node_that_already_showed_a_member_as_failed_has_nothing_to_notice():
@@ -125,7 +133,7 @@ def test_a_comparison_shows_all_nodes_and_judges_those_that_ran_to_the_end():
     comparison = Comparison(Plan(), real, [other])
 
     assert comparison.far() == []
-    row = (MEANINGS["kill noticed by all, s"], "9 s", "never for 1 of 1 kill", "")
+    row = (MEANINGS["kill noticed by all, s"], "9 s", "at least 20 s; never for 1 of 1 kill", "")
     assert row in compared(comparison)[1]
 
 
@@ -147,7 +155,7 @@ def test_many_events_in_a_large_pool_make_a_short_row_with_their_length():
         "reached 50 of 60 nodes in 250 ms; "
         "not node-050, node-051, node-052, node-053 and 6 more (1 of 50 events)"
     )
-    assert shown(record, "event at all, s") == "250 ms; never for 1 of 50 events"
+    assert shown(record, "event at all, s") == "at least 250 ms; never for 1 of 50 events"
     assert story.plan[0].until == 26.5
     assert [lane.name for lane in story.lanes] == [*names[50:], "50 other members"]
     assert not record.recovered_between(0, 40), "a fire is no fault"
@@ -230,12 +238,25 @@ class Counting(_RecordedWorld):
     def begin(self):
         super().begin()
         self.fires, self.kills, self.arrivals, self.leaving = [], [], {}, set()
+        self.stops, self.restarts = [], []
+
+    def end(self):
+        if self.is_recording:
+            self.ended_at = self.now
+        super().end()
+
+    def waited(self, name, since):
+        return (
+            min([self.ended_at, *(at for at, who in self.stops if who == name and at >= since)])
+            - since
+        )
 
     def up(self):
         return [host for host in self.running() if host not in self.leaving]
 
     def leave(self, host):
         self.leaving.add(host)
+        self.stops.append((self.now, host.name))
         super().leave(host)
 
     def fire(self, host, *arguments):
@@ -247,10 +268,13 @@ class Counting(_RecordedWorld):
 
     def restart(self, host, **options):
         self.leaving.add(host)  # its end is no kill
+        self.stops.append((self.now, host.name))
+        self.restarts.append((self.now, host.name))
         return super().restart(host, **options)
 
     def kill(self, host, **options):
         if self.is_recording and host in self.up():
+            self.stops.append((self.now, host.name))
             others = [one for one in self.up() if one is not host]
             knew = {one.name for one in others if shows_failed(one, host.name)}
             kill = {"host": host, "at": self.now, "knew": knew, "noticed": {}}
@@ -295,8 +319,34 @@ def counted(world):
     ]
 
     def of(summary, times):
-        return summary(times) if times and summary(times) < inf else None
+        return summary(times) if times else None
 
+    def until_all_had(key, at, by, nodes):
+        return max(
+            world.arrivals[key, name] - at
+            if (key, name) in world.arrivals
+            else world.waited(name, at)
+            for name in nodes
+            if name != by
+        )
+
+    def until_all_noticed(kill):
+        at, victim = kill["at"], kill["host"].name
+        down = min([inf, *(t - at for t, name in world.restarts if name == victim and t >= at)])
+        return max(
+            kill["noticed"].get(name, min(world.waited(name, at), down))
+            for name in kill["nodes"]
+            if name in kill["noticed"] or name not in kill["knew"]
+        )
+
+    at_all = [
+        until_all_had(*fire) for fire, times in zip(world.fires, events, strict=True) if times
+    ]
+    by_all = [
+        until_all_noticed(kill)
+        for kill, times in zip(world.kills, kills, strict=True)
+        if min(times, default=inf) < inf
+    ]
     deliveries = [time for times in events for time in times if time < inf]
     detections = [time for times in kills for time in times if time < inf]
     first = [min(times) for times in kills if min(times, default=inf) < inf]
@@ -305,13 +355,14 @@ def counted(world):
         "deliveries missing": sum(times.count(inf) for times in events),
         "event at a node, s": of(median, deliveries),
         "event at a node, worst s": of(max, deliveries),
-        "event at all, s": of(median, [max(times) for times in events if times]),
-        "event at all, worst s": of(max, [max(times) for times in events if times]),
+        "event at all, s": of(median, at_all),
+        "event at all, worst s": of(max, at_all),
         "kills noticed": len(first),
         "kill noticed first, s": of(median, first),
         "kill noticed by a node, s": of(median, detections),
         "kill noticed by a node, worst s": of(max, detections),
-        "kill noticed by all, s": of(median, [max(times) for times in kills if times]),
+        "kill noticed by all, s": of(median, by_all),
+        "detections missing": sum(times.count(inf) for times in kills),
     }
 
 

@@ -13,8 +13,8 @@ ALL = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
 
 
 def page(name: str) -> str:
-    """The text of a page: README, or one of docs/."""
-    path = ROOT / "README.md" if name == "README" else ROOT / "docs" / f"{name}.md"
+    """The text of a page: README, CONTRIBUTING, or one of docs/, such as guide/events."""
+    path = ROOT / f"{name}.md" if name.isupper() else ROOT / "docs" / f"{name}.md"
     return path.read_text(encoding="utf-8")
 
 

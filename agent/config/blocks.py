@@ -4,12 +4,12 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from agent.config.addresses import bound_places
 from agent.config.consul_keys import names_tls_13
 from agent.config.declaration import setting
-from gossip.value_classes import value_class
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -31,7 +31,7 @@ MAX_BODY = 1024 * 1024
 """Largest body of a request between agents, in bytes."""
 
 
-@value_class(frozen=True, kw_only=True)
+@dataclass(frozen=True, kw_only=True)
 class Ports:
     """Ports of the agent's interfaces. -1 disables one; 0 lets the system choose."""
 
@@ -79,7 +79,7 @@ class Ports:
     rpc: int = setting(-1, "Only reported: Serf's RPC listens at `rpc_addr`.")
 
 
-@value_class(frozen=True, kw_only=True)
+@dataclass(frozen=True, kw_only=True)
 class Addresses:
     """Per-interface overrides of `AgentConfig.client_addr`."""
 
@@ -103,7 +103,7 @@ class Addresses:
     )
 
 
-@value_class(frozen=True, kw_only=True)
+@dataclass(frozen=True, kw_only=True)
 class GossipTuning:
     """Tuning of a pool, with the LAN defaults. All members should use the same values."""
 
@@ -137,7 +137,7 @@ WAN_TUNING = GossipTuning(
 )
 
 
-@value_class(frozen=True, kw_only=True)
+@dataclass(frozen=True, kw_only=True)
 class HttpConfig:
     """Access rules and headers of the HTTP interface."""
 
@@ -177,7 +177,7 @@ class HttpConfig:
         return self.trust_local is not False
 
 
-@value_class(frozen=True, kw_only=True)
+@dataclass(frozen=True, kw_only=True)
 class Limits:
     """Limits on the resources that clients use."""
 
@@ -189,7 +189,7 @@ class Limits:
     txn_max_req_len: int = setting(512 * 1024, "Largest transaction in bytes, capped at 1 MiB.")
 
 
-@value_class(frozen=True, kw_only=True)
+@dataclass(frozen=True, kw_only=True)
 class TelemetrySettings:
     """Names and selection of the metrics at ``/v1/agent/metrics``."""
 
@@ -222,7 +222,7 @@ def _tls_keys(name: str) -> tuple[str, ...]:
     return (f"tls.internal_rpc.{name}", f"tls.defaults.{name}", name)
 
 
-@value_class(frozen=True, kw_only=True)
+@dataclass(frozen=True, kw_only=True)
 class TlsSettings:
     """TLS on the server port."""
 
@@ -284,7 +284,7 @@ def _https_keys(name: str) -> tuple[str, ...]:
     return (f"tls.https.{name}", f"tls.defaults.{name}", name)
 
 
-@value_class(frozen=True, kw_only=True)
+@dataclass(frozen=True, kw_only=True)
 class HttpsSettings:
     """TLS on the HTTPS port. It shares the general keys with `TlsSettings`."""
 

@@ -7,13 +7,12 @@ The field's name is the key in files, and its type annotation selects the `Kind`
 
 from __future__ import annotations
 
-from dataclasses import MISSING, field, fields, is_dataclass
+from dataclasses import MISSING, dataclass, field, fields, is_dataclass
 from enum import Enum
 from typing import TYPE_CHECKING, Any
 
 from agent.durations import format_duration
 from agent.flags import Flag
-from gossip.value_classes import value_class
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -37,7 +36,7 @@ class Kind(Enum):
     HTTP_TOKENS = "tuple[HttpToken, ...]"
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class Setting:
     """One declared setting. The attributes after `text` are the options of `setting`."""
 

@@ -8,12 +8,12 @@ Releases without DNS accepted any value for them. So a bad one is ignored with a
 from __future__ import annotations
 
 import re
+from dataclasses import dataclass
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 from agent.config.declaration import setting
 from agent.durations import parse_duration
-from gossip.value_classes import value_class
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -30,7 +30,7 @@ def _soa(name: str, default: int, text: str) -> Any:
     return setting(default, text, spellings=(f"dns_config.soa.{name}",))
 
 
-@value_class(frozen=True, kw_only=True)
+@dataclass(frozen=True, kw_only=True)
 class DnsConfig:
     """How DNS queries are answered."""
 

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import field
+from dataclasses import dataclass, field
 from urllib.parse import urlsplit
 
 from gossip.errors import ConfigError
-from gossip.value_classes import value_class
 from gossip.wire.address import join_host_port
 
 __all__ = ["EtcdSettings", "parse_members"]
@@ -15,7 +14,7 @@ DEFAULT_PORT = 2379
 _SCHEMES = {"etcd": "http", "etcds": "https", "etcd+unix": ""}
 
 
-@value_class(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True)
 class EtcdSettings:
     """The ``store`` settings of a server, and the datacenter whose records it uses."""
 

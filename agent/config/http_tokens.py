@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from agent.config.rule_language import parse_rules
@@ -11,7 +11,6 @@ from agent.flags import UsageError
 from agent.secrets.credentials import can_be_sent
 from agent.secrets.in_flags import read_secret_lines
 from gossip.errors import ConfigError
-from gossip.value_classes import value_class
 
 if TYPE_CHECKING:
     from agent.decode import Body
@@ -22,7 +21,7 @@ MIN_SECRET = 16
 """Characters of the shortest secret. Nothing limits the rate of guesses."""
 
 
-@value_class(slots=True, frozen=True)
+@dataclass(slots=True, frozen=True)
 class HttpToken:
     """A token that this agent checks by itself. A reload keeps the requests of an equal one."""
 

@@ -8,7 +8,7 @@ one, lists and maps are extended, and null resets a key. Only types are checked 
 from __future__ import annotations
 
 import json
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from agent.config.consul_keys import CONSUL_FLAGS, judge, known_keys
@@ -25,7 +25,6 @@ from agent.model.definitions import check_definition, service_definition
 from agent.model.secrets import secrets_in
 from gossip.errors import GossipError
 from gossip.system.discovery.forms import Source, discover_problem
-from gossip.value_classes import value_class
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -53,7 +52,7 @@ _NEAR = 0.75
 """Minimum `difflib` similarity for suggesting a key."""
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class Layers:
     """The values of all sources so far.
 

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import json
-from dataclasses import field
+from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import TYPE_CHECKING, Any
 
 from agent.model.entries import folded
 from gossip.errors import GossipError
-from gossip.value_classes import value_class
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -40,7 +39,7 @@ class RuleError(GossipError):
         super().__init__(f"ACL rule compilation failed: {reason}")
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class Rules:
     """Parsed rules.
 

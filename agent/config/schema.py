@@ -5,7 +5,7 @@ Its fields are declared in `agent.config.settings`, and its properties in `agent
 
 from __future__ import annotations
 
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
 from agent.config import pools
@@ -13,7 +13,6 @@ from agent.config.blocks import Addresses, GossipTuning, HttpConfig, Limits, Por
 from agent.config.derived import UncheckedConfig
 from agent.config.rules import find_problems, find_warnings
 from gossip.errors import ConfigError
-from gossip.value_classes import value_class
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -45,7 +44,7 @@ class AgentConfigError(ConfigError):
         self.problems = tuple(problems)
 
 
-@value_class(frozen=True, kw_only=True)
+@dataclass(frozen=True, kw_only=True)
 class AgentConfig(UncheckedConfig):
     """All settings of one agent, validated.
 

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import ExitStack, suppress
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, Self
 
 from agent.events.absence import in_pool_since
@@ -25,7 +26,6 @@ from agent.overload import BusyError
 from gossip.errors import GossipError, LimitError
 from gossip.serf.event_log.receipts import Receipts
 from gossip.serf.event_log.verdict import reason_at
-from gossip.value_classes import value_class
 from gossip.wire.receipt import Receipt, ReceiptState
 from gossip.wire.retained import RetainedEvent
 
@@ -92,7 +92,7 @@ class Request(NamedTuple):
     retain_for: EventSelector | None
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class Outcome:
     """What became of a request.
 
@@ -149,7 +149,7 @@ async def await_join(seeds: FirstJoin, options: FireOptions) -> FireOptions:
     return options._replace(wait=max(deadline - clock(), options.wait * (1 - JOIN_SHARE)))
 
 
-@value_class(slots=True, kw_only=True)
+@dataclass(slots=True, kw_only=True)
 class Firing:
     """Fires for one client.
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import uuid
 from collections import deque
+from dataclasses import dataclass
 from itertools import islice
 from operator import itemgetter
 from typing import TYPE_CHECKING
@@ -19,7 +20,6 @@ from gossip.consul_events import FiredEvent as UserEvent
 from gossip.errors import LimitError
 from gossip.patterns import Budget, PatternError, compile_pattern
 from gossip.system.waiters import Waiters
-from gossip.value_classes import value_class
 
 if TYPE_CHECKING:
     import asyncio
@@ -104,7 +104,7 @@ def _index_of(event: UserEvent | None) -> int:
     return 1 if event is None else id_index(event.id)
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class Logged:
     """An entry of the log, its decoded event unless it is a notice, and the API's cached JSON."""
 

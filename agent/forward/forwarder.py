@@ -21,7 +21,7 @@ import os
 import random
 from collections import Counter
 from contextlib import contextmanager, nullcontext
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import TYPE_CHECKING, TypeVar
 
@@ -41,7 +41,6 @@ from agent.logs.lines import Value
 from agent.model.entries import DENIED, NOT_FOUND
 from agent.pools.servers import leader_of
 from gossip.errors import GossipError, WireError
-from gossip.value_classes import value_class
 from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:
@@ -98,7 +97,7 @@ class MovedError(NotSentError):
     """A request lost its server and is safe to repeat. This agent may now be the leader."""
 
 
-@value_class(slots=True, kw_only=True)
+@dataclass(slots=True, kw_only=True)
 class _Delivery:
     """How to send one request; see `Forwarder.request`. `wait_ends` is 0 unless it blocks."""
 

@@ -17,12 +17,11 @@ from __future__ import annotations
 
 import json
 import struct
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 from agent.config.blocks import MAX_BODY
 from gossip.errors import WireError
-from gossip.value_classes import value_class
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Iterable, Mapping
@@ -67,7 +66,7 @@ _PLAIN = "text/plain; charset=utf-8"
 _BODY_TYPES = frozenset({"application/json", "text/plain", _PLAIN})
 
 
-@value_class(slots=True, frozen=True)
+@dataclass(slots=True, frozen=True)
 class Request:
     """A forwarded HTTP request.
 
@@ -89,7 +88,7 @@ class Request:
     from_client: bool = True
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class Answer:
     """An HTTP response.
 

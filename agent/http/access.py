@@ -7,7 +7,7 @@ look at tokens themselves.
 
 from __future__ import annotations
 
-from dataclasses import field
+from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -15,7 +15,6 @@ from agent.acl.rights import MANAGE, AclError, Need, Rights
 from agent.config.rule_language import Policy
 from agent.http.endpoint import Call, Forwards, Reply, Route
 from agent.model.entries import DENIED
-from gossip.value_classes import value_class
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable
@@ -36,7 +35,7 @@ __all__ = [
 ]
 
 
-@value_class(slots=True, frozen=True)
+@dataclass(slots=True, frozen=True)
 class Access:
     """The ACL rule of one route.
 

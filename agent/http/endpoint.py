@@ -8,7 +8,6 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
 from agent.http.query import parse_all, token_of
-from gossip.value_classes import value_class
 
 if TYPE_CHECKING:
     from collections.abc import (
@@ -117,7 +116,7 @@ class Paced(Protocol):
         """Return the result of `work`."""
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class Call:
     """A request, as a handler receives it. A listener creates it and the dispatcher completes it.
 
@@ -207,7 +206,7 @@ class Call:
         return parse_all(self.target.partition("?")[2], name)
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class Rows:
     """A list that is rendered item by item. For a long list the callbacks run on a thread.
 
@@ -228,7 +227,7 @@ class Rows:
     is_indented: bool = False
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class Reply:
     """The result of a handler: JSON data, plain text (possibly empty), or a stream of lines.
 

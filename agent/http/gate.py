@@ -25,7 +25,7 @@ import asyncio
 import enum
 import logging
 from contextlib import contextmanager
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from math import inf
 from typing import TYPE_CHECKING, cast
@@ -34,7 +34,6 @@ from agent.http.crowds import Backlog
 from agent.http.watchers import Watchers
 from agent.overload import BusyError
 from gossip.swim.places import REPORT_INTERVAL, Bounds, Places, network_of
-from gossip.value_classes import value_class
 from gossip.wire.address import plain_ip
 
 if TYPE_CHECKING:
@@ -55,7 +54,7 @@ TOO_MANY = (
 )
 
 
-@value_class(frozen=True, kw_only=True)
+@dataclass(frozen=True, kw_only=True)
 class GateLimits:
     """Connection limits. Times are in seconds, and never affect a client that makes progress."""
 

@@ -22,6 +22,7 @@ Agents. The server port rejects everything that a browser or a client's check ca
 from __future__ import annotations
 
 import ipaddress
+from dataclasses import dataclass
 from functools import lru_cache
 from typing import TYPE_CHECKING, TypeAlias
 from urllib.parse import urlsplit
@@ -31,7 +32,6 @@ from agent.http.error_responses import HttpError
 from agent.model.registrant import HEADER as CHECK_HEADER
 from agent.model.registrant import Registrant
 from gossip.system.interfaces import is_own
-from gossip.value_classes import value_class
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -82,7 +82,7 @@ _NOT_OF_AGENTS = frozenset({"origin", CHECK_HEADER.lower()})
 _PROXY_PREFIX = "x-forwarded-"
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class Caller:
     """The sender of a request, as seen from its connection and headers.
 

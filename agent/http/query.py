@@ -6,6 +6,7 @@ Errors have Consul's wording and order: datacenter, token, consistency, wait, in
 from __future__ import annotations
 
 import re
+from dataclasses import dataclass
 from functools import lru_cache
 from typing import TYPE_CHECKING
 from urllib.parse import unquote_to_bytes
@@ -13,7 +14,6 @@ from urllib.parse import unquote_to_bytes
 from agent.durations import parse_duration
 from agent.flags import parse_bool
 from agent.http.error_responses import HttpError
-from gossip.value_classes import value_class
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
@@ -53,7 +53,7 @@ _PARTS = {
 }
 
 
-@value_class(slots=True, frozen=True)
+@dataclass(slots=True, frozen=True)
 class Blocking:
     """A query waits up to `wait` seconds for the index to change. Index 0 never waits."""
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from dataclasses import dataclass
 from itertools import chain
 from typing import TYPE_CHECKING
 from urllib.parse import quote, urlsplit
@@ -11,7 +12,6 @@ from agent.http.endpoint import Methods, Route
 from agent.http.error_responses import HttpError, escaped
 from agent.http.query import unquote
 from agent.http.unsupported import feature_at
-from gossip.value_classes import value_class
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
@@ -22,7 +22,7 @@ _PLAIN = ":@!$&'()*+,;=~"
 """Characters allowed unescaped in a path segment, besides letters, digits and ``-._``."""
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class Target:
     """A parsed request target.
 

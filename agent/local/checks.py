@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from enum import Enum, auto
 from math import inf
 from typing import TYPE_CHECKING
@@ -25,7 +25,6 @@ from agent.model.definitions import MAINTENANCE
 from agent.model.entries import CheckEntry, Status, folded
 from agent.process.captured import cut
 from gossip.errors import GossipError
-from gossip.value_classes import value_class
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator
@@ -54,7 +53,7 @@ class Source(Enum):
     """Over HTTP. It exists until it is deregistered."""
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class Check:
     """One check.
 

@@ -17,7 +17,7 @@ import hashlib
 import json
 import logging
 import time
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from enum import Enum
 from itertools import islice
 from pathlib import Path
@@ -40,7 +40,6 @@ from gossip.system.files import remove_private, write_private
 from gossip.system.machine import machine_of
 from gossip.system.ownership import problem_with
 from gossip.system.tasks import Tasks
-from gossip.value_classes import value_class
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -76,7 +75,7 @@ class Folder(Enum):
     STATES = "checks/state"
 
 
-@value_class(slots=True, frozen=True)
+@dataclass(slots=True, frozen=True)
 class SavedStatus:
     """The last update of a TTL check. `left` is what remains of its TTL at a restart, in seconds."""
 
@@ -85,7 +84,7 @@ class SavedStatus:
     left: float | None = field(default=None, compare=False)
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class Stored:
     """Everything loaded from disk, by ID.
 

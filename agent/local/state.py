@@ -13,7 +13,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from agent.check_runners.runners import Runners
@@ -32,7 +32,6 @@ from agent.secrets.credentials import digest
 from gossip.errors import ConfigError, GossipError, LimitError
 from gossip.system.tasks import Tasks
 from gossip.system.waiters import Waiters
-from gossip.value_classes import value_class
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Mapping
@@ -59,7 +58,7 @@ SCRIPTS_OFF = (
 )
 
 
-@value_class(slots=True, frozen=True)
+@dataclass(slots=True, frozen=True)
 class LocalService:
     """A local service with its catalog entry. Its checks are stored separately."""
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import ipaddress
 import re
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
@@ -17,7 +17,6 @@ from agent.model.consul_fields import CHECK, SERVICE
 from agent.model.entries import SERF_CHECK, ServiceEntry, Status
 from agent.model.metadata import meta_problem
 from gossip.errors import GossipError
-from gossip.value_classes import value_class
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -97,7 +96,7 @@ class DefinitionError(GossipError, ValueError):
     """A definition is invalid. The message matches Consul's where there is one."""
 
 
-@value_class(slots=True, frozen=True, kw_only=True)
+@dataclass(slots=True, frozen=True, kw_only=True)
 class CheckDefinition:
     """The definition of a check. Durations are in seconds, and 0 if unset.
 
@@ -165,7 +164,7 @@ class CheckDefinition:
     ignored: tuple[str, ...] = ()
 
 
-@value_class(slots=True, frozen=True, kw_only=True)
+@dataclass(slots=True, frozen=True, kw_only=True)
 class ServiceDefinition:
     """A service and its checks.
 

@@ -6,12 +6,11 @@ indexes of an entry are 0 until it is stored.
 
 from __future__ import annotations
 
-from dataclasses import field
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from gossip.errors import GossipError
-from gossip.value_classes import value_class
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -89,7 +88,7 @@ def are_two_nodes(node_id: str, other_id: str) -> bool:
     return bool(node_id and other_id) and folded(node_id) != folded(other_id)
 
 
-@value_class(slots=True, frozen=True, kw_only=True)
+@dataclass(slots=True, frozen=True, kw_only=True)
 class NodeEntry:
     """One node.
 
@@ -109,7 +108,7 @@ class NodeEntry:
     memo: dict[str, str] = field(default_factory=dict, init=False, compare=False, repr=False)
 
 
-@value_class(slots=True, frozen=True, kw_only=True)
+@dataclass(slots=True, frozen=True, kw_only=True)
 class ServiceEntry:
     """One instance of a service.
 
@@ -137,7 +136,7 @@ class ServiceEntry:
     memo: dict[str, str] = field(default_factory=dict, init=False, compare=False, repr=False)
 
 
-@value_class(slots=True, frozen=True, kw_only=True)
+@dataclass(slots=True, frozen=True, kw_only=True)
 class CheckEntry:
     """One check of a node or a service.
 
@@ -169,7 +168,7 @@ Entry: TypeAlias = NodeEntry | ServiceEntry | CheckEntry
 """An entry of the catalog."""
 
 
-@value_class(slots=True)  # not frozen: that would double the cost of making one
+@dataclass(slots=True)  # not frozen: that would double the cost of making one
 class KeyEntry:
     """One key.
 
@@ -199,7 +198,7 @@ def key_problem(key: str) -> str | None:
     return None
 
 
-@value_class(slots=True, frozen=True, kw_only=True)
+@dataclass(slots=True, frozen=True, kw_only=True)
 class SessionEntry:
     """One session.
 
@@ -224,7 +223,7 @@ class SessionEntry:
     modify_index: int = 0
 
 
-@value_class(slots=True, frozen=True, kw_only=True)
+@dataclass(slots=True, frozen=True, kw_only=True)
 class TokenEntry:
     """One ACL token.
 
@@ -242,7 +241,7 @@ class TokenEntry:
     modify_index: int = 0
 
 
-@value_class(slots=True, frozen=True, kw_only=True)
+@dataclass(slots=True, frozen=True, kw_only=True)
 class Registration:
     """Creates or replaces a node, an optional service and checks, atomically.
 
@@ -263,7 +262,7 @@ class Registration:
     keep_sessions: bool = False
 
 
-@value_class(slots=True, frozen=True, kw_only=True)
+@dataclass(slots=True, frozen=True, kw_only=True)
 class Deregistration:
     """Removes a service with its checks, a single check, or a whole node.
 

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+
 from gossip.errors import GossipError
-from gossip.value_classes import value_class
 
 __all__ = [
     "MEMBER_EVENTS",
@@ -29,7 +30,7 @@ class FilterError(GossipError, ValueError):
     """A filter names an event that Serf does not have."""
 
 
-@value_class(slots=True, frozen=True)
+@dataclass(slots=True, frozen=True)
 class Filter:
     """Selects events by kind (``*`` for any) and by name (empty for any)."""
 

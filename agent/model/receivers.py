@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import re
-from dataclasses import field
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from agent.model.watches import is_header, is_url
 from gossip.errors import ConfigError
-from gossip.value_classes import value_class
 
 if TYPE_CHECKING:
     from agent.decode import Body
@@ -32,7 +31,7 @@ class Format(StrEnum):
     APPRISE = "apprise"
 
 
-@value_class(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True)
 class Receiver:
     """Where notifications go. The `headers`, and all of `url` but its `host`, are secrets."""
 

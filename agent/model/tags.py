@@ -12,9 +12,8 @@ The clock is read only to create the first claim, so later clock jumps have no e
 from __future__ import annotations
 
 import re
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Self, TypeAlias
-
-from gossip.value_classes import value_class
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -62,7 +61,7 @@ LONGEST_TAG = f"{MAX_SINCE}.{MAX_TERM}.1"
 _TAG = re.compile(r"(\d{1,14})\.(\d{1,9})\.([01])", re.ASCII)
 
 
-@value_class(slots=True, frozen=True)
+@dataclass(slots=True, frozen=True)
 class Claim:
     """A claim to leadership.
 

@@ -7,14 +7,13 @@ subscribes to pool events instead of querying an endpoint.
 
 from __future__ import annotations
 
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, TypeAlias
 from urllib.parse import quote, urlsplit
 
 from agent.decode import DecodeError
 from agent.model.event_filters import QUERY, Filter, FilterError, parse_handler_filters
 from gossip.errors import GossipError
-from gossip.value_classes import value_class
 
 if TYPE_CHECKING:
     from agent.decode import Body
@@ -52,7 +51,7 @@ class PlanError(GossipError, ValueError):
     """A watch definition is invalid."""
 
 
-@value_class(slots=True, frozen=True)
+@dataclass(slots=True, frozen=True)
 class ScriptHandler:
     """A program that receives results on stdin. No shell is used.
 
@@ -63,7 +62,7 @@ class ScriptHandler:
     timeout: float | None = None
 
 
-@value_class(slots=True, frozen=True, kw_only=True)
+@dataclass(slots=True, frozen=True, kw_only=True)
 class HttpHandler:
     """An HTTP endpoint that receives results as request bodies.
 
@@ -81,7 +80,7 @@ class HttpHandler:
 Handler: TypeAlias = ScriptHandler | HttpHandler
 
 
-@value_class(slots=True, frozen=True, kw_only=True)
+@dataclass(slots=True, frozen=True, kw_only=True)
 class Plan:
     """One watch.
 

@@ -7,11 +7,10 @@ coordinates sent over HTTP.
 
 from __future__ import annotations
 
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, NamedTuple
 
 from gossip.events import MemberStatus
-from gossip.value_classes import value_class
 
 if TYPE_CHECKING:
     from gossip.aio import Cluster
@@ -20,7 +19,7 @@ if TYPE_CHECKING:
 __all__ = ["DatacenterCoordinates", "NodeCoordinate", "datacenter_coordinates", "node_coordinates"]
 
 
-@value_class(slots=True, frozen=True)
+@dataclass(slots=True, frozen=True)
 class NodeCoordinate:
     """The coordinate of one node."""
 

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import logging
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from gossip.stories import flapping
 from gossip.swim.evidence import State
-from gossip.value_classes import value_class
 
 if TYPE_CHECKING:
     from gossip.stories import Story
@@ -27,7 +27,7 @@ MAX_EPISODES = 16384
 """Members whose returns are counted at one time. The one that has been steady longest gives way."""
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class Episode:
     """The recent returns of one member.
 

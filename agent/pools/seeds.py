@@ -8,14 +8,13 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from dataclasses import fields
+from dataclasses import dataclass, fields
 from typing import TYPE_CHECKING
 
 from agent.logs.lines import Value
 from agent.pools.servers import server_of
 from gossip.events import MemberStatus
 from gossip.system.discovery.forms import Source
-from gossip.value_classes import value_class
 
 if TYPE_CHECKING:
     from agent.config.schema import AgentConfig
@@ -29,7 +28,7 @@ POLL_INTERVAL = 0.05
 """Seconds between looks whether the first join has succeeded."""
 
 
-@value_class(frozen=True, kw_only=True)
+@dataclass(frozen=True, kw_only=True)
 class SeedSettings:
     """The join settings of one pool, named as in `agent.config.schema.AgentConfig`."""
 

@@ -8,7 +8,7 @@ of `agent.forward` that they support.
 
 from __future__ import annotations
 
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from agent.model.tags import (
@@ -21,7 +21,6 @@ from agent.model.tags import (
 )
 from agent.version import REVISION
 from gossip.events import MemberStatus
-from gossip.value_classes import value_class
 from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:
@@ -43,7 +42,7 @@ __all__ = [
 ]
 
 
-@value_class(slots=True, frozen=True)
+@dataclass(slots=True, frozen=True)
 class Server:
     """One server.
 

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from gossip.api.running import CURRENT_RUN, MAX_DEPTH, NoThreadError, Run, is_cancelled
@@ -22,7 +23,6 @@ from gossip.errors import WireError
 from gossip.events import QueryReceived
 from gossip.system.tasks import Tasks
 from gossip.system.waiters import Waiters
-from gossip.value_classes import value_class
 from gossip.wire.ask import IS_CLOSING, IS_EXPIRED, AskAnswer, AskRequest, AskState
 from gossip.wire.limits import ASK_PAYLOAD_MAX
 
@@ -71,7 +71,7 @@ class _CallerClock:
         return self._pinged_at + since_ping
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class _Accepted:
     """A request that was not refused. One of this member has no channel."""
 

@@ -20,6 +20,7 @@ It is outside the core, whose fields are part of every flight record.
 from __future__ import annotations
 
 from collections import deque
+from dataclasses import dataclass
 from ipaddress import ip_address
 from math import inf
 from typing import TYPE_CHECKING
@@ -27,7 +28,6 @@ from typing import TYPE_CHECKING
 from gossip.events import MemberStatus
 from gossip.serf.leave import Lifecycle
 from gossip.swim.members import Status
-from gossip.value_classes import value_class
 from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:
@@ -66,7 +66,7 @@ LINGER = 120.0
 """Seconds for which a departed member may still answer. Its address is no alias meanwhile."""
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class _Contact:
     """What is known about one address of a seed."""
 

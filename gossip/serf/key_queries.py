@@ -13,14 +13,13 @@ it is saved, so a confirmed key survives a restart. The messages are Serf's.
 from __future__ import annotations
 
 from collections import deque
-from dataclasses import field
+from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING
 
 from gossip.errors import WireError
 from gossip.serf.incoming_queries import deadline_of
 from gossip.swim.outbox import Routine
-from gossip.value_classes import value_class
 from gossip.wire.keyring import Keyring, KeyringError, encode_key, fingerprint
 from gossip.wire.serf import KeyRequest, KeyResponse, Query, decode_serf
 
@@ -46,7 +45,7 @@ _CHANGES: dict[str, Callable[[Keyring, bytes], None]] = {
 }
 
 
-@value_class(slots=True, frozen=True)
+@dataclass(slots=True, frozen=True)
 class KeyChange:
     """A keyring change that must be saved before it takes effect.
 
@@ -59,7 +58,7 @@ class KeyChange:
     saved: Callable[[str | None, float], None]
 
 
-@value_class(slots=True, frozen=True)
+@dataclass(slots=True, frozen=True)
 class _Request:
     query: Query
     operation: str

@@ -12,14 +12,13 @@ Keys are never sent unencrypted in queries or replies; see `KEY_QUERIES`.
 
 from __future__ import annotations
 
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from math import ceil, log10
 from typing import TYPE_CHECKING
 
 from gossip.errors import LimitError
 from gossip.events import MemberStatus, QueryAck, QueryAnswer, QueryReply
-from gossip.value_classes import value_class
 from gossip.wire.address import join_host_port
 from gossip.wire.messages import UserMessage
 from gossip.wire.query_outcome import QueryOutcome, QueryState, outcome_from
@@ -60,7 +59,7 @@ MAX_QUERY_TIMEOUT = 3600.0
 MAX_RELAY_FACTOR = 255
 
 
-@value_class(slots=True, frozen=True)
+@dataclass(slots=True, frozen=True)
 class Question:
     """The parameters of an outgoing query.
 

@@ -8,7 +8,7 @@ Arguments named `now` are local time; `at` and all stored times are the driver's
 from __future__ import annotations
 
 from collections import deque
-from dataclasses import field
+from dataclasses import dataclass, field
 from itertools import islice
 from typing import TYPE_CHECKING
 
@@ -18,7 +18,6 @@ from gossip.swim.examination import restart_grace
 from gossip.swim.floats import plain_sum
 from gossip.swim.members import Status
 from gossip.swim.suspicion import suspicion_bounds
-from gossip.value_classes import value_class
 
 if TYPE_CHECKING:
     from gossip.swim.membership import Membership
@@ -40,7 +39,7 @@ FLAP_TIMEOUT = 60.0
 """A failed member that returns within this many seconds has flapped, as in Serf."""
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class Case:
     """The evidence about one member. `accused` has the time of each first accusation."""
 

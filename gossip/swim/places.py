@@ -15,11 +15,9 @@ connection can be evicted after `Bounds.grace`.
 
 from __future__ import annotations
 
-from dataclasses import field
+from dataclasses import dataclass, field
 from ipaddress import IPv6Address
 from typing import TYPE_CHECKING, Generic, TypeVar
-
-from gossip.value_classes import value_class
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -32,7 +30,7 @@ REPORT_INTERVAL = 60.0
 """Seconds between reports of refused or evicted connections."""
 
 
-@value_class(slots=True, frozen=True, kw_only=True)
+@dataclass(slots=True, frozen=True, kw_only=True)
 class Bounds:
     """How many connections may be open."""
 
@@ -58,7 +56,7 @@ class Bounds:
         )
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class _Peer(Generic[T]):
     """The connections of one address. `silent` holds their start times, oldest first."""
 

@@ -18,12 +18,12 @@ Durations in this module are multiples of the probe timeout.
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from functools import partial
 from math import inf
 from typing import TYPE_CHECKING
 
 from gossip.swim.evidence import Way
-from gossip.value_classes import value_class
 from gossip.wire.messages import Alive, Dead, Suspect
 
 if TYPE_CHECKING:
@@ -41,7 +41,7 @@ DISTRUST = 20.0
 """Time for which all verdicts are checked after a wrong one. Stale verdicts come in bursts."""
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class _Check:
     """A verdict that is held back, and the sequence number of the pings that test it."""
 

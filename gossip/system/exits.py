@@ -26,7 +26,6 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from gossip.system.log_values import Value
-from gossip.value_classes import value_class
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -47,7 +46,7 @@ _BEFORE_ATEXIT = (
 )
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class ExitWait:
     """How the exit waits for the handlers of one member.
 
@@ -90,7 +89,7 @@ class Hold:
         _exit.holds.pop(self, None)
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class _Exit:
     """The state of this process. A forked child starts afresh, because it has none of the threads."""
 

@@ -15,11 +15,11 @@ recorded message cannot be used again. They travel in `gossip.wire.frames`.
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final
 
 from gossip.errors import WireError
-from gossip.value_classes import value_class
 from gossip.wire.codec import FieldError, decode_text, pack_large, unpack
 from gossip.wire.limits import ASK_PAYLOAD_MAX, NAME_MAX, SESSION_MAX, U32_MAX, U64_MAX
 from gossip.wire.messages import field_error
@@ -57,7 +57,7 @@ class AskState(IntEnum):
     """The member closes an idle channel. No request that still lacks an answer will run."""
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class AskRequest:
     """Asks for one run of the handler for `name`, which may take `timeout_ms`.
 
@@ -86,7 +86,7 @@ class AskRequest:
         return _TYPE + pack_large([*head, self.timeout_ms, self.payload, *tail])
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class AskAnswer:
     """The result of the request with this number. Number 0 speaks of the channel itself."""
 

@@ -5,10 +5,10 @@ Both travel as user messages over TCP, and only to members whose push/pull had a
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Final
 
 from gossip.errors import WireError
-from gossip.value_classes import value_class
 from gossip.wire.codec import FieldError, StateScanner, decode_text, pack_large
 from gossip.wire.limits import FAILURES_MAX, META_MAX, NAME_MAX, U16_MAX, U32_MAX, U64_MAX
 from gossip.wire.messages import field_error
@@ -20,7 +20,7 @@ _REQUEST, _ANSWER = 0, 1
 _LAYER: Final = "failures"
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class Failure:
     """A member's failure or, without an address, the end of its failures up to `ltime`.
 
@@ -47,7 +47,7 @@ class Failure:
         return [*head, self.addr, self.port, self.meta, self.vsn]
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class FailureRequest:
     """Asks `target` for its entries, except those older than `max_age` or with a `known` checksum."""
 
@@ -60,7 +60,7 @@ class FailureRequest:
         return _TYPE + pack_large([_REQUEST, self.target, self.max_age, self.known])
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class FailureAnswer:
     """At most `LIST_MAX` entries."""
 

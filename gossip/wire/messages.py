@@ -7,11 +7,11 @@ alphabetical order, empty bytes as nil. Decoding is lenient as Go's decoder is; 
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from enum import IntEnum
 from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar
 
 from gossip.errors import WireError
-from gossip.value_classes import value_class
 from gossip.wire.codec import (
     FieldError,
     Fields,
@@ -71,7 +71,7 @@ class MessageType(IntEnum):
     HAS_LABEL = 244
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class Ping:
     """Liveness probe; `node` is the intended receiver, empty for anybody.
 
@@ -104,7 +104,7 @@ class Ping:
         return b"\x00" + pack({"Node": self.node, "SeqNo": self.seq_no} | _source(self))
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class IndirectPing:
     """Request to probe `node` at `target` and `port` on the sender's behalf.
 
@@ -144,7 +144,7 @@ def _source(message: Ping | IndirectPing) -> dict[str, object]:
     return fields
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class Ack:
     """Answer to a ping; Serf's payload is a network coordinate.
 
@@ -163,7 +163,7 @@ class Ack:
         return b"\x02" + pack(fields)
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class Nack:
     """Reports that an indirect ping got no ack, and shows that the helper is reachable.
 
@@ -181,7 +181,7 @@ class Nack:
         return b"\x0b" + pack({"SeqNo": self.seq_no})
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class Suspect:
     """Accusation: `sender`, on the wire ``From``, had no answer from `node`."""
 
@@ -196,7 +196,7 @@ class Suspect:
         )
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class Dead:
     """Announces that `node` failed, or that it left if it is also the sender."""
 
@@ -211,7 +211,7 @@ class Dead:
         )
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class Alive:
     """Announces a live member with its address, meta (Serf's tags) and six version bytes.
 
@@ -239,7 +239,7 @@ class Alive:
         )
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class UserMessage:
     """Bytes for the layer above: a Serf message with its Serf type byte."""
 
@@ -254,7 +254,7 @@ class UserMessage:
         return b"\x08" + pack({"UserMsgLen": len(self.payload)}) + self.payload
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class ErrorReply:
     """The acceptor of a stream could not read what was sent; the text is informational."""
 

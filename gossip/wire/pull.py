@@ -8,13 +8,12 @@ Other software logs a warning for this type, so it goes only to members with the
 
 from __future__ import annotations
 
-from dataclasses import field
+from dataclasses import dataclass, field
 from enum import IntEnum
 from struct import Struct
 from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar
 
 from gossip.errors import WireError
-from gossip.value_classes import value_class
 from gossip.wire.codec import (
     FieldError,
     Fields,
@@ -69,7 +68,7 @@ class PullKind(IntEnum):
     RECEIPT_ANSWER = 4
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class PullRequest:
     """Asks the member `to` for the events after `heads`, the last number delivered per series.
 
@@ -86,7 +85,7 @@ class PullRequest:
         return b"\x40\x00" + pack_large({"Floor": self.floor, "Heads": heads, "To": self.to})
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class RunState:
     """What the answering member knows about a series in which the asker is behind.
 
@@ -105,7 +104,7 @@ class RunState:
     age: int
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class PullAnswer:
     """The events that the asker lacks, oldest first.
 
@@ -137,7 +136,7 @@ class PullAnswer:
         )
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class Announce:
     """The sender has an event that is too large for gossip. `digest` is that of its heads."""
 

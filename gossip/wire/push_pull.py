@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import field
+from dataclasses import dataclass, field
 from enum import IntEnum
 
-from gossip.value_classes import value_class
 from gossip.wire.codec import Fields, meta, name, pack, raw, u16, u32, uint
 
 __all__ = ["NodeState", "PushPull", "PushPullNode", "push_pull_node_from"]
@@ -20,7 +19,7 @@ class NodeState(IntEnum):
     LEFT = 3
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class PushPullNode:
     """One member as the sender of a push/pull knows it."""
 
@@ -47,7 +46,7 @@ class PushPullNode:
         )
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class PushPull:
     """A full state: every member the sender knows, and the state of the layer above.
 

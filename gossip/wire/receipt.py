@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import re
+from dataclasses import dataclass
 from enum import StrEnum
 from typing import NamedTuple, Self, TypeAlias
 
-from gossip.value_classes import value_class
 from gossip.wire.codec import FieldError, Fields, boolean, int64, name, pack, raw, text, uint
 from gossip.wire.user_event import RUN_SIZE, SEQ_MAX
 
@@ -135,7 +135,7 @@ Subject: TypeAlias = tuple[bytes, int, bool]
 """An event's series and number, and whether the outcome of its handlers is wanted."""
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class ReceiptQuestion:
     """Asks for a receipt. It is answered at the address that the member list has for `sender`."""
 
@@ -147,7 +147,7 @@ class ReceiptQuestion:
         return b"\x40\x03" + pack(_fields(self.sender, self.subject))
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class ReceiptAnswer:
     """The receipt of the member `sender`."""
 

@@ -6,12 +6,11 @@ They travel as memberlist user messages (`messages.UserMessage`), as the user st
 
 from __future__ import annotations
 
-from dataclasses import field
+from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from gossip.errors import WireError
-from gossip.value_classes import value_class
 from gossip.wire.ask import AskAnswer, AskRequest, decode_ask
 from gossip.wire.codec import (
     FieldError,
@@ -92,7 +91,7 @@ class QueryFlag(IntEnum):
     """Ours; see `gossip.wire.query_outcome`."""
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class LeaveIntent:
     """Announces a voluntary or forced leave. `prune` removes the member immediately."""
 
@@ -105,7 +104,7 @@ class LeaveIntent:
         return b"\x00" + pack({"LTime": self.ltime, "Node": self.node, "Prune": self.prune})
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class JoinIntent:
     """A member joined, or refutes a leave intent about itself."""
 
@@ -117,7 +116,7 @@ class JoinIntent:
         return b"\x01" + pack({"LTime": self.ltime, "Node": self.node})
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class Query:
     """A question to all members that pass the filters; answers go to `addr` and `port`.
 
@@ -155,7 +154,7 @@ class Query:
         )
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class QueryResponse:
     """An ack or an answer to the query with this Lamport time and id."""
 
@@ -178,7 +177,7 @@ class QueryResponse:
         )
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class MemberInfo:
     """A member as a node answers about it in a name conflict vote; `status` is Serf's number."""
 
@@ -195,7 +194,7 @@ class MemberInfo:
     delegate_cur: int
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class ConflictResponse:
     """A node's record of the disputed name, or None if it has none."""
 
@@ -223,7 +222,7 @@ class ConflictResponse:
         )
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class KeyRequest:
     """Payload of the key queries; empty to list keys. Its repr does not show the key."""
 
@@ -234,7 +233,7 @@ class KeyRequest:
         return b"\x07" + pack({"Key": self.key})
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class KeyResponse:
     """Answer to a key query; keys are base64 and not shown in its repr."""
 
@@ -255,7 +254,7 @@ class KeyResponse:
         )
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class Relay:
     """Asks the receiver to forward a Serf message unchanged to another node."""
 

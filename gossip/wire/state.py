@@ -6,10 +6,9 @@ being decoded in one go; see `codec.StateScanner`.
 
 from __future__ import annotations
 
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import TypeAlias
 
-from gossip.value_classes import value_class
 from gossip.wire.codec import (
     FieldError,
     Fields,
@@ -31,7 +30,7 @@ RingStamp: TypeAlias = tuple[Stamp, int, bool]
 """An event's stamp, the seconds since the last event of its series, and its coalesce flag."""
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class StateSync:
     """Serf's part of a push/pull: its three clocks, members' status times, recent events.
 

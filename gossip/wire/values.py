@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from functools import lru_cache
 from math import isfinite
 from typing import Any, Final, TypeAlias
 
 from gossip.errors import WireError
-from gossip.value_classes import value_class
 from gossip.wire.codec import (
     FieldError,
     Fields,
@@ -78,7 +78,7 @@ def text_map(fields: dict[Any, Any], layer: str) -> dict[str, str]:
         raise WireError(f"{layer}: {shown!r}: {error.reason}", layer=layer) from None
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class NodeFilter:
     """Only the named nodes are asked."""
 
@@ -89,7 +89,7 @@ class NodeFilter:
         return b"\x00" + pack(self.names)
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class TagFilter:
     """Only nodes whose tag matches are asked; the expression is RE2, searched unanchored."""
 

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 LAYERS = {
     "gossip": [
-        "errors value_classes arguments patterns settings wire config",
+        "errors arguments patterns settings wire config",
         "swim",
         "events stories consul_events serf",
         "telemetry recording system driver api",

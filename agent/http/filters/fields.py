@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from enum import Enum
 from typing import TYPE_CHECKING, TypeAlias
-
-from gossip.value_classes import value_class
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -33,21 +32,21 @@ class Leaf(Enum):
     TRUTH = "truth"
 
 
-@value_class(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True)
 class Fields:
     """An object with named fields."""
 
     fields: Mapping[str, Kind]
 
 
-@value_class(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True)
 class ListOf:
     """A list. A list of records matches if any of its items does."""
 
     item: Kind
 
 
-@value_class(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True)
 class MapOf:
     """A map with user-defined keys."""
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Protocol
 from urllib.parse import quote
 
@@ -17,7 +17,6 @@ from agent.model.registrations import check_of, deregistration_data, node_of, re
 from agent.overload import BusyError
 from agent.secrets.credentials import can_be_sent
 from gossip.errors import GossipError
-from gossip.value_classes import value_class
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -58,7 +57,7 @@ class RefusedError(GossipError):
         self.passing = passing
 
 
-@value_class(slots=True, frozen=True)
+@dataclass(slots=True, frozen=True)
 class NodeState:
     """The catalog's entries for one node, with services and checks by ID."""
 

@@ -28,6 +28,7 @@ Arguments and attributes named `now` or `at` are monotonic; entries have Unix ti
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from enum import Enum, auto
 from math import inf
 from typing import TYPE_CHECKING
@@ -44,7 +45,6 @@ from agent.monitoring.incidents.open_entries import RUNNING, groups, is_presumed
 from agent.monitoring.incidents.partitions import Partitions, Phase
 from agent.monitoring.incidents.routine import Routine
 from gossip.swim.evidence import State
-from gossip.value_classes import value_class
 
 if TYPE_CHECKING:
     from agent.monitoring.incidents.entry import Entry
@@ -74,7 +74,7 @@ class _Stage(Enum):
     PLANNED = auto()
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class _Failure:
     """A failure that is in no entry. An old one is `learned_at` long after it happened."""
 

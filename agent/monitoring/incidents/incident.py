@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from enum import StrEnum
-
-from gossip.value_classes import value_class
 
 __all__ = ["Ending", "Incident", "Kind"]
 
@@ -38,7 +37,7 @@ class Ending(StrEnum):
     GIVEN_UP = "given up"
 
 
-@value_class(slots=True, frozen=True)
+@dataclass(slots=True, frozen=True)
 class Incident:
     """Changes that belong together, from their start to their end. Times are Unix times.
 

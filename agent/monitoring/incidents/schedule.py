@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from math import inf
-
-from gossip.value_classes import value_class
 
 __all__ = ["Schedule"]
 
 
-@value_class(slots=True)
+@dataclass(slots=True)
 class Schedule:
     """Collects the deadlines that one update meets. Times are monotonic."""
 

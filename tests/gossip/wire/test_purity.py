@@ -35,7 +35,7 @@ def test_module_imports_no_clock_network_or_randomness(path: Path) -> None:
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.name)
 def test_module_imports_only_its_own_layer(path: Path) -> None:
     own = [module for module, _ in imports(path) if module.startswith(("gossip", "agent"))]
-    below = {"gossip.errors", "gossip.value_classes"}
+    below = {"gossip.errors"}
     assert all(module.startswith("gossip.wire") or module in below for module in own)
 
 

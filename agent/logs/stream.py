@@ -113,11 +113,6 @@ class LogStream:
             Subscription[LogEntry], tuple[int, asyncio.AbstractEventLoop]
         ] = {}  # each watcher's minimum level and loop
 
-    @property
-    def watcher_count(self) -> int:
-        """The number of watchers."""
-        return len(self._watchers)
-
     def publish(self, entry: LogEntry) -> None:
         """Keep an entry, and queue it for every watcher that wants its level."""
         self._recent.append(entry)

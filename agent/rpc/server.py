@@ -82,11 +82,6 @@ class RpcServer:
         self.address = ""
         self.stats: Counter[str] = Counter()
 
-    @property
-    def connection_count(self) -> int:
-        """The number of open connections."""
-        return len(self._connections)
-
     async def start(self) -> None:
         """Listen, once the agent has started. Raise `OSError` if binding fails."""
         self._events = MergedEvents(self._agent.cluster, self._count_missed)

@@ -39,11 +39,6 @@ class Responder:
         self._config = membership.config
         self._relayed: dict[int, _RelayedPing] = {}
 
-    @property
-    def relaying(self) -> int:
-        """The number of pings sent for other members that still wait for an ack."""
-        return len(self._relayed)
-
     def handle_ping(self, ping: Ping, source: Address, now: float) -> None:
         """Answer a ping that is meant for us."""
         membership = self._membership

@@ -74,15 +74,6 @@ class Ports:
                 return port
         raise OSError(f"no free port found between {_FIRST} and {_LAST}")
 
-    def take_range(self, count: int) -> range:
-        """Reserve consecutive ports, or raise OSError if 200 random ranges are all in use."""
-        for _ in range(200):
-            first = self._random.randint(_FIRST, _LAST - count)
-            ports = range(first, first + count)
-            if all(self._claim(port, reuse=True) for port in ports):
-                return ports
-        raise OSError(f"no {count} free ports in a row found between {_FIRST} and {_LAST}")
-
     def take_exactly(self, port: int) -> int:
         """Reserve `port`, or raise OSError if it is taken."""
         if not self._claim(port, reuse=True):

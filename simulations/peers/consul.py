@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Self
 
 from simulations.local.agent import HOST, LocalAgent
-from simulations.local.wait import eventually
 from simulations.peers.find import find_peer
 
 if TYPE_CHECKING:
@@ -84,14 +83,3 @@ class ConsulAgent(LocalAgent):
         traceback: TracebackType | None,
     ) -> None:
         await self.process.close()
-
-    async def elected(self, within: float = 20.0) -> None:
-        """Wait up to `within` seconds for a leader, which the catalog and events need."""
-
-        async def leads() -> bool:
-            answer = await self.call("GET", "/v1/status/leader", within=2.0)
-            return bool(answer.json())
-
-        await eventually(
-            leads, within=within, what=lambda: f"{self.name} has a leader{self.process.tail()}"
-        )

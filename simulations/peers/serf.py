@@ -10,7 +10,7 @@ from gossip.wire.address import join_host_port
 from simulations.local.process import Process
 from simulations.local.wait import eventually
 from simulations.peers.find import find_peer
-from simulations.peers.rpc import Record, SerfRpc
+from simulations.peers.rpc import SerfRpc
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -74,7 +74,6 @@ class SerfAgent:
         self.process = Process(
             name, command, log=folder / f"{name}.log", watch=watch, namespace=namespace
         )
-        self.events: list[Record] = []
 
     async def __aenter__(self) -> Self:
         try:
@@ -133,22 +132,6 @@ class SerfAgent:
     async def join(self, addresses: Sequence[tuple[str, int]]) -> int:
         """Join by gossip addresses; returns how many worked."""
         return await self.rpc.join([join_host_port(*address) for address in addresses])
-
-    async def collect_events(self, kinds: str = "*") -> None:
-        """Append every event of these kinds to `events` from now on.
-
-        Serf holds member events back for 1 to 3 s to merge them; user events come at once.
-        """
-        await self.rpc.subscribe("stream", {"Type": kinds}, self.events.append)
-        await self.rpc.stats()  # Serf starts a stream after its answer, but before the next request
-
-    def user_events(self, name: str | None = None) -> list[Record]:
-        """The collected user events, of one name or all."""
-        return [
-            event
-            for event in self.events
-            if event["Event"] == "user" and name in {None, event["Name"]}
-        ]
 
     async def leave(self, within: float = 15.0) -> int:
         """Leave gracefully; returns the exit status of the process."""

@@ -11,6 +11,7 @@ from simulations.local.ports import Ports
 from simulations.local.wait import eventually
 from simulations.peers import ConsulAgent
 from tests.support.clients import ID, MASTER, SETTINGS, WEB, Pool, complete, ours, settings
+from tests.support.peers import elected
 from tests.support.prerequisites import require
 
 if TYPE_CHECKING:
@@ -67,7 +68,7 @@ async def genuine(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Poo
         )
         stack.push_async_callback(client.process.close)
         await stack.enter_async_context(server)
-        await server.elected()
+        await elected(server)
         yield await complete(Pool(server, client, folder, ports, stack))
 
 

@@ -17,6 +17,7 @@ from simulations.local.process import Process
 from simulations.local.wait import eventually
 from tests.support.own_network import run_in_own_network
 from tests.support.pages import ROOT, commands, section
+from tests.support.port_ranges import take_range
 from tests.support.prerequisites import require_program
 
 WORKERS = 3
@@ -34,7 +35,7 @@ class Service:
 
     def __init__(self, folder, ports):
         (command,) = commands("uvicorn", section("workers", "Workers of a web service"))
-        self.http, self.seed_port = ("127.0.0.1", ports.take()), ports.take_range(32)[0]
+        self.http, self.seed_port = ("127.0.0.1", ports.take()), take_range(ports, 32)[0]
         (folder / "key").write_bytes(base64.b64encode(bytes(32)))
         patience = "--timeout-worker-healthcheck=60"  # a busy machine starts a worker slowly
         self.process = Process(

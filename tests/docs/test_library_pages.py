@@ -13,6 +13,7 @@ from simulations.local.ports import Ports
 from simulations.local.process import Process
 from simulations.local.wait import eventually
 from tests.support.pages import blocks, page, section
+from tests.support.port_ranges import take_range
 
 
 def test_the_library_page_has_every_exported_name():
@@ -54,7 +55,7 @@ time.sleep(600)
         command = [
             sys.executable,
             "-c",
-            example.replace("17950", str(ports.take_range(32)[0])) + worker,
+            example.replace("17950", str(take_range(ports, 32)[0])) + worker,
         ]
         workers = [Process(name, command, log=tmp_path / name) for name in "abc"]
         async with workers[0], workers[1], workers[2]:

@@ -14,6 +14,7 @@ import pytest
 from simulations.local.process import Process
 from simulations.local.wait import eventually
 from tests.support.pages import ROOT, blocks, commands, section
+from tests.support.port_ranges import take_range
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 REQUESTS = 10_000
@@ -85,7 +86,7 @@ def gunicorn(folder, ports, *options):
     (recipe,) = blocks("python", section("workers", "Several workers"))
     service, hooks = blocks("python", guide)
     (command,) = commands("gunicorn", guide)
-    (folder / "recipe.py").write_text(recipe.replace("17950", str(ports.take_range(32)[0])))
+    (folder / "recipe.py").write_text(recipe.replace("17950", str(take_range(ports, 32)[0])))
     (folder / "service.py").write_text(service)
     (folder / "gunicorn.conf.py").write_text(hooks)
     port = ports.take()
@@ -129,7 +130,7 @@ async def test_uvicorn_reloads_and_recycles_its_workers(tmp_path, ports):
         port,
         [*command, f"--port={port}", *options],
         PYTHONPATH=str(ROOT / "docs" / "examples"),
-        POOL_SEED_PORT=str(ports.take_range(32)[0]),
+        POOL_SEED_PORT=str(take_range(ports, 32)[0]),
     )
     async with server.under_load():
         await server.until(lambda: "Maximum request limit" in server.text())

@@ -17,6 +17,7 @@ from gossip import Cluster, Config, MemberStatus, UserEvent
 from simulations.local.process import Process
 from simulations.local.wait import eventually
 from tests.support.pages import ROOT, blocks, commands, section
+from tests.support.port_ranges import take_range
 from tests.support.prerequisites import missing, require
 
 pytestmark = pytest.mark.system
@@ -56,7 +57,7 @@ class Project:
 
     def __init__(self, folder, ports):
         self.folder = folder
-        self.gossip_ports = ports.take_range(32)
+        self.gossip_ports = take_range(ports, 32)
         self.port = ports.take()
         (recipe,) = blocks("python", section("workers", "Several workers"))
         service, _ = blocks("python", section("workers", "A service under gunicorn"))

@@ -16,6 +16,7 @@ from simulations.cluster.network.nftables import Among, Rule, replace_rules
 from simulations.local.agent import DEFAULT_COMMAND, HOST, LocalAgent
 from simulations.local.wait import eventually
 from simulations.restarts.feed import check_feed
+from tests.support.peers import elected
 
 pytestmark = pytest.mark.interop
 
@@ -128,7 +129,7 @@ async def pool(start_serf, start_consul, old_release, ports, tmp_path):
             stack.push_async_callback(agent.process.close)
         await asyncio.gather(*(agent.restart(WITHIN) for agent in agents))
         await serf.join([consul.gossip])
-        await consul.elected(WITHIN)
+        await elected(consul, WITHIN)
         yield MixedPool(*agents, consul, serf)
 
 
@@ -178,7 +179,7 @@ async def test_ours_get_everything_and_the_others_what_they_always_got(pool):
     await asyncio.gather(old.restart(WITHIN), consul.restart(WITHIN), serf.start(WITHIN))
     for agent in pool.others:
         await agent.join([one.gossip])
-    await consul.elected(WITHIN)
+    await elected(consul, WITHIN)
     await pool.whole()
     await pool.all_fire()
 

@@ -9,6 +9,7 @@ import pytest
 from gossip import MemberStatus, UserEvent
 from gossip.wire.address import join_host_port
 from simulations.local.wait import eventually
+from tests.support.peers import collect_events, user_events
 
 if TYPE_CHECKING:
     from tests.interop.conftest import StartOurs, StartSerf
@@ -21,7 +22,7 @@ async def test_r08_a_pool_with_genuine_serf_converges_and_stays_stable(
 ) -> None:
     serf, other = await start_serf("go-1"), await start_serf("go-2")
     ours = await start_ours("ours")
-    await serf.collect_events("user")
+    await collect_events(serf, "user")
     heard = ours.subscribe()
     names = {"go-1", "go-2", "ours"}
 
@@ -38,7 +39,7 @@ async def test_r08_a_pool_with_genuine_serf_converges_and_stays_stable(
     await other.rpc.fire("from-go", b"v2")
     await ours.fire("from-py", b"v3")
     await eventually(
-        lambda: {event["Name"] for event in serf.user_events()} == {"from-go", "from-py"},
+        lambda: {event["Name"] for event in user_events(serf)} == {"from-go", "from-py"},
         within=10,
         what="both events at Serf",
     )

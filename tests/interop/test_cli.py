@@ -14,6 +14,7 @@ from agent.model.tags import FORWARD_TAG
 from simulations.peers import find_peer
 from tests import ROOT
 from tests.support.agents import eventually
+from tests.support.peers import elected
 
 if TYPE_CHECKING:
     from simulations.peers import ConsulAgent
@@ -52,7 +53,7 @@ async def pool(start_consul: Any) -> Any:
     server = await start_consul("server")
     client = await start_consul("client", server=False)
     await client.join([server.gossip])
-    await server.elected()
+    await elected(server)
     return server, client
 
 
@@ -142,7 +143,7 @@ async def test_consul_takes_a_member_with_our_tags_into_its_catalog(
     start_consul: Any, start_serf: Any
 ) -> None:
     server = await start_consul("server")
-    await server.elected()
+    await elected(server)
     tags = parse(["-data-dir=/nonexistent"]).member_tags(ID)
     other = await start_serf("ours", tags=tags)
     await other.join([server.gossip])

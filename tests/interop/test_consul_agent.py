@@ -13,6 +13,7 @@ from gossip.consul_events import EVENT_PREFIX, decode_event, encode_event
 from simulations.local.http_requests import Response, request
 from simulations.local.wait import eventually
 from tests.support.agents import FAST, TestAgent, running
+from tests.support.peers import elected
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -28,7 +29,7 @@ LAN = {key: value for key, value in FAST.items() if key.endswith("delay")}
 @contextlib.asynccontextmanager
 async def joined(start_consul: Any) -> AsyncIterator[Any]:
     server: ConsulAgent = await start_consul("server")
-    await server.elected()
+    await elected(server)
     async with running("ours", pool=LAN) as ours:
         answer = await ours.put("/v1/agent/join/{}:{}".format(*server.gossip))
         assert (answer.status, answer.text) == (200, "")
@@ -67,7 +68,7 @@ async def test_an_early_verdict_makes_serf_health_critical_in_consuls_catalog(st
     pool = LAN | {"probe_interval": 1, "probe_timeout": 0.5, "suspicion_mult": 100}
     server = await start_consul("server", arguments=[patient])
     victim = await start_consul("victim", server=False)
-    await server.elected()
+    await elected(server)
 
     async def health_is(status):
         checks = (await server.call("GET", "/v1/health/node/victim")).json()
@@ -223,7 +224,7 @@ FREE_BODY = {
 
 async def test_the_same_requests_get_the_same_answers(start_consul: Any) -> None:
     server: ConsulAgent = await start_consul("server")
-    await server.elected()
+    await elected(server)
     async with running("ours") as ours:
         for method, target in SAME:
             theirs = await request(server.http, method, target, b"", within=10, check=False)

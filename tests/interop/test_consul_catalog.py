@@ -12,6 +12,7 @@ from simulations.local.http_requests import request
 from simulations.local.wait import eventually
 from tests.support.agents import running
 from tests.support.forwarding import SERVER
+from tests.support.peers import elected
 from tests.support.processes import output_of
 
 if TYPE_CHECKING:
@@ -211,7 +212,7 @@ def orders(value: Any) -> Any:
 
 async def test_the_same_requests_get_the_same_answers(start_consul: Any) -> None:
     consul: ConsulAgent = await start_consul(OURSELVES)
-    await consul.elected()
+    await elected(consul)
     async with running(OURSELVES, bootstrap=True, **SERVER) as ours:
         address = ("127.0.0.1", ours.port)
         await eventually(
@@ -249,7 +250,7 @@ async def test_the_same_requests_get_the_same_answers(start_consul: Any) -> None
 
 async def test_both_block_until_the_same_writes(start_consul: Any) -> None:
     consul: ConsulAgent = await start_consul(OURSELVES)
-    await consul.elected()
+    await elected(consul)
     async with running(OURSELVES, bootstrap=True, **SERVER) as ours:
         for address in (consul.http, ("127.0.0.1", ours.port)):
             service: dict[str, Any] = {"Service": "web", "Port": 1}
@@ -339,7 +340,7 @@ NAMES = [
 
 async def test_the_same_names_are_reserved(start_consul: Any) -> None:
     consul: ConsulAgent = await start_consul(OURSELVES)
-    await consul.elected()
+    await elected(consul)
     async with running(OURSELVES, bootstrap=True, **SERVER) as ours:
         address = ("127.0.0.1", ours.port)
         refused = 0

@@ -21,6 +21,7 @@ from simulations.peers import find_peer
 from tests import ROOT
 from tests.support.agents import FAST, WAN, TestAgent, running
 from tests.support.forwarding import SERVER
+from tests.support.peers import elected
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -76,7 +77,7 @@ def kept(folder: Path, pool: str = "local") -> Any:
 async def joined(start_consul: Any, folder: Path) -> AsyncIterator[tuple[ConsulAgent, TestAgent]]:
     """A genuine server and a client of ours, with one key."""
     server: ConsulAgent = await start_consul("server", encrypt=OLD)
-    await server.elected()
+    await elected(server)
     async with running("ours", pool=LAN, encrypt=OLD, data_dir=str(folder)) as ours:
         await ours.agent.join("{}:{}".format(*server.gossip))
 
@@ -148,7 +149,7 @@ MISTAKES = [
 
 async def test_errors_match_consuls(start_consul: Any) -> None:
     server: ConsulAgent = await start_consul("server", encrypt=OLD)
-    await server.elected()
+    await elected(server)
     async with running("server", encrypt=OLD, **WAN) as ours:
         for method, query, body in MISTAKES:
             target = f"/v1/operator/keyring{query}"

@@ -11,6 +11,7 @@ import pytest
 from simulations.local.wait import eventually
 from tests.support.agents import FAST, running
 from tests.support.forwarding import SERVER
+from tests.support.peers import elected
 
 if TYPE_CHECKING:
     from simulations.peers import ConsulAgent
@@ -22,7 +23,7 @@ WEB = json.dumps({"Node": "ext", "Address": "10.0.0.9", "Service": {"Service": "
 
 async def test_ours_leads_only_where_no_consul_server_does(start_consul: Any) -> None:
     consul: ConsulAgent = await start_consul("theirs")
-    await consul.elected()
+    await elected(consul)
     lan = {key: value for key, value in FAST.items() if key.endswith("delay")}
     async with running("ours", pool=lan, datacenter="dc1", bootstrap=True, **SERVER) as ours:
         assert (await ours.put("/v1/catalog/register", WEB)).status == 200

@@ -15,6 +15,7 @@ from simulations.local.http_requests import request
 from simulations.local.wait import eventually
 from tests.support.agents import FAST, running
 from tests.support.forwarding import SERVER
+from tests.support.peers import elected
 
 if TYPE_CHECKING:
     from simulations.peers import ConsulAgent
@@ -92,7 +93,7 @@ async def test_local_registrations_give_the_same_catalog_entries(
     start_consul: Any,
 ) -> None:
     consul: ConsulAgent = await start_consul(OURSELVES)
-    await consul.elected()
+    await elected(consul)
     async with running(OURSELVES, bootstrap=True, **SERVER) as ours:
         both = (consul.http, ("127.0.0.1", ours.port))
 
@@ -117,7 +118,7 @@ async def test_in_a_consul_datacenter_services_stay_local_with_one_log_line(
     monkeypatch.setattr(schedule, "SERVER_INTERVAL", 0.1)
     caplog.set_level(logging.INFO, "agent")
     server: ConsulAgent = await start_consul("server")
-    await server.elected()
+    await elected(server)
     lan = {key: value for key, value in FAST.items() if key.endswith("delay")}
     async with running("ours", pool=lan) as ours:
         await ours.agent.join("{}:{}".format(*server.gossip))

@@ -18,6 +18,7 @@ from tests.interop.test_cli import both
 from tests.interop.test_consul_agent import LAN
 from tests.support import internals
 from tests.support.agents import running
+from tests.support.peers import elected
 
 if TYPE_CHECKING:
     from simulations.local.http_requests import Response
@@ -118,7 +119,7 @@ async def test_serf_interoperates_with_members_without_coordinates(
 
 async def test_consul_rtt_asks_our_agent_about_a_genuine_server(start_consul: Any) -> None:
     server: ConsulAgent = await start_consul("server")
-    await server.elected()
+    await elected(server)
     async with running("ours", pool=LAN) as ours:
         assert (await ours.put(f"/v1/agent/join/{join_host_port(*server.gossip)}")).status == 200
         cluster = ours.agent.cluster
@@ -142,7 +143,7 @@ async def test_consul_rtt_asks_our_agent_about_a_genuine_server(start_consul: An
 
 async def test_both_commands_print_the_same_about_the_same_coordinates(start_consul: Any) -> None:
     server: ConsulAgent = await start_consul("server")
-    await server.elected()
+    await elected(server)
     await eventually(lambda: catalogued(server), within=10, what="the server in its catalog")
     first: list[float] = [0.0123456, 0.001, 0, 0, 0, 0, 0, -0.002]
     coord = {"Vec": first, "Error": 0.5, "Adjustment": 0.0001, "Height": 0.0003}

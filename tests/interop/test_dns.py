@@ -10,6 +10,7 @@ from tests import ROOT
 from tests.support.agents import eventually
 from tests.support.dig import dig, instance, register, serving
 from tests.support.forwarding import server
+from tests.support.peers import elected
 from tests.support.prerequisites import require
 
 pytestmark = pytest.mark.interop
@@ -54,7 +55,7 @@ COUNTED = ("A +noedns", "SRV +noedns", "A +bufsize=512", "A +bufsize=1232", "A +
 async def test_dig_gets_the_same_answers_as_from_consul(start_consul, ports):
     port = ports.take()
     consul = await start_consul("one", arguments=[f"-dns-port={port}"])
-    await consul.elected()
+    await elected(consul)
     async with server("one", "dc1", bootstrap=True) as one, serving(one) as ask:
         for body in CATALOG:
             await consul.call("PUT", "/v1/catalog/register", json.dumps(body).encode())

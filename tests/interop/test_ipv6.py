@@ -18,6 +18,7 @@ from simulations.local.wait import eventually
 from simulations.peers import find_peer
 from tests.support.agents import FAST, running
 from tests.support.own_network import run_in_own_network
+from tests.support.peers import collect_events, elected, user_events
 from tests.support.prerequisites import require_ipv6
 from tests.support.processes import output_of
 
@@ -55,7 +56,7 @@ async def test_r35_serf_on_ipv6_and_ours_join_each_other_and_hear_each_other(
     serf = await start_serf("go", host=V6)
     joiner, joined = await start_ours("py-1", bind=V6), await start_ours("py-2", bind=V6)
     heard = [cluster.subscribe() for cluster in (joiner, joined)]
-    await serf.collect_events("user")
+    await collect_events(serf, "user")
 
     await joiner.join([join_host_port(*serf.gossip)])
     assert await serf.join([joined.local_address]) == 1
@@ -74,7 +75,7 @@ async def test_r35_serf_on_ipv6_and_ours_join_each_other_and_hear_each_other(
                 if isinstance(event := await anext(subscription), UserEvent):
                     fired.add(event.name)
     await eventually(
-        lambda: {event["Name"] for event in serf.user_events()} == fired,
+        lambda: {event["Name"] for event in user_events(serf)} == fired,
         within=10,
         what="both events at Serf",
     )
@@ -110,7 +111,7 @@ def test_r35_ours_on_all_addresses_works_with_serf_of_either_family(genuine_serf
 
 async def test_r35_our_agent_on_ipv6_and_serf_join_each_other(start_serf: StartSerf) -> None:
     serf, other = await start_serf("go-1", host=V6), await start_serf("go-2", host=V6)
-    await serf.collect_events("user")
+    await collect_events(serf, "user")
     async with running("ours", **ON_V6, pool=LAN) as ours:
         target = f"/v1/agent/join/{join_host_port(*serf.gossip)}"
         assert (await ours.ask("PUT", target, host=V6)).status == 200
@@ -128,7 +129,7 @@ async def test_r35_our_agent_on_ipv6_and_serf_join_each_other(start_serf: StartS
 
 async def test_r35_our_agent_is_a_client_of_consul_on_ipv6(start_consul: StartConsul) -> None:
     server = await start_consul("server", host=V6)
-    await server.elected()
+    await elected(server)
     ports = Ports(http=0, serf_lan=0)
     async with running("ours", **ON_V6, pool=LAN, ports=ports) as ours:
         address = join_host_port(*server.gossip)

@@ -10,6 +10,7 @@ import pytest
 
 from simulations.local.wait import eventually
 from simulations.peers import PeerMissingError, RpcError, find_peer
+from tests.support.peers import collect_events, elected, user_events
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -22,14 +23,14 @@ KEY = base64.b64encode(bytes(range(32))).decode()
 async def test_two_serf_agents_join_exchange_an_event_and_part(start_serf: Any) -> None:
     one = await start_serf("one", tags={"role": "web"})
     two = await start_serf("two")
-    await two.collect_events()
+    await collect_events(two)
 
     assert await two.join([one.gossip]) == 1
     await eventually(lambda: both_alive(one, two), within=5, what="both see both")
     await one.rpc.fire("deploy", b"v2")
-    await eventually(lambda: two.user_events("deploy"), within=5, what="the event at two")
+    await eventually(lambda: user_events(two, "deploy"), within=5, what="the event at two")
 
-    assert two.user_events("deploy")[0]["Payload"] == b"v2"
+    assert user_events(two, "deploy")[0]["Payload"] == b"v2"
     assert {m["Name"]: m["Tags"] for m in await two.rpc.members()}["one"] == {"role": "web"}
     assert await two.leave() == 0
     await eventually(lambda: sees(one, "two", "left"), within=5, what="one sees two left")
@@ -77,7 +78,7 @@ async def test_serf_with_another_key_is_refused_with_serfs_error(start_serf: Any
 
 async def test_a_consul_server_elects_itself_and_lists_its_event(start_consul: Any) -> None:
     server = await start_consul("server")
-    await server.elected()
+    await elected(server)
 
     event = await server.fire("deploy", b"v2")
 

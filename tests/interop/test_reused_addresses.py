@@ -7,6 +7,7 @@ import pytest
 from gossip import Cluster, Config, JoinError, MemberStatus
 from gossip.wire.address import join_host_port
 from simulations.local.wait import eventually
+from tests.support.peers import collect_events, user_events
 
 pytestmark = pytest.mark.interop
 
@@ -25,7 +26,7 @@ async def test_a_failed_serf_is_joined_again_and_a_stranger_at_its_address_is_no
     )
 
     stranger = await start_serf("stranger", port=port)
-    await stranger.collect_events("user")
+    await collect_events(stranger, "user")
     await ours.fire("deploy", b"")
     await ours.set_tags({"v": "2"})
     await eventually(
@@ -35,7 +36,7 @@ async def test_a_failed_serf_is_joined_again_and_a_stranger_at_its_address_is_no
     )
 
     assert set(await stranger.members()) == {"stranger"}
-    assert stranger.user_events() == []
+    assert user_events(stranger) == []
     await stranger.close()
     await start_serf("old", port=port)
     await eventually(

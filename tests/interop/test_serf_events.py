@@ -9,6 +9,7 @@ import pytest
 
 from simulations.local.wait import eventually
 from tests.support.agents import running
+from tests.support.peers import collect_events, user_events
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -39,7 +40,7 @@ async def test_serf_handlers_run_only_for_events_fired_in_serfs_format(
     serf = await start_serf("go", arguments=[handler])
     async with running("py") as ours:
         await joined(ours, serf)
-        await serf.collect_events("user")
+        await collect_events(serf, "user")
         for query in ("", "?serf&coalesce=false"):
             answer = await ours.put(f"/v1/event/fire/deploy{query}", b"v2")
             assert answer.status == 200
@@ -53,7 +54,7 @@ async def test_serf_handlers_run_only_for_events_fired_in_serfs_format(
         assert file.read_text() == "v2\ndeploy\n"
         both = ["consul:event:deploy", "deploy"]
         await eventually(  # of the messages that wait, memberlist takes the newest first
-            lambda: sorted(event["Name"] for event in serf.user_events()) == both,
+            lambda: sorted(event["Name"] for event in user_events(serf)) == both,
             within=10,
             what="the stream shows both",
         )

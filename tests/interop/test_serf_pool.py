@@ -17,6 +17,7 @@ from gossip import JoinError, MemberFailed, MemberLeft, MemberStatus, UserEvent
 from gossip.swim import clock
 from gossip.wire.address import join_host_port
 from simulations.local.wait import eventually
+from tests.support.peers import collect_events, events_of, user_events
 
 if TYPE_CHECKING:
     from gossip import Cluster
@@ -106,7 +107,7 @@ async def test_members_stay_alive_on_both_sides_and_events_and_tags_travel_both_
 ) -> None:
     pool = await start_pool(key)
     for serf in pool.serfs:
-        await serf.collect_events("user")
+        await collect_events(serf, "user")
     subscriptions = [cluster.subscribe() for cluster in pool.ours]
 
     await pool.serfs[0].rpc.fire("from-go", b"\x00payload\xff")
@@ -118,7 +119,7 @@ async def test_members_stay_alive_on_both_sides_and_events_and_tags_travel_both_
         await asyncio.sleep(0.5)
 
     for serf in pool.serfs:
-        got = {event["Name"]: event["Payload"] or b"" for event in serf.user_events()}
+        got = {event["Name"]: event["Payload"] or b"" for event in user_events(serf)}
         assert got == {"from-go": b"\x00payload\xff", "from-py": b"\x00payload\xff", "empty": b""}
         tags = {member["Name"]: member["Tags"] for member in await serf.rpc.members()}
         assert tags["py-1"] == {"role": "ours", "näme": "wért"}
@@ -134,7 +135,7 @@ async def test_members_stay_alive_on_both_sides_and_events_and_tags_travel_both_
 async def test_graceful_leaves_are_left_on_the_other_side(start_pool: StartPool) -> None:
     pool = await start_pool()
     for serf in pool.serfs:
-        await serf.collect_events("member-failed")
+        await collect_events(serf, "member-failed")
 
     await pool.ours[1].leave()
     await pool.ours.pop().close()
@@ -146,7 +147,7 @@ async def test_graceful_leaves_are_left_on_the_other_side(start_pool: StartPool)
     await eventually(lambda: pool.all_see("go-2", "left"), within=5, what="go-2 left")
     subscription.close()
     assert not [e async for e in subscription if isinstance(e, MemberFailed)]
-    assert pool.serfs[0].events == [], "no failure is announced on the way to left"
+    assert events_of(pool.serfs[0]) == [], "no failure is announced on the way to left"
 
 
 async def test_a_killed_member_fails_and_a_restarted_one_is_alive_with_its_new_tags(

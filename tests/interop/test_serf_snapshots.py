@@ -12,6 +12,7 @@ from gossip import Cluster, Config, MemberStatus, UserEvent
 from gossip.serf.snapshot import Snapshot
 from gossip.wire.address import join_host_port
 from simulations.local.wait import eventually
+from tests.support.peers import collect_events, user_events
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -73,12 +74,12 @@ async def test_a_genuine_serf_starts_from_our_file_and_finds_its_pool(
     await stays.fire("missed", b"3")
 
     serf = await start_serf("moving", arguments=[f"-snapshot={path}"], port=moving.config.port)
-    await serf.collect_events("user")
+    await collect_events(serf, "user")
 
     await eventually(lambda: alive(stays) == {"stays", "moving"}, within=10, what="it rejoined")
     await stays.fire("new")
-    await eventually(lambda: serf.user_events("new"), within=10, what="a new event at it")
-    assert not serf.user_events("seen"), "what we had seen is not delivered to it again"
+    await eventually(lambda: user_events(serf, "new"), within=10, what="a new event at it")
+    assert not user_events(serf, "seen"), "what we had seen is not delivered to it again"
     stats = (await serf.rpc.stats())["serf"]
     assert int(stats["member_time"]) > clock
     assert int(stats["event_time"]) == 5

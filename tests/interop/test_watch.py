@@ -18,6 +18,7 @@ from simulations.peers import find_peer
 from tests import ROOT
 from tests.support.agents import running
 from tests.support.forwarding import SERVER
+from tests.support.peers import elected
 from tests.support.processes import output_of
 
 if TYPE_CHECKING:
@@ -69,7 +70,7 @@ async def address(request: pytest.FixtureRequest, start_consul: Any) -> AsyncIte
     async with contextlib.AsyncExitStack() as stack:
         if request.param == "genuine":
             server = await start_consul("server")
-            await server.elected()
+            await elected(server)
             yield "{}:{}".format(*server.http)
         else:
             agent = await stack.enter_async_context(running("lead", bootstrap=True, **SERVER))

@@ -48,6 +48,7 @@ remove_where = Private("_remove_where")  # MemberTable
 notices = Private("_notices")  # Membership
 refusals = Private("_refusals")  # Membership
 warn = Private("_warn")  # Membership
+relayed_pings = Private("_relayed")  # Responder
 peers = Private("_peers")  # Places
 silent_peers = Private("_silent")  # Places
 suspicions = Private("_held")  # Suspicions
@@ -130,6 +131,8 @@ election_lease = Private("_lease")  # The etcd engine's election
 write_etcd = Private("_write_etcd")  # transfer.py
 file_limit = Private("_file_limit")  # file_limit.py
 loop_factory = Private("_loop_factory")  # daemon/run.py
+log_watchers = Private("_watchers")  # the stream of the log
+rpc_connections = Private("_connections")  # RpcServer
 
 # simulations/ and other packages
 

@@ -12,6 +12,7 @@ import pytest
 
 from agent.http.gate import GateLimits
 from agent.logs.stream import LogEntry
+from tests.support import internals
 from tests.support.agents import TestAgent, eventually, running
 
 if TYPE_CHECKING:
@@ -110,7 +111,7 @@ async def test_watching_ends_with_the_client(one: TestAgent) -> None:
     async with watching(one):
         assert one.http.gate.blocked == 1
     await eventually(lambda: one.http.gate.blocked == 0)
-    await eventually(lambda: not one.agent.logs.watcher_count)
+    await eventually(lambda: not internals.log_watchers(one.agent.logs))
 
 
 async def test_watching_ends_with_the_agent() -> None:

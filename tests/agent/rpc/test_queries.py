@@ -165,7 +165,7 @@ async def test_the_ping_of_serfs_reachability_is_let_through(one: RpcAgent) -> N
 async def test_a_query_ends_with_its_client(one: RpcAgent) -> None:
     async with one.client() as client:
         await client.subscribe("query", query(timeout=60), lambda _: None)
-    await eventually(lambda: one.rpc.connection_count == 0)
+    await eventually(lambda: len(internals.rpc_connections(one.rpc)) == 0)
 
     async with one.client() as client:
         number = await client.subscribe("query", query(timeout=60), lambda _: None)

@@ -276,7 +276,7 @@ async def test_h10_clients_beyond_the_limit_are_turned_away(start_agent: StartAg
 async def test_h10_silent_connections_do_not_lock_others_out(start_agent: StartAgent) -> None:
     one = await start_agent(limits=RpcLimits(connections=2))
     silent = [await one.raw(), await one.raw()]
-    await eventually(lambda: one.rpc.connection_count == 2)
+    await eventually(lambda: len(internals.rpc_connections(one.rpc)) == 2)
     async with one.client() as client:
         assert await client.members()
     assert await silent[0].ended() == b""
@@ -291,7 +291,7 @@ async def test_streams_of_one_client_have_a_bound(one: RpcAgent) -> None:
     assert values[:-1] == [answer(seq) for seq in range(MAX_STREAMS + 1)]
     assert values[-1] == answer(MAX_STREAMS + 1, "more than 64 streams on one connection")
     raw.close()
-    await eventually(lambda: one.rpc.connection_count == 0)
+    await eventually(lambda: len(internals.rpc_connections(one.rpc)) == 0)
     assert one.streams == 0
 
 

@@ -216,11 +216,11 @@ async def test_streams_end_with_their_client(one: RpcAgent) -> None:
     async with one.client() as client:
         await client.subscribe("stream", {"Type": "*"}, lambda _: None)
         await client.subscribe("monitor", {"LogLevel": "DEBUG"}, lambda _: None)
-        await eventually(lambda: one.agent.logs.watcher_count)
+        await eventually(lambda: internals.log_watchers(one.agent.logs))
         assert one.streams == 1
 
     await eventually(lambda: one.streams == 0)
-    assert not one.agent.logs.watcher_count
+    assert not internals.log_watchers(one.agent.logs)
 
 
 async def test_a_stream_ends_with_the_cluster(one: RpcAgent) -> None:

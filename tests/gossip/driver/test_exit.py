@@ -15,6 +15,7 @@ from textwrap import dedent
 import pytest
 
 from gossip import Cluster, Config, ConfigError
+from tests.support.port_ranges import take_range
 
 PRELUDE = """
 import asyncio, atexit, contextlib, multiprocessing, os, sys, threading
@@ -200,7 +201,7 @@ def test_the_exit_waits_for_a_handler_that_began_after_the_main_thread():
 
 @pytest.mark.slow
 def test_a_worker_leaves_before_it_waits_and_closes_only_then(ports):
-    port = ports.take_range(1)[0]
+    port = take_range(ports, 1)[0]
     text = f"""
         from gossip.api.handlers import runner
         runner.GRACE = 0

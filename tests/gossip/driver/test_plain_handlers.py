@@ -16,6 +16,7 @@ from gossip.api import answering, asking
 from gossip.api.running import CURRENT_RUN
 from simulations.local.wait import eventually
 from tests.support.driver import address
+from tests.support.port_ranges import take_range
 
 
 def member(name, **options):
@@ -284,7 +285,7 @@ print(leaves.get(60).member.name, "left")
 
 @pytest.mark.slow
 def test_a_forked_child_keeps_no_port_and_leaves_after_its_last_thread(ports):
-    command = [sys.executable, "-c", FORKS, str(ports.take_range(2)[0])]
+    command = [sys.executable, "-c", FORKS, str(take_range(ports, 2)[0])]
 
     done = subprocess.run(command, capture_output=True, text=True, timeout=100, check=False)
 

@@ -148,7 +148,7 @@ def check_bounds(rig: NodeRig) -> None:
     node, membership = rig.node, rig.m
     assert len(node.intents.early) <= 16384
     assert internals.buffered_events(node.ring) <= MAX_BUFFERED_EVENTS
-    assert membership.responder.relaying <= MAX_RELAYED_PINGS
+    assert len(internals.relayed_pings(membership.responder)) <= MAX_RELAYED_PINGS
     assert all(len(queue) <= 4096 for queue in membership.dissemination.queues)
     assert len(internals.notices(membership)) <= 64
     assert all(
@@ -275,6 +275,6 @@ def test_s13_all_state_expires_without_input() -> None:
     rig.advance(400)
 
     assert len(rig.node.intents.early) == 0
-    assert rig.m.responder.relaying == 0
+    assert len(internals.relayed_pings(rig.m.responder)) == 0
     assert len(rig.m.dissemination) == 0
     assert len(rig.m.timers) < 10

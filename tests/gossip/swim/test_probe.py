@@ -580,7 +580,7 @@ def test_nack_is_sent_only_on_request() -> None:
     rig.advance(5)
 
     assert rig.sent() == []
-    assert rig.m.responder.relaying == 0
+    assert len(internals.relayed_pings(rig.m.responder)) == 0
 
 
 def test_without_source_fields_answers_go_where_the_request_came_from() -> None:
@@ -619,10 +619,10 @@ def test_s13_pings_for_others_are_bounded() -> None:
     for number in range(MAX_RELAYED_PINGS + 10):
         rig.hear(request(seq_no=number))
 
-    assert rig.m.responder.relaying == MAX_RELAYED_PINGS
+    assert len(internals.relayed_pings(rig.m.responder)) == MAX_RELAYED_PINGS
     assert rig.stats["relayed_pings_dropped"] == 10
     rig.advance(0.5)
-    assert rig.m.responder.relaying == 0
+    assert len(internals.relayed_pings(rig.m.responder)) == 0
 
 
 def next_packet_with_ping(rig: SwimRig) -> list[Any]:

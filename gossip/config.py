@@ -145,8 +145,10 @@ class Config:
     """Largest user event in bytes, before and after encoding. Events above about 1,300 bytes reach
     Serf and Consul only by push/pull."""
     event_retention: float = 3600.0
-    """How long delivered events are kept for members that missed them. With 0, no payload is
-    written to the event log's file."""
+    """The least time that delivered events are kept for members that missed them, within
+    `event_log_size`. Members also serve the events of the last `event_buffer` Lamport times, so in
+    a quiet pool a returning member can get much older events. With 0, no payload is written to the
+    event log's file."""
     event_log_size: int = 16 << 20
     """Most bytes of events kept. An event counts as its name and payload, plus 256."""
     query_buffer: int = 512

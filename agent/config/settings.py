@@ -315,8 +315,9 @@ class AgentSettings:
     )
     event_retention: float = setting(
         3600.0,
-        "How long user events are kept for members that missed them. With 0, no payload is written"
-        " to disk.",
+        "Least time that user events are kept for members that missed them, within the log's size."
+        " In a quiet pool, a returning member can get much older events. With 0, no payload is"
+        " written to disk.",
         flag="event-retention",
         value="duration",
     )

@@ -105,7 +105,11 @@ class Answers:
         return [e for e in events if (e.seq or 0) > states[e.run or b""].start]
 
     def _in_ring(self, after: dict[bytes, int], states: dict[bytes, RunState]) -> list[UserEvent]:
-        """Return the expired events that the ring still has. A short retention depends on them."""
+        """Return the expired events that the ring still has. A short retention depends on them.
+
+        The ring is bounded by Lamport times, not by age. So the retention is only a minimum, and
+        in a quiet pool these events can be many hours older.
+        """
         if all(state.expired <= after[ident] for ident, state in states.items()):
             return []
         expired = (

@@ -1,4 +1,4 @@
-"""Runs the deployment script of docs/receipts.md against real agents and a genuine Serf agent."""
+"""Runs docs/examples/events/deploy.sh against real agents and a genuine Serf agent."""
 
 from __future__ import annotations
 
@@ -15,12 +15,20 @@ import pytest
 from gossip.wire.address import join_host_port
 from simulations.local.agent import DEFAULT_COMMAND, HOST, LocalAgent
 from simulations.local.wait import eventually
-from tests.support.pages import blocks, section
+from tests import ROOT
 
 pytestmark = pytest.mark.interop
 
 WITHIN = 45
-SECTION = section("receipts", "A deployment script")
+SCRIPT = ROOT / "docs" / "examples" / "events" / "deploy.sh"
+SHOWN = """\
+$ ./deploy.sh v2
+Event ID: 6a2bc537-b6ae-458b-a3d9-5905162222d0
+1 handled, 1 unsupported, 1 failed, 1 down
+  web-2  failed, exit 3
+  web-3  down
+v2 is not confirmed everywhere. To ask again: ./deploy.sh v2 6a2bc537-b6ae-458b-a3d9-5905162222d0
+"""
 UUID = re.compile(r"[0-9a-f]{8}-[0-9a-f-]{27}")
 
 
@@ -78,8 +86,7 @@ async def lose_first_answer(agent, port):
 
 async def test_the_script_fails_until_every_handler_has_succeeded(agents, ports, tmp_path):
     sender, _, paused, _ = agents
-    (script,), (shown,) = blocks("sh", SECTION), blocks("text", SECTION)
-    (tmp_path / "deploy.sh").write_text(script)
+    (tmp_path / "deploy.sh").write_text(SCRIPT.read_text())
     (tmp_path / "deploy.sh").chmod(0o755)
 
     async def run(command, address=sender.http):
@@ -100,7 +107,7 @@ async def test_the_script_fails_until_every_handler_has_succeeded(agents, ports,
     (tmp_path / "web-2.broken").touch()
     paused.process.pause()
     status, output = await run("./deploy.sh v2")
-    assert (status, UUID.sub("ID", f"$ ./deploy.sh v2\n{output}")) == (2, UUID.sub("ID", shown))
+    assert (status, UUID.sub("ID", f"$ ./deploy.sh v2\n{output}")) == (2, UUID.sub("ID", SHOWN))
 
     # The same ID only asks again: the paused member catches up, and the failure stays.
     paused.process.resume()

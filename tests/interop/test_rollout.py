@@ -1,4 +1,4 @@
-"""Runs the rollout of docs/receipts.md on real agents, one of them of release 0.3.0."""
+"""Runs rollouts on real agents, one of them of release 0.3.0."""
 
 import asyncio
 import contextlib
@@ -12,10 +12,18 @@ import pytest
 from gossip import Cluster, Config
 from simulations.cluster.cluster import all_see
 from simulations.local.wait import eventually
-from tests.support.pages import blocks, section
 from tests.support.rollouts import UUID, WITHIN, Pool, going_on, result
 
 pytestmark = pytest.mark.interop
+
+SHOWN = """\
+$ gossip event -where=app=web -batch=2 -wait=5m deploy v2
+Rollout ID: 6a2bc537-b6ae-458b-a3d9-5905162222d0
+batch 1 of 3  web-1, web-2 handled
+batch 2 of 3  web-3 handled; web-4 failed, exit 3: no space left on device
+Stopped: 3 handled, 1 failed, 1 not started.
+To resume: gossip event -where=app=web -batch=2 -wait=5m -max-failures=1 -id=6a2bc537-b6ae-458b-a3d9-5905162222d0 deploy v2
+"""
 
 
 @pytest.fixture
@@ -51,8 +59,7 @@ async def test_a_rollout_covers_a_library_member(tmp_path, ports):
 
 
 async def test_a_rollout_stops_at_a_failure_and_goes_on_at_any_agent(pool):
-    (shown,) = blocks("text", section("receipts", "Roll out in batches"))
-    command, expected = shown.removeprefix("$ ").split("\n", 1)
+    command, expected = SHOWN.removeprefix("$ ").split("\n", 1)
     (pool.folder / "web-4.broken").touch()
 
     status, output = await pool.run(command.replace("-batch=2", "-batch=45% -dry-run"))

@@ -23,7 +23,7 @@ from simulations.cluster.network.machines import Router
 from simulations.local.http_requests import request
 from simulations.local.wait import eventually
 from tests.support.containers import PROGRAMS, Container, as_user, put, usable_id
-from tests.support.pages import ROOT, blocks, section
+from tests.support.pages import ROOT
 
 EXAMPLES = ROOT / "docs" / "examples"
 KEY = base64.b64encode(bytes(32)).decode()
@@ -253,7 +253,7 @@ async def test_the_unit_starts_with_a_key_that_others_cannot_read(start, tmp_pat
         "STATE_DIRECTORY": f"/var/lib/{service['StateDirectory']}",
     }
     config, state, sockets = tmp_path / "config", tmp_path / "state", tmp_path / "sockets"
-    _, create_key, _ = blocks("sh", section("systemd", "Install"))
+    create_key = (ROOT / "tests/docs/systemd/by_hand/create-key.sh").read_text()
     for theirs, ours in {
         folders["CONFIGURATION_DIRECTORY"]: shlex.quote(str(config)),
         f"-g {service['Group']}": f"-g {usable_id(user)}",

@@ -1,4 +1,4 @@
-"""The story of systemd/fleet.py for CI: docs/fleet.md with `-dir`, in network namespaces."""
+"""The story of systemd/fleet.py for CI: docs/guide/fleet.md with `-dir`, in network namespaces."""
 
 import os
 import re
@@ -10,8 +10,8 @@ from tests.support.howto import LIMIT, follow, receiver
 from tests.support.pages import blocks, section
 from tests.support.prerequisites import require_release
 
-INIT, _ = blocks("sh", section("fleet", "Set up every machine"))
-_, JOB = blocks("sh", section("fleet", "Deploy from CI"))
+INIT, _ = blocks("sh", section("guide/fleet", "Set up every machine"))
+_, JOB = blocks("sh", section("guide/fleet", "Deploy from CI"))
 
 APPLICATION = """
 import http.server, pathlib, sys

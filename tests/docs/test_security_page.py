@@ -1,4 +1,4 @@
-"""Every promise in docs/security.md (a sentence in bold) has a test that names it."""
+"""Every promise in docs/reference/security.md (a sentence in bold) has a test that names it."""
 
 from __future__ import annotations
 
@@ -10,7 +10,8 @@ import pytest
 from tests.support.pages import ROOT, page
 
 PROMISES = [
-    " ".join(text.split()) for text in re.findall(r"\*\*(.+?)\*\*", page("security"), re.DOTALL)
+    " ".join(text.split())
+    for text in re.findall(r"\*\*(.+?)\*\*", page("reference/security"), re.DOTALL)
 ]
 
 

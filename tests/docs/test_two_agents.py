@@ -12,7 +12,7 @@ from simulations.local.http_requests import request
 from simulations.local.ports import Ports
 from simulations.local.process import Process
 from simulations.local.wait import eventually
-from tests.support.pages import commands, page
+from tests.support.pages import commands, section
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 @pytest.mark.slow
 async def test_the_agents_of_the_short_example_find_each_other(tmp_path: Path) -> None:
-    one, two = commands("gossip agent", page("samples"))
+    one, two = commands("gossip agent", section("reference/agents", "Two agents on one machine"))
     assert "-join=127.0.0.1:8301" in two, "the agents use different ports"
     with Ports() as leased:
         ports = [leased.take() for _ in range(4)]

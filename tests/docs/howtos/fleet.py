@@ -1,13 +1,21 @@
 """The how-tos about setting up and securing machines."""
 
+from pathlib import Path
+
 from tests.docs.howtos import ENCRYPTED, ONE, HowTo
 from tests.support.pages import blocks, section
 
-(CI_SETUP,) = blocks("sh", section("deploy-from-ci", "Set it up"))
 
-(LOCAL_COMMANDS,) = blocks("sh", section("deploy-from-ci", "Commands on the agent's machine"))
+def script(name: str) -> str:
+    """Commands that no page shows. Most follow steps that the reference gives in words."""
+    return (Path(__file__).with_name("fleet_scripts") / f"{name}.sh").read_text(encoding="utf-8")
 
-NGINX_SITE = blocks("sh", section("deploy-from-ci", "Through a proxy"))[0]
+
+CI_SETUP = script("ci-token")
+
+(LOCAL_COMMANDS,) = blocks("sh", section("reference/security", "Local commands"))
+
+NGINX_SITE = blocks("sh", section("reference/security", "Behind a proxy"))[0]
 
 NGINX = """cat >nginx.conf <<END
 daemon off; master_process off; user root; pid nginx.pid; events {}
@@ -18,12 +26,37 @@ nsenter -t ${namespace[$host]} -n -m nginx -e stderr -p "$PWD" -c "$PWD/nginx.co
 before_long 30 listens 10.0.0.1 8443
 """
 
+BACK_UP, _ = blocks("sh", section("guide/operate", "Back up"))
+
+# Stands in for sudo and systemd, which the hosts of a how-to lack.
+SERVICE = """sudo() { if [ $1 = systemctl ]; then $2; else here "$@"; fi; }
+stop() { kill $agent; wait $agent; }
+start() {
+  gossip agent -node=one -bind=10.0.0.1 -data-dir=/var/lib/gossip-agent >>log 2>&1 & agent=$!
+  before_long 60 at_least 1 127.0.0.1:8500
+}
+start
+"""
+
 HOW_TOS = [
-    HowTo("fleet", "Without root or systemd", shows={"gossip members": "(?s)web-1.*alive.*web-2"}),
-    HowTo("https", "Turn it on", shows={"gossip members": "web-1"}),
     HowTo(
-        "machines",
+        "guide/operate",
+        "Back up",
+        1,
+        before=f"{SERVICE}gossip event -retain deploy v1\n{BACK_UP}gossip event -retain deploy v2\n",
+        shows={"gossip events -retained": "deploy +- +v1"},
+        after="gossip events -retained\n",
+    ),
+    HowTo(
+        "reference/agents",
+        "Without root or systemd",
+        shows={"gossip members": "(?s)web-1.*alive.*web-2"},
+    ),
+    HowTo("reference/security", "HTTPS", shows={"gossip members": "web-1"}),
+    HowTo(
+        "",
         "Images, backups and moving a machine",
+        script=script("copies"),
         shows={
             "gossip events -retained": "(?s)Set aside: .*deploy +- +v1.*-adopt.*status 2",
             "gossip events -discard": "(?s)Discarded:.*v1",
@@ -35,8 +68,9 @@ HOW_TOS = [
         after="cat ran-1\ncat ran-2\ncat ran-3\n",
     ),
     HowTo(
-        "encryption",
+        "",
         "After a missed rotation",
+        script=script("missed-rotation"),
         before="""gossip keygen >key
 gossip agent -node=one -bind=10.0.0.1 -data-dir=data-1 -encrypt-file=key
 # on 10.0.0.2
@@ -55,8 +89,9 @@ gossip event job second
         after="gossip keyring -list\nuntil grep -q second ran; do sleep 0.2; done\ncat ran\n",
     ),
     HowTo(
-        "encryption",
+        "",
         "Replace a leaked key",
+        script=script("leaked-key"),
         before="""gossip keygen >key
 gossip agent -node=one -bind=10.0.0.1 -data-dir=data-1 -encrypt-file=key
 # on 10.0.0.2
@@ -71,8 +106,9 @@ gossip event -retain deploy v1
         after="# on 10.0.0.1\ngossip events -name=deploy -retained\n",
     ),
     HowTo(
-        "deploy-from-ci",
-        "Set it up",
+        "",
+        "A token for CI",
+        script=script("ci-token"),
         shows={
             "gossip event": "web-1 handled",
             "gossip receipts": "v2",
@@ -88,9 +124,9 @@ gossip event -retain deploy v1
         "cat installed-version\n! gossip maint -enable\n" + LOCAL_COMMANDS,
     ),
     HowTo(
-        "deploy-from-ci",
+        "",
         "Through a proxy",
-        1,
+        script=script("ci-proxy"),
         before=f"{CI_SETUP}# on 10.0.0.1\n{NGINX_SITE}{NGINX}",
         shows={
             "! gossip keyring": r"opens the keyring(?!.*(server|pass a token))",
@@ -101,10 +137,21 @@ gossip event -retain deploy v1
         "! gossip event -handled deploy v4\ncat installed-version\n",
         peers=("nginx",),
     ),
-    HowTo("acl", "Turn ACLs on", shows={"gossip acl list": "web +client"}),
     HowTo(
-        "encryption",
+        "reference/security",
+        "ACLs",
+        shows={"gossip acl list": "web +client"},
+        after="""gossip acl update -name=web @app.token                # keeps the type and the rules
+gossip acl info @app.token
+gossip acl clone @app.token >new.token
+gossip acl destroy @app.token
+gossip acl list
+""",
+    ),
+    HowTo(
+        "",
         "Encrypt a new pool",
+        script=script("new-pool"),
         shows={
             "gossip keyring -list": r"(?m)\[2/2\]",
             "gossip members": "(?s)one.*alive.*two.*alive",
@@ -112,8 +159,9 @@ gossip event -retain deploy v1
         after="gossip members\n",
     ),
     HowTo(
-        "encryption",
+        "",
         "Encrypt a running pool",
+        script=script("running-pool"),
         before="""gossip agent -server -bootstrap -node=one -bind=10.0.0.1 -data-dir=/var/lib/gossip
 # on 10.0.0.2
 gossip agent -node=two -bind=10.0.0.2 -data-dir=/var/lib/gossip -retry-join=10.0.0.1
@@ -125,8 +173,9 @@ gossip agent -node=two -bind=10.0.0.2 -data-dir=/var/lib/gossip -retry-join=10.0
         },
     ),
     HowTo(
-        "encryption",
+        "",
         "Rotate a key",
+        script=script("rotation"),
         before=ENCRYPTED,
         shows={
             "gossip keyring -rotate": "(?s)install .* ok.*use .* ok.*verify .* ok.*remove .* ok",
@@ -139,8 +188,9 @@ gossip members
 """,
     ),
     HowTo(
-        "security",
+        "",
         "TLS between servers",
+        script=script("server-tls"),
         before="""mkdir server client
 gossip agent -server -bootstrap -node=one -bind=10.0.0.1 -data-dir=/var/lib/gossip -config-dir=server
 # on 10.0.0.2
@@ -149,15 +199,23 @@ gossip agent -node=two -bind=10.0.0.2 -data-dir=/var/lib/gossip -config-dir=clie
 """,
         shows={"curl http://127.0.0.1:8500/v1/catalog/service/consul": r'"Node": ?"one"'},
     ),
-    HowTo("deployment", "Restarts", before=ONE, shows={"gossip members": "three .*alive"}),
     HowTo(
-        "deployment",
+        "",
+        "Restarts",
+        script=script("restart"),
+        before=ONE,
+        shows={"gossip members": "three .*alive"},
+    ),
+    HowTo(
+        "",
         "Reload the configuration",
+        script=script("reload"),
         shows={"gossip members -detailed": "tier=cache"},
     ),
     HowTo(
-        "deployment",
+        "",
         "IPv6",
+        script=script("ipv6"),
         shows={"gossip members": r"(?s)one +\[::1\]:8301 +alive.*two +\[::1\]:8311 +alive"},
     ),
 ]

@@ -1,10 +1,12 @@
-"""Follows docs/systemd.md on two machines with real systemd. `make test-systemd` runs this file.
+"""Installs the agent by hand on two machines with real systemd. `make test-systemd` runs this file.
 
-The tests are the steps of one story, as the page's sections are, so each needs those before it.
+The scripts in by_hand/ do what the section "systemd" of docs/reference/agents.md says in words.
+The tests are the steps of one story, so each needs those before it.
 """
 
 import json
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 
@@ -16,8 +18,12 @@ pytestmark = [pytest.mark.system, pytest.mark.timeout(900)]
 BOTH_ALIVE = "test $(gossip members | grep -c alive) = 2"
 
 
-def steps(heading):
-    return blocks("sh", section("systemd", heading))
+def by_hand(name):
+    return (Path(__file__).with_name("by_hand") / f"{name}.sh").read_text()
+
+
+def steps(name, heading):
+    return blocks("sh", section(name, heading))
 
 
 @pytest.fixture(scope="module")
@@ -36,7 +42,7 @@ def handle(machine, command, status=0):
 
 def test_the_installed_agents_form_a_pool(machines):
     one, two = machines
-    install, create_key, start = steps("Install")
+    install, create_key, start = map(by_hand, ("install", "create-key", "start"))
     with ThreadPoolExecutor() as pool:
         list(pool.map(lambda machine: machine.run(install), machines))
     for machine in machines:
@@ -53,7 +59,7 @@ def test_the_installed_agents_form_a_pool(machines):
 
 def test_a_reload_applies_valid_files_only(machines):
     one, two = machines
-    (reload,) = steps("Reload")
+    reload = by_hand("reload")
     process = one.run(MAIN_PID)
     for machine in machines:
         machine.run(reload)
@@ -86,12 +92,12 @@ def test_the_handler_of_the_guides_can_write_its_file(machines):
 )
 def test_a_handler_without_rights_fails_as_documented(machines, command, error):
     assert error in handle(machines[0], command, status=2)
-    assert f"`{error}`" in page("systemd")
+    assert f"`{error}`" in page("reference/agents")
 
 
 def test_a_rollout_restarts_the_service(machines):
     one, _ = machines
-    grant, roll_out = steps("Let a handler deploy")
+    grant, roll_out = by_hand("grant"), by_hand("roll-out")
     for machine in machines:
         machine.run(grant)
         machine.run("echo v1 >/srv/web/version; systemctl enable --now web")
@@ -107,7 +113,7 @@ def test_a_rollout_restarts_the_service(machines):
 )
 def test_a_bad_version_stops_the_rollout(machines, version, error):
     one, two = machines
-    _, roll_out = steps("Let a handler deploy")
+    roll_out = by_hand("roll-out")
 
     assert error in one.run(roll_out.replace("v2", version), status=2)
 
@@ -116,7 +122,7 @@ def test_a_bad_version_stops_the_rollout(machines, version, error):
 
 def test_a_rebooted_machine_returns_with_its_version(machines):
     one, two = machines
-    grant, reboot = steps("Let a handler reboot")
+    grant, reboot = steps("reference/agents", "Let a handler reboot")
     for machine in machines:
         machine.run(grant)
 
@@ -164,7 +170,7 @@ def test_systemd_restarts_a_crashed_agent(machines):
 
 def test_a_retired_machine_stays_out(machines):
     one, two = machines
-    (retire,) = steps("Retire a machine")
+    (retire,) = steps("guide/operate", "Remove a machine")
 
     two.run(retire)
 
@@ -176,6 +182,6 @@ def test_a_retired_machine_stays_out(machines):
 def test_the_removal_leaves_nothing(machines):
     _, two = machines
 
-    two.run(*steps("Remove it all"))
+    two.run(*steps("guide/fleet", "Uninstall"))
 
     assert two.run("find /etc /var/lib -name '*gossip*'") == ""

@@ -1,5 +1,6 @@
-"""Follows docs/fleet.md from the wheel, with real systemd and ssh. `make test-systemd` runs this.
+"""Follows docs/guide/fleet.md and docs/guide/operate.md from the wheel, with real systemd and ssh.
 
+`make test-systemd` runs this file.
 The tests are the steps of one story, so each needs those before it.
 """
 
@@ -16,14 +17,14 @@ from tests.support.pages import blocks, section
 
 pytestmark = [pytest.mark.system, pytest.mark.timeout(900)]
 
-(INSTALL,) = blocks("sh", section("fleet", "Install"))
-INIT, EVERYWHERE = blocks("sh", section("fleet", "Set up every machine"))
-SERVE_CI, JOB = blocks("sh", section("fleet", "Deploy from CI"))
-(USER_DATA,) = blocks("yaml", section("fleet", "Add machines"))
-(INVITE,) = blocks("sh", section("fleet", "Add machines"))
-(OPERATE,) = blocks("sh", section("fleet", "Operate it"))
-(ROTATE,) = blocks("sh", section("fleet", "Rotate the key"))
-(UPGRADE,) = blocks("sh", section("fleet", "Upgrade"))
+(INSTALL,) = blocks("sh", section("guide/fleet", "Install"))
+INIT, EVERYWHERE = blocks("sh", section("guide/fleet", "Set up every machine"))
+SERVE_CI, JOB = blocks("sh", section("guide/fleet", "Deploy from CI"))
+(USER_DATA,) = blocks("yaml", section("guide/fleet", "Add machines"))
+(INVITE,) = blocks("sh", section("reference/agents", "Invitations"))
+(OPERATE,) = blocks("sh", section("guide/fleet", "Check the pool"))
+(ROTATE,) = blocks("sh", section("guide/operate", "Change the key"))
+(UPGRADE,) = blocks("sh", section("guide/operate", "Upgrade"))
 
 RELEASE_0_6_0 = "151019d0"
 INIT_OF_0_6_0 = """sudo gossip init -invitation=/root/invitation -ci=deploy -tag=app=web \\
@@ -122,7 +123,7 @@ def test_only_root_can_read_the_key(machines):
 
 
 def test_a_tunnel_opens_the_web_ui(machines):
-    (tunnel,) = re.findall(r"`ssh (-L .*?)`", section("fleet", "Operate it"))
+    (tunnel,) = re.findall(r"`ssh (-L .*?)`", section("guide/fleet", "Check the pool"))
     fetch = "import sys, urllib.request as r; [r.urlopen(url) for url in sys.argv[1:]]"
     urls = "http://127.0.0.1:8500/ui/ http://127.0.0.1:8500/v1/agent/overview"
     ci = machines[-1]
@@ -217,8 +218,8 @@ def test_the_same_command_changes_nothing(machines):
 
 def test_a_removed_machine_keeps_nothing_and_can_be_invited(machines):
     _, _, three, _, ci = machines
-    for heading in ("Retire a machine", "Remove it all"):
-        three.run(*blocks("sh", section("systemd", heading)))
+    for name, heading in (("guide/operate", "Remove a machine"), ("guide/fleet", "Uninstall")):
+        three.run(*blocks("sh", section(name, heading)))
     assert three.run(TRACES) == ""
 
     ci.run(INVITE.replace("web-4", "web-3"))
@@ -255,8 +256,9 @@ def test_a_machine_of_0_6_0_is_upgraded(machines):
 
 def test_the_upgraded_machine_gets_what_is_new(machines):
     *_, four, ci = machines
-    (usermod,) = re.findall(r"`(sudo usermod .*?)`", section("fleet", "Upgrade"))
-    outdated = re.findall(r"delete `(.*?)`", section("fleet", "Upgrade"))
+    advice = section("reference/agents", "Machines that an older init set up")
+    (usermod,) = re.findall(r"`(sudo usermod .*?)`", advice)
+    outdated = re.findall(r"delete `(.*?)`", advice)
     four.run(f"rm {' '.join(outdated)}; systemctl stop gossip-agent; {usermod}")
 
     four.run(f"{INIT_OF_0_6_0} -check=web.service -root-only")

@@ -1,0 +1,2 @@
+echo 'tags { app = "web" }' >/etc/gossip-agent/tags.hcl
+gossip reload

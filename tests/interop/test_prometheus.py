@@ -68,7 +68,7 @@ async def test_the_documented_configuration_fills_every_panel(tmp_path):
 
         async with server("lead", "dc1", bootstrap=True) as agent:
             hear_of(agent, *ODD_NAMES)
-            text = blocks("yaml", page("metrics"))[0].replace("8500", str(agent.port))
+            text = blocks("yaml", page("reference/metrics"))[0].replace("8500", str(agent.port))
             config.write_text(text.replace("15s", "1s").replace("alerts.yml", str(ALERTS)))
             async with prometheus:
                 await eventually(

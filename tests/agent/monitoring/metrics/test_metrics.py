@@ -201,4 +201,4 @@ async def test_our_own_metrics_are_documented(tmp_path):
     async with running(tls=Certificates(tmp_path).server()) as one:
         served = await scrape(one)
     own = re.compile(r"\bgossip_\w+")
-    assert set(own.findall(str(served))) == set(own.findall(page("metrics")))
+    assert set(own.findall(str(served))) == set(own.findall(page("reference/metrics")))

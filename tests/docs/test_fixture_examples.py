@@ -19,9 +19,9 @@ if TYPE_CHECKING:
 @pytest.mark.parametrize(
     ("name", "title"),
     [
-        ("samples", "Test your own service"),
-        ("fixture", "Test your own service"),
-        ("fixture", "Test a program in any language"),
+        ("reference/fixture", "The marker"),
+        ("guide/fixture", "Test your own service"),
+        ("reference/fixture", "Test a program in any language"),
     ],
 )
 def test_the_fixture_example_passes_in_another_project(

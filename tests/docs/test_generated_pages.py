@@ -16,6 +16,7 @@ from agent.http.api.routes import ROUTES
 from agent.http.reference import OURS
 from agent.http.reference import REFERENCE as ROUTE_REFERENCE
 from agent.manual import table
+from tests.docs.fixture_methods import REFERENCE as FIXTURE_REFERENCE
 from tests.support.pages import ROOT, section
 
 if TYPE_CHECKING:
@@ -26,7 +27,7 @@ if TYPE_CHECKING:
 
 @pytest.mark.parametrize(
     "reference",
-    [SETTINGS_REFERENCE, ROUTE_REFERENCE, COMMAND_REFERENCE],
+    [SETTINGS_REFERENCE, ROUTE_REFERENCE, COMMAND_REFERENCE, FIXTURE_REFERENCE],
     ids=lambda reference: reference.command.split()[-1],
 )
 def test_the_page_is_what_its_command_generates(reference: Generated, tmp_path: Path) -> None:

@@ -35,7 +35,7 @@ def test_the_fixture_page_has_every_action_and_option():
     }
 
     assert (public | options) - for_the_plugin - set(
-        re.findall(r"`(?:await )?(\w+)", page("fixture-reference"))
+        re.findall(r"`(?:await )?(\w+)", page("reference/fixture"))
     ) == set()
 
 

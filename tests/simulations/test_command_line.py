@@ -13,13 +13,13 @@ import pytest
 from simulations.__main__ import command_line, main
 from simulations.commands.terminal import Progress
 from simulations.reports.document import Document
-from tests import ROOT
 from tests.support import internals
+from tests.support.pages import page
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-PAGE = (ROOT / "docs" / "simulations.md").read_text()
+PAGE = page("guide/simulations") + page("reference/plans")
 COMMANDS = internals.subcommands(command_line())
 
 

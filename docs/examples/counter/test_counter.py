@@ -1,4 +1,4 @@
-"""Search for faults under which the replicas lose a count. This test fails: see docs/fixture.md."""
+"""Search for faults under which the replicas lose a count. This test fails on purpose."""
 
 import asyncio
 from functools import partial

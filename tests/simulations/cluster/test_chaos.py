@@ -145,14 +145,14 @@ def test_a_written_plan_loads_as_the_same_plan_with_the_same_folder(tmp_path):
 
 @pytest.mark.slow
 def test_the_manuals_plan_is_shortened_and_both_written_plans_fail_again(tmp_path, capsys):
-    (text,) = blocks("toml", section("simulations", "Find the faults that break it"))
+    (text,) = blocks("toml", section("reference/plans", "Chaos"))
     (tmp_path / "chaos.toml").write_text(text)
     own, folder = Plan.load(tmp_path / "chaos.toml"), tmp_path / "reports" / "run"
 
     assert main(["run", "chaos.toml", "--seeds", "50", "--jobs", "1"]) == 1
 
     output = capsys.readouterr().out
-    (shown,) = blocks("text", section("simulations", "Find the faults that break it"))
+    (shown,) = blocks("text", section("reference/plans", "Chaos"))
     assert shown in output
     report = json.loads((folder / "report.json").read_text())
     smallest = Plan.load(folder / "smallest.toml")

@@ -10,6 +10,8 @@ from agent.manual import Generated, table
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from agent.flags import Flag
+
 __all__ = ["REFERENCE"]
 
 
@@ -22,7 +24,7 @@ def _tables() -> Iterator[str]:
             sections.setdefault(heading, []).append(
                 (
                     ", ".join(f"`{key}`" for key in setting.file_keys) if setting.file else "",
-                    f"`-{setting.flag}`" if setting.flag else "",
+                    _usage(setting.as_flag()) if setting.flag else "",
                     setting.shown_default,
                     "yes" if setting.reloadable else "",
                     setting.text,
@@ -33,7 +35,11 @@ def _tables() -> Iterator[str]:
         yield table(("key", "flag", "default", "reload", "meaning"), rows)
 
 
-REFERENCE = Generated("python -m agent.config.reference docs/configuration.md", _tables)
+def _usage(flag: Flag) -> str:
+    return f"`{flag.usage}`…" if flag.many else f"`{flag.usage}`"
+
+
+REFERENCE = Generated("python -m agent.config.reference docs/reference/configuration.md", _tables)
 
 if __name__ == "__main__":
     REFERENCE.main()

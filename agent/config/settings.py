@@ -2,7 +2,7 @@
 
 File keys, flags, help, reload, redaction and documentation all derive from these fields. To add a
 setting, add a field here (in `agent.config.blocks` for a nested key), then run
-``python -m agent.config.reference docs/configuration.md``. `agent.config.declaration` lists the
+``python -m agent.config.reference docs/reference/configuration.md``. `agent.config.declaration` lists the
 options of a field, and `agent.config.rules` validates values.
 """
 

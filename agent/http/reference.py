@@ -1,4 +1,4 @@
-"""Generate the documentation's table of routes from their declarations and handlers."""
+"""Generate the documentation's tables of routes and fields from the routes and from OpenAPI."""
 
 from __future__ import annotations
 
@@ -6,6 +6,8 @@ from typing import TYPE_CHECKING
 
 from agent.http.api.routes import ROUTES
 from agent.http.endpoint import Forwards
+from agent.http.openapi.fields import MEANINGS
+from agent.http.openapi.schemas import SCHEMAS
 from agent.http.reading import CACHED_PATHS
 from agent.http.unsupported import FEATURES
 from agent.manual import Generated, table
@@ -14,6 +16,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from agent.http.endpoint import Route
+    from agent.http.openapi.schemas import Schema
 
 __all__ = ["OURS", "REFERENCE"]
 
@@ -80,11 +83,20 @@ _FORWARDED = {
     Forwards.HANDLER: "all datacenters",
 }
 
+_CHECKED_LATER = {
+    "/v1/event/fire/": "; node:read on each member that `?where=`, `?member=` or `?member-tag=` "
+    "selects",
+    "/v1/event/receipts/": "; node:read on each `?member=`",
+    "/v1/internal/rollout/plan/": ", and on each selected member",
+    "/v1/internal/rollout/step/": "; node:read on each selected member",
+}
+"""The permissions that a handler checks itself, because they depend on the selected members."""
+
 
 def _tables() -> Iterator[str]:
     yield "\n"
     yield table(
-        ("path", "methods", "what it does", "ACL", "takes", "forwarded", "origin"),
+        ("path", "methods", "what it does", "token", "takes", "forwarded", "origin"),
         map(_row, sorted(ROUTES, key=lambda route: route.path)),
     )
     yield "\n### Routes that answer 501\n\n"
@@ -92,6 +104,27 @@ def _tables() -> Iterator[str]:
         ("feature of Consul", "alternative", "paths"),
         ((one.name, one.alternative, _paths(one.paths.split())) for one in FEATURES),
     )
+    yield "\n## Fields of responses\n\n"
+    yield "[OpenAPI](#openapi) also has the other objects, and the types of all fields.\n"
+    for name in MEANINGS:
+        yield from _fields(name)
+
+
+def _fields(name: str) -> Iterator[str]:
+    fields: dict[str, Schema] = SCHEMAS[name]["properties"]
+    described = {key: field for key, field in fields.items() if "description" in field}
+    yield f"\n### Fields of {name}\n\n"
+    rows = [(f"`{key}`", field["description"] + _link(field)) for key, field in described.items()]
+    if others := [f"`{key}`" for key in fields if key not in described]:
+        rows.append(("others", ", ".join(others)))
+    yield table(("field", "meaning"), rows)
+
+
+def _link(field: Schema) -> str:
+    """Link to the object that a field contains, alone or in a list, if it has a table."""
+    inner = field.get("items") or field.get("anyOf", [field])[0]
+    name = inner.get("$ref", "").rpartition("/")[2]
+    return f" See [`{name}`](#fields-of-{name.lower()})." if name in MEANINGS else ""
 
 
 def _row(route: Route) -> tuple[str, ...]:
@@ -108,7 +141,7 @@ def _row(route: Route) -> tuple[str, ...]:
         f"`{route.path}{_rest(route.path)}`",
         ", ".join(methods) + (f" ({', '.join(older)})" if older else ""),
         route.description,
-        route.access.text,
+        route.access.text + _CHECKED_LATER.get(route.path, ""),
         ", ".join(name for name, taken in takes.items() if taken),
         _FORWARDED[route.forwards],
         "gossip-agent" if route.path in OURS else "Consul",
@@ -126,7 +159,7 @@ def _paths(paths: list[str]) -> str:
     return ", ".join(f"`{one}`" for one in paths if not (one[-1] == "/" and one[:-1] in paths))
 
 
-REFERENCE = Generated("python -m agent.http.reference docs/http-api.md", _tables)
+REFERENCE = Generated("python -m agent.http.reference docs/reference/http-api.md", _tables)
 
 if __name__ == "__main__":
     REFERENCE.main()

@@ -1,4 +1,4 @@
-"""The programs of docs/leader-election.md, run unchanged."""
+"""The two workers of docs/examples/election/, run unchanged."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import pytest
 
 from simulations.local.process import Process
 from simulations.local.wait import eventually
-from tests.support.pages import blocks, section
+from tests import ROOT
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -20,14 +20,14 @@ pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("heading", ["With py-consul", "With plain HTTP"])
+@pytest.mark.parametrize("example", ["with_py_consul.py", "with_http.py"])
 async def test_one_worker_leads_and_the_other_takes_over(
-    heading: str, pool: Pool, tmp_path: Path
+    example: str, pool: Pool, tmp_path: Path
 ) -> None:
-    (program,) = blocks("python", section("leader-election", heading))
+    program = ROOT / "docs/examples/election" / example
 
     def worker(name: str) -> Process:
-        argv = sys.executable, "-u", "-c", program, name
+        argv = sys.executable, "-u", str(program), name
         environment = {"CONSUL_HTTP_ADDR": pool.address}
         return Process(name, argv, log=tmp_path / name, environment=environment)
 

@@ -48,7 +48,7 @@ def test_every_simulation_of_the_documentation_has_only_options_that_exist(
 async def test_every_request_of_the_documentation_succeeds() -> None:
     async with LocalCluster(2) as cluster:
         first, second = cluster.agents
-        for command in commands("curl", section("http-api", "Examples")):
+        for command in commands("curl", section("reference/http-api", "Examples")):
             method, body = "GET", b""
             arguments = iter(command[1:])
             for argument in arguments:

@@ -12,7 +12,7 @@ from agent.config.serf_files import WITHOUT_EFFECT as SERF_WITHOUT_EFFECT
 from agent.config.spellings import SETTINGS
 from tests import ROOT
 
-PAGE = (ROOT / "docs" / "configuration.md").read_text()
+PAGE = (ROOT / "docs" / "reference" / "configuration.md").read_text()
 
 
 def section(title: str) -> str:
@@ -61,9 +61,8 @@ def test_every_serf_key_is_documented() -> None:
 
 def test_every_flag_is_documented() -> None:
     flags = {f"-{flag.name}" for flag in AGENT_FLAGS}
-    secret = {f"-{flag.name}-file" for flag in AGENT_FLAGS if flag.secret}
-    documented = {word for line in PAGE.splitlines() for word in quoted(line)}
-    assert flags - secret - {"-format"} - documented == set()
+    documented = {word.partition("=")[0] for line in PAGE.splitlines() for word in quoted(line)}
+    assert flags - {"-format"} - documented == set()
 
 
 def test_the_example_is_read() -> None:

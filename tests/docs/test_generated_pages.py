@@ -16,7 +16,7 @@ from agent.http.api.routes import ROUTES
 from agent.http.reference import OURS
 from agent.http.reference import REFERENCE as ROUTE_REFERENCE
 from agent.manual import table
-from tests.support.pages import ROOT, section
+from tests.support.pages import ROOT, page, section
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -41,7 +41,7 @@ def test_the_page_is_what_its_command_generates(reference: Generated, tmp_path: 
 
 
 def test_every_route_is_listed() -> None:
-    paths, text = {route.path for route in ROUTES}, section("http-api", "Routes")
+    paths, text = {route.path for route in ROUTES}, section("reference/http-api", "Routes")
 
     assert [one for one in paths if f"| `{one}`" not in text and f"| `{one}<" not in text] == []
     assert paths >= OURS
@@ -49,8 +49,10 @@ def test_every_route_is_listed() -> None:
 
 @pytest.mark.parametrize("name", COMMANDS)
 def test_every_subcommand_and_flag_is_listed(name: str) -> None:
-    command, text = command_of(name), section("commands", f"gossip {name}")
-    flags = text + section("commands", "Common flags")
+    command, text = command_of(name), section("reference/commands", f"gossip {name}")
+    flags = text + section("reference/commands", "Common flags")
+    if name == "agent":
+        flags += page("reference/configuration")
 
     assert [word for word in command.words if word not in text] == []
     assert [

@@ -72,7 +72,9 @@ async def test_dig_gets_the_same_answers_as_from_consul(start_consul, ports):
 
 
 async def test_dnsmasq_forwards_as_the_manual_says(tmp_path, ports):
-    recipe = re.search(r"```ini\n(server=.*?)```", (ROOT / "docs/dns.md").read_text(), re.DOTALL)[1]
+    recipe = re.search(
+        r"```ini\n(server=.*?)```", (ROOT / "docs/reference/dns.md").read_text(), re.DOTALL
+    )[1]
     port, file = ports.take(), tmp_path / "consul.conf"
     alone = ["--no-daemon", "--no-resolv", "--no-hosts", "--bind-interfaces", "--stop-dns-rebind"]
     command = [require("dnsmasq"), *alone, "--listen-address=127.0.0.1", f"--port={port}"]

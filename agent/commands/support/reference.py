@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from agent.commands import COMMANDS, JOBS
 from agent.commands.support.base import FORMAT, HTTP_FLAGS, command_of
+from agent.config.parse import AGENT_FLAGS
 from agent.manual import Generated, escaped, table
 
 if TYPE_CHECKING:
@@ -15,6 +16,8 @@ if TYPE_CHECKING:
     from agent.flags import Flag
 
 __all__ = ["REFERENCE"]
+
+_CONFIGURATION = "[Configuration](configuration.md#settings)"
 
 
 def _sections() -> Iterator[str]:
@@ -35,13 +38,24 @@ def _section(command: Command) -> Iterator[str]:
     yield f"\n## gossip {command.name}\n\n`{usage}`\n\n{escaped(command.text)}\n\n"
     has_common = set(HTTP_FLAGS) <= set(command.flags)
     common = HTTP_FLAGS if has_common else (FORMAT,)
-    if own := [flag for flag in command.flags if flag not in common and not flag.hidden]:
+    shown = [flag for flag in command.flags if flag not in common and not flag.hidden]
+    if own := [flag for flag in shown if not _is_of_agent(flag)]:
         yield f"{_flags(own)}\n"
+    if command.name == "agent":
+        yield f"{_CONFIGURATION} lists its flags, each beside its key.\n\n"
+    elif borrowed := sorted(f"`-{flag.name}`" for flag in shown if _is_of_agent(flag)):
+        yield f"{_CONFIGURATION} describes {', '.join(borrowed)} and the agent's other flags.\n\n"
     if has_common:
         yield "It takes the [common flags](#common-flags).\n\n"
     yield _examples(command.examples)
     for heading, examples in command.more_examples.items():
         yield f"\n### {heading}\n\n{_examples(examples)}"
+
+
+def _is_of_agent(flag: Flag) -> bool:
+    """Whether the agent has the flag with the same meaning, so that its own page describes it."""
+    described = {one.name: one.text for one in AGENT_FLAGS if one is not FORMAT}
+    return described.get(flag.name) == flag.text
 
 
 def _examples(examples: Iterable[tuple[str, str]]) -> str:
@@ -53,7 +67,9 @@ def _flags(flags: Iterable[Flag]) -> str:
     return table(("flag", "meaning"), ((f"`{flag.usage}`", flag.help) for flag in shown))
 
 
-REFERENCE = Generated("python -m agent.commands.support.reference docs/commands.md", _sections)
+REFERENCE = Generated(
+    "python -m agent.commands.support.reference docs/reference/commands.md", _sections
+)
 
 if __name__ == "__main__":
     REFERENCE.main()

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from typing import Any, TypeAlias
 
+from agent.http.openapi.fields import MEANINGS
+
 __all__ = ["BOOLEAN", "COUNT", "SCHEMAS", "TEXT", "TEXTS", "Schema", "array", "ref"]
 
 Schema: TypeAlias = dict[str, Any]
@@ -33,6 +35,13 @@ def _by_name(values: Schema) -> Schema:
 
 def _nullable(schema: Schema) -> Schema:
     return {"anyOf": [schema, {"type": "null"}]}
+
+
+def _described(shape: Schema, meanings: dict[str, str]) -> Schema:
+    """Add descriptions to the fields of an object. Raise `KeyError` for a field that it lacks."""
+    fields = shape["properties"]
+    described = {name: fields[name] | {"description": text} for name, text in meanings.items()}
+    return shape | {"properties": fields | described}
 
 
 TEXT: Schema = {"type": "string"}
@@ -67,7 +76,7 @@ _FIRE_DETAILS = {
     "Warning": TEXT,
 }
 
-SCHEMAS: dict[str, Schema] = {
+_SHAPES: dict[str, Schema] = {
     "Member": _object(
         {
             "Name": TEXT,
@@ -121,9 +130,9 @@ SCHEMAS: dict[str, Schema] = {
             "Behind": TEXTS,
             "Ahead": TEXTS,
         },
-        Expect=TEXT | {"contentEncoding": "base64", "description": "Echoes `expect`."},
-        HasCritical=BOOLEAN | {"description": "A selected member has a critical check."},
-        Mixed=BOOLEAN | {"description": "The selected members last ran different payloads."},
+        Expect=TEXT | {"contentEncoding": "base64"},
+        HasCritical=BOOLEAN,
+        Mixed=BOOLEAN,
         Warnings=TEXTS,
     ),
     "RetainedEvents": _object(
@@ -259,3 +268,5 @@ SCHEMAS: dict[str, Schema] = {
         }
     ),
 }
+
+SCHEMAS = _SHAPES | {name: _described(_SHAPES[name], texts) for name, texts in MEANINGS.items()}

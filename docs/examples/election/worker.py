@@ -1,4 +1,4 @@
-"""The worker of docs/leader-election.md, as a program for a plan.
+"""The worker of with_http.py, as a program for a plan.
 
 Each step of work is noted in a file that all nodes share, with the lock index that the worker saw.
 With ``--standby`` it lets another worker lead first, so that the plan knows whom to cut off.

@@ -89,7 +89,7 @@ async def short() -> AsyncIterator[TestAgent]:
 
 
 def test_h10_the_manual_gives_the_default_limits() -> None:
-    limits, text = GateLimits(), section("http-api", "Limits")
+    limits, text = GateLimits(), section("reference/http-api", "Limits")
     assert f"| {limits.per_client}, besides its {limits.per_client} other connections |" in text
     assert f"| blocking queries on one port | {limits.blocking:,} |" in text
 

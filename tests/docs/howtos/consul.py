@@ -9,7 +9,7 @@ LEADER = (
 
 HOW_TOS = [
     HowTo(
-        "servers",
+        "reference/servers",
         "Start servers on etcd",
         before='here etcd --listen-client-urls=http://10.0.0.1:2379 --advertise-client-urls=http://10.0.0.1:2379 >"$TMPDIR/etcd.log" 2>&1 &\n'
         "before_long 30 curl http://10.0.0.1:2379/health >/dev/null 2>&1\n",
@@ -20,33 +20,78 @@ HOW_TOS = [
         },
         peers=("etcd",),
     ),
-    HowTo("kv", "Keys", before=LEADER, shows={"gossip watch": "app/workers"}),
-    HowTo("kv", "Locks", before=LEADER, shows={"gossip lock -n=2": "two at a time"}),
-    HowTo("kv", "Sessions", before=LEADER, shows={"gossip lock": "serfHealth"}),
     HowTo(
-        "kv",
+        "",
+        "Keys",
+        script="""gossip kv put app/workers 5
+gossip kv get app/workers
+echo 'debug = true' | gossip kv put app/config -      # or @file
+gossip kv get -raw app/config >config                 # the exact bytes, no newline added
+gossip kv put -cas -modify-index=0 app/owner one      # only if the key does not exist
+gossip kv export app/ >app.json
+gossip kv delete -recurse app/
+gossip kv import @app.json
+gossip watch -type=keyprefix -prefix=app/
+""",
+        before=LEADER,
+        shows={"gossip watch": "app/workers"},
+    ),
+    HowTo(
+        "",
+        "Locks",
+        script="""gossip lock -child-exit-code locks/backup 'echo one at a time'
+gossip lock -n=2 -timeout=10m locks/deploy 'echo two at a time'
+""",
+        before=LEADER,
+        shows={"gossip lock -n=2": "two at a time"},
+    ),
+    HowTo(
+        "",
+        "Sessions",
+        script="""gossip lock locks/backup gossip session list
+""",
+        before=LEADER,
+        shows={"gossip lock": "serfHealth"},
+    ),
+    HowTo(
+        "reference/servers",
         "Back up and restore one server",
         before=LEADER,
         shows={"gossip store copy backup.db": "restored/catalog.db"},
     ),
     HowTo(
-        "services",
+        "reference/consul",
         "Register a service",
+        before="""# on 10.0.0.1, a server
+gossip agent -server -bootstrap -node=one -bind=10.0.0.1 -data-dir=/var/lib/gossip
+# on 10.0.0.2
+gossip agent -node=two -bind=10.0.0.2 -data-dir=/var/lib/gossip -join=10.0.0.1
+""",
         shows={
             "curl 'http://127.0.0.1:8500/v1/health/service/db": r'"Node":"two".*"Output":"512 MiB free"',
             "curl 'http://127.0.0.1:8500/v1/health/state/critical'": "_service_maintenance:db",
             "gossip events": "deploy",
         },
-        after="gossip events\n",
+        after="""gossip event -service='^db$' -tag=primary deploy                  # to the agents that run it
+gossip maint -enable -service=db -reason='new disk'
+curl 'http://127.0.0.1:8500/v1/health/state/critical'
+gossip events
+""",
     ),
     HowTo(
-        "services",
-        "Watches",
+        "",
+        "An event watch",
+        script="""echo '{"watches": [{"type": "event", "name": "deploy", "args": ["tee", "-a", "deploys.json"]}]}' >watches.json
+gossip agent -node=one -bind=10.0.0.1 -data-dir=/var/lib/gossip -config-file=watches.json
+gossip event deploy v2
+gossip watch -type=event -name=deploy                             # the list, once
+cat deploys.json
+""",
         shows={"gossip watch": '"Name": ?"deploy"', "cat deploys.json": "deploy"},
     ),
     HowTo(
-        "datacenters",
-        "Join datacenters",
+        "reference/servers",
+        "Datacenters",
         shows={
             "gossip members -wan": r"(?s)east-1\.east.*alive.*west-1\.west.*alive",
             "gossip rtt -wan": r"[0-9.]+ ?ms",
@@ -55,7 +100,7 @@ HOW_TOS = [
         after="gossip events\n",
     ),
     HowTo(
-        "serf-and-consul",
+        "reference/serf-and-consul",
         "Stand in for a Serf agent",
         before="serf agent -node=genuine -bind=10.0.0.1:7946 -event-handler='user:deploy=cat >>theirs'"
         ' -event-handler=query:load=uptime >"$TMPDIR/log" 2>&1 &\n'
@@ -66,9 +111,17 @@ HOW_TOS = [
         },
         peers=("serf",),
     ),
-    HowTo("services", "Watches", 1, shows={"gossip query disk": "Filesystem"}),
     HowTo(
-        "serf-and-consul",
+        "",
+        "A query watch",
+        script="""echo '{"watches": [{"type": "query", "name": "disk", "args": ["df", "-h", "/"]}]}' >queries.json
+gossip agent -node=one -bind=10.0.0.1 -data-dir=/var/lib/gossip -config-file=queries.json
+gossip query disk
+""",
+        shows={"gossip query disk": "Filesystem"},
+    ),
+    HowTo(
+        "reference/serf-and-consul",
         "Queries",
         before=ONE
         + """
@@ -88,7 +141,7 @@ before_long 60 at_least 2 127.0.0.1:8500
         shows={"gossip query": "(?s)web-3.*42", "gossip reachability": "all live nodes"},
     ),
     HowTo(
-        "serf-and-consul",
+        "reference/serf-and-consul",
         "Serf's command line",
         shows={
             "serf members": "one.*alive",
@@ -98,7 +151,7 @@ before_long 60 at_least 2 127.0.0.1:8500
         peers=("serf",),
     ),
     HowTo(
-        "serf-and-consul",
+        "reference/serf-and-consul",
         "Join genuine agents",
         before="gossip keygen >key\n"
         'serf agent -node=genuine -bind=10.0.0.1:7946 -encrypt="$(cat key)" >"$TMPDIR/log" 2>&1 &\n'
@@ -108,7 +161,7 @@ before_long 60 at_least 2 127.0.0.1:8500
         peers=("serf",),
     ),
     HowTo(
-        "serf-and-consul",
+        "reference/serf-and-consul",
         "Join genuine agents",
         1,
         before="gossip keygen >key\n"

@@ -1,0 +1,98 @@
+"""What the fields of the responses mean. OpenAPI and the manual both show these texts."""
+
+__all__ = ["MEANINGS"]
+
+MEANINGS: dict[str, dict[str, str]] = {
+    "Selection": {
+        "Members": "The number of selected members that are alive or failed, before `?service=` "
+        "is applied.",
+        "Events": "The number of events that were fired to name the members.",
+        "Unreachable": "Selected members that do not get the event, each with the reason.",
+        "Away": "Selected members that have left or are leaving.",
+        "AwayUnreachable": "Away members that do not get the event, each with the reason. At most "
+        "16 further events name away members, starting with the last to leave.",
+        "Unknown": "Names in `?member=` that the agent does not know. They make receipts "
+        "incomplete; with `?dc=*`, only if no datacenter knows them.",
+        "Warnings": "Sentences about partial matches, and about conditions on tags that the event "
+        "has no room for.",
+        "Retired": "Members in `Away` and `AwayUnreachable` that were removed on purpose, if there "
+        "are any. `gossip event` does not call them away.",
+    },
+    "LastRuns": {
+        "Unfinished": "A rollout that has stopped, has had a failure, or still runs. `Flags` has "
+        "its options and `Reason` its bad states, if they are known. It is `Settled` if it has "
+        "stopped, but leaves nothing to resume. The command and the web UI then omit it.",
+        "Retained": "The retained events of this name.",
+        "Behind": "The members that have run neither the retained event that selects them nor a "
+        "newer event that selects them.",
+        "Ahead": "The members with a newer payload than the retained event that selects them.",
+        "Expect": "Echoes `expect`.",
+        "HasCritical": "A selected member has a critical check.",
+        "Mixed": "The selected members last ran different payloads.",
+    },
+    "LastRun": {
+        "ID": "The ID of the event, or of its rollout if it belongs to one.",
+        "LTime": "The Lamport time of that event or rollout.",
+        "Payload": "The first 512 of `Size` bytes. With a retention of 0, no payload is stored, "
+        "so it is null after a restart.",
+        "At": "The start of the run, by the member's clock; the year 1970 if that time is lost.",
+        "Right": "Whether this member lets `gossip receipts` exit with 0.",
+        "Problem": "Why the member is not `Right`, if its state does not say so.",
+        "Critical": "The names of the member's critical checks. Maintenance is one.",
+        "NotReached": "The member is wrong only because an unfinished rollout has not come to it.",
+    },
+    "EventEntry": {
+        "Origin": "The sender. `Origin`, `Run`, `Seq` and `FiredAt` are null if the event came "
+        "without a number, as from Serf or Consul.",
+        "Run": "The series in which the sender numbers its events.",
+        "Seq": "The event's number in that series.",
+    },
+    "MissedEntry": {
+        "Count": "The number of events of `Origin`, from `First` to `Last`, that this agent never "
+        "got, whatever their names and filters.",
+    },
+    "GapEntry": {
+        "Count": "The number of entries that expired before they were read. Null for the cursor "
+        "of another agent, and for a lost or damaged log.",
+    },
+    "History": {
+        "Node": "The observer.",
+        "Since": "The response covers the time from `Since` to `Now`.",
+        "Entries": "Oldest first.",
+        "Rollouts": "The rollouts that began in that time.",
+        "Events": "User events, counted by name and minute of arrival.",
+        "EventsSince": "`Events` is complete from this time on.",
+    },
+    "Rollout": {
+        "Flags": "The rollout's options.",
+        "Reason": "Why the rollout stopped, if it did.",
+        "Token": "The name of the token that started the rollout at this agent.",
+    },
+    "EventCount": {
+        "Tokens": "The names of the `http_tokens` that fired these events at this agent.",
+    },
+    "HistoryEntry": {"End": "Null while it lasts."},
+    "Change": {
+        "Index": "Grows by one per change, and across restarts.",
+        "Time": "In UTC. For an old failure, the time of the failure.",
+        "Since": "When the state `After` began. This is `Time`, except that a refutation keeps "
+        "the time at which the member became alive.",
+        "Before": "`none`, `alive`, `suspect`, `leaving`, `left`, `failed` or `forgotten`.",
+        "After": "The same values. Both are `alive` when the agent refuted an accusation of "
+        "itself. An old failure goes from `none` to `failed`.",
+        "Accusers": "The first accuser that the agent heard of, then up to 7 that confirmed.",
+        "Way": "`probe`, `timeout`, `gossip`, `exchange` (push/pull), `intent` or `snapshot`.",
+        "Source": "The sender's name or IP address, if there was a sender.",
+        "Probe": "The agent's own failed probe, or null.",
+        "Score": "The agent's health score.",
+        "Stalled": "The seconds lost to the agent's stalls that ended in the minute before.",
+        "Text": "What happened, in words.",
+        "Next": "The next step, if there is one.",
+    },
+    "Probe": {
+        "Nacks": "The relays that had no answer either.",
+        "TCP": "`refused`, `filtered`, `silent`, `closed`, `unreachable` or `untried`.",
+    },
+    "Explanation": {"Past": "The member's entries in the history."},
+}
+"""By the name of the schema, and then of the field. A field whose name says all has no entry."""

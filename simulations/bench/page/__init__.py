@@ -1,4 +1,4 @@
-"""Measure and write the figures of ``docs/performance.md``, the README and the changelog.
+"""Measure and write the figures of ``docs/reference/performance.md`` and the README.
 
 It must not measure anything itself: it runs the other benchmarks as commands.
 """

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from simulations.bench.installation import ROOT, installed
 from simulations.bench.options import chosen
-from simulations.bench.page.parts import PARTS
+from simulations.bench.page.parts import ALIASES, PARTS
 from simulations.bench.page.results import LOOP, Results, conditions
 from simulations.bench.page.writing import PAGES, missing, write
 from simulations.reports import plots
@@ -46,7 +46,8 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     add("-quick", action="store_true", help="a shortened trial run; the page says so")
     add("-root", type=Path, default=ROOT, metavar="DIR", help="the checkout (default this one)")
     options = parser.parse_args(arguments)
-    options.parts = chosen(parser, "parts", options.parts, PARTS)
+    names = chosen(parser, "parts", options.parts, PARTS | ALIASES)
+    options.parts = list(dict.fromkeys(ALIASES.get(name, name) for name in names))
     return options
 
 

@@ -15,7 +15,7 @@ from simulations.local.python import python_module
 if TYPE_CHECKING:
     from simulations.bench.page.results import PartSamples
 
-__all__ = ["PARTS", "Part"]
+__all__ = ["ALIASES", "PARTS", "Part"]
 
 WITHIN = 400.0
 """Seconds after which a part counts as hung. The longest takes less than half of that."""
@@ -72,22 +72,17 @@ class Part:
         return samples
 
 
-_ALL = "node,agent,release,serf,consul"
+_ALL = "node,agent,serf,consul"
 _GOSSIP = "node,agent,serf"
 _API = "agent,consul"
-_RELEASE = "-release 1e675d8"
-_PREVIOUS = "-release a263e285"
-_BOTH = "agent,release"
 PARTS = {
-    # A machine's speed drifts by more than two releases differ. So they start in turns, and their
-    # pools are observed at the same time.
-    "start": Part(f"events -figures start -n 3 -rounds 4 {_RELEASE}", _ALL, "-rounds 1"),
-    "idle": Part(f"events -figures idle -seconds 30 {_RELEASE}", _ALL, "-seconds 5", together=True),
+    "start": Part("events -figures start -n 3 -rounds 4", _ALL, "-rounds 1"),
+    "idle": Part("events -figures idle -seconds 30", _ALL, "-seconds 5", together=True),
     "spread": Part("events -figures spread -seconds 12", _GOSSIP, "-seconds 4"),
     "receipts": Part("events -figures receipts -seconds 6", "agent,serf", "-seconds 2"),
     "lone": Part(
-        f"events -figures lone -seconds 10 -trials 3 {_RELEASE}",
-        f"{_GOSSIP},release",
+        "events -figures lone -seconds 10 -trials 3",
+        _GOSSIP,
         "-seconds 4 -trials 1",
         together=True,
     ),
@@ -110,14 +105,7 @@ PARTS = {
     "blocking": Part("blocking -cases kv,close", _API),
     "crowd": Part("crowd -n 1000 -figures join,pushpull,list,seed", _API),
     "exchange": Part("crowd -n 5000 -figures pushpull", _API),
-    "join": Part(f"crowd -n 1000 -figures join-cpu -rounds 7 {_RELEASE}", _BOTH, "-rounds 1"),
-    "pause": Part(
-        f"crowd -n 1000,5000 -figures join-pause -rounds 5 {_PREVIOUS}", _BOTH, "-rounds 1"
-    ),
-    "fire": Part(
-        f"http -cases fire -nodes 4 -rounds 10 -seconds 0.5 {_PREVIOUS}", _BOTH, "-rounds 1"
-    ),
-    "rollout": Part(f"crowd -n 100,1000 -figures rollout {_RELEASE}", _BOTH, separate=True),
+    "rollout": Part("crowd -n 100,1000 -figures rollout", "agent", separate=True),
     "servers": Part(
         "servers -cases write-leader-1,write-leader-32,consistent-follower-32,kill-etcd,kill-leader"
         " -rounds 1 -seconds 2",
@@ -126,3 +114,5 @@ PARTS = {
     ),
 }
 """The parts by name, in the order they run."""
+ALIASES = {"join": "crowd", "pause": "crowd", "fire": "http"}
+"""Other names that ``-parts`` accepts, with the part that measures that figure."""

@@ -1,4 +1,4 @@
-"""The figures that the page, the README and the changelog show."""
+"""The figures that the page and the README show."""
 
 from __future__ import annotations
 
@@ -38,23 +38,17 @@ class Row:
 
 @dataclass(frozen=True)
 class Table:
-    """Rows with one column for each system. `ratio` adds the first divided by the second.
-
-    `release` is the version of the system of that name, whose commit the parts of the rows give.
-    """
+    """Rows with one column for each system. `ratio` adds the first divided by the second."""
 
     head: str
     systems: tuple[str, ...]
     rows: tuple[Row, ...]
     ratio: bool = False
-    release: str = "0.4.0"
 
 
 _GOSSIP, _API = ("node", "agent", "serf"), ("agent", "consul")
 _MEMORY = Row("resident memory, MiB", "idle", "idle.rss")
 _CPU = Row("CPU, ms per minute", "idle", "idle.cpu", 1000)
-_START = Row("from its start to its first answer, ms", "start", "start.start", 1000)
-_LONE = Row("CPU per event at a receiver among 12, ms", "lone", "lone.cpu")
 SPREAD = Row("an event reaches all of 30 members, ms", "spread", "spread.all")
 _DETECT = Row("all of up to 20 members announce a killed process, s", "detect", "detect.all")
 PER_CPU = tuple(
@@ -78,27 +72,14 @@ _MEMBER = (
     Row("UDP packets sent per second", "idle", "idle.packets"),
     Row("UDP bytes sent per second", "idle", "idle.bytes"),
     Row("TCP bytes sent per second", "idle", "idle.tcp"),
-    _START,
+    Row("from its start to its first answer, ms", "start", "start.start", 1000),
 )
 _NEWS = (
     SPREAD,
     Row("the sender has receipts from all 30, ms", "receipts", "receipts.all", without=("node",)),
     _DETECT,
-    _LONE,
+    Row("CPU per event at a receiver among 12, ms", "lone", "lone.cpu"),
     Row("packets per event and member among 12", "lone", "lone.packets"),
-)
-_UPGRADE = (
-    replace(_CPU, label="idle CPU, ms per minute"),
-    _MEMORY,
-    _START,
-    Row("CPU of that start, ms", "start", "start.cpu", 1000),
-    _LONE,
-    Row("CPU of a join among 1,000 members, ms", "join", "join-cpu at 1000.cpu"),
-)
-_PREVIOUS = (
-    Row("longest pause of a join among 1,000 members, ms", "pause", "join-pause at 1000.pause"),
-    Row("longest pause of a join among 5,000 members, ms", "pause", "join-pause at 5000.pause"),
-    Row("events fired over HTTP, per CPU second", "fire", "fire.core", above=True),
 )
 _OUTAGES = (
     Row("all of up to 20 members announce a machine without power, s", "power", "power.all"),
@@ -171,10 +152,6 @@ _HEADLINES = (
 )
 TABLES = {
     "member": Table("an idle member among ten", (*_GOSSIP, "consul"), _MEMBER),
-    "upgrade": Table("with default settings", ("agent", "release"), _UPGRADE, ratio=True),
-    "previous": Table(
-        "with default settings", ("agent", "release"), _PREVIOUS, ratio=True, release="0.5.0"
-    ),
     "news": Table("in a healthy pool", _GOSSIP, _NEWS),
     "stress": Table("under stress", _GOSSIP, _STRESS),
     "outages": Table("in an outage", ("agent", "serf"), _OUTAGES),
@@ -182,7 +159,7 @@ TABLES = {
     "waiting": Table("blocking queries", _API, _WAITING),
     "crowd": Table("a client among 1,000 members", _API, _CROWD),
     "exchange": Table("CPU of an exchange of the whole state", _API, _EXCHANGE, ratio=True),
-    "rollout": Table("`gossip event -batch=10`", ("agent", "release"), _ROLLOUT),
+    "rollout": Table("`gossip event -batch=10`", ("agent",), _ROLLOUT),
     "servers": Table("three servers", _API, (*_SERVERS, _ETCD)),
     "headlines": Table("on one machine", _GOSSIP, _HEADLINES),
 }

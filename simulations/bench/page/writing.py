@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 __all__ = ["PAGES", "missing", "updated", "write"]
 
-PAGES = ("docs/performance.md", "README.md", "CHANGELOG.md")
+PAGES = ("docs/reference/performance.md", "README.md")
 BEHIND = 1.1
 """Our figure is bold if it is worse than a peer's by more than this factor."""
 _TRIAL = ", as a shortened trial run"
@@ -89,8 +89,7 @@ def _table(table: Table, results: Results) -> str:
         if table.ratio:
             ours, theirs = values.values()
             lines[-1].append(f"{ours / theirs:.2f}" if theirs > 0 else "-")
-    names = NAMES | {"release": f"release {table.release}"}
-    head = [table.head, *(names[one] for one in table.systems)]
+    head = [table.head, *(NAMES[one] for one in table.systems)]
     if table.ratio:
         head.append("ratio")
     text = "\n".join(markdown_table(head, lines))

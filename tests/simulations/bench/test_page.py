@@ -25,7 +25,7 @@ def stored():
 @pytest.fixture
 def run(tmp_path, monkeypatch, stored):
     """Run the command on a copy of the pages. A Python program stands in for each benchmark."""
-    (tmp_path / "docs").mkdir()
+    (tmp_path / "docs/reference").mkdir(parents=True)
     for name in (*PAGES, command.STORED):
         shutil.copy(ROOT / name, tmp_path / name)
     monkeypatch.setattr(command, "conditions", lambda **_: dict(stored.conditions))
@@ -56,6 +56,10 @@ def test_every_table_is_shown_and_every_part_is_used():
 
     assert [name for name in (*TABLES, "conditions") if text.count(f"({name}) -->") != 1] == []
     assert {row.part for table in TABLES.values() for row in table.rows} == set(PARTS)
+
+
+def test_an_alias_selects_the_part_that_measures_its_figure():
+    assert command.parse(["-parts", "join,pause,fire,dns"]).parts == ["crowd", "http", "dns"]
 
 
 def test_our_figure_is_bold_where_it_is_behind(stored):
@@ -89,7 +93,7 @@ def test_a_measured_part_reaches_both_pages_and_the_plots(run, tmp_path):
 
     assert run("spread", program) == 0
 
-    for name in ("docs/performance.md", "README.md"):
+    for name in ("docs/reference/performance.md", "README.md"):
         assert "ms | 7 | 42 | 1,234 |" in (tmp_path / name).read_text("utf-8")
     assert {path.name for path in tmp_path.glob("docs/*.png")} == {
         path.name for path in ROOT.glob("docs/performance-*.png")

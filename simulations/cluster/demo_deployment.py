@@ -16,10 +16,12 @@ DEFAULT_URL = "http://127.0.0.1:8500"
 HANDLER = (
     "version=$(cat); sleep 1; "
     # With several datacenters, names have a prefix, as in dc2-node3.
-    'if [ "$version" = broken ] && [ "${{SERF_SELF_NAME#*-}}" = node3 ]; '
+    'if {{ [ "$version" = v2-bad ] || [ "$version" = broken ]; }} '
+    '&& [ "${{SERF_SELF_NAME#*-}}" = node3 ]; '
     "then echo 'this version does not start' >&2; exit 3; fi; "
     'printf "%s\\n" "$version" >{folder}/"$SERF_SELF_NAME"/version'
 )
+"""Writes the payload to a file. The versions ``v2-bad`` and ``broken`` fail on node3."""
 
 
 def deployment_flags(folder: Path) -> list[str]:

@@ -60,7 +60,7 @@ meanwhile, in another terminal:
   curl http://127.0.0.1:8500/v1/agent/members
   curl http://127.0.0.1:8500/v1/catalog/nodes
   curl -X PUT -d v2 http://127.0.0.1:8500/v1/event/fire/deploy
-  gossip event -where=app=web -batch=2 deploy v2  a rollout; the version "broken" fails on node3
+  gossip event -where=app=web -batch=2 deploy v2  a rollout; the version "v2-bad" fails on node3
   gossip notify -test                             this terminal prints the notifications
   dig @127.0.0.1 -p 8600 members.consul SRV
   kill -9 PID                                     kill an agent and watch the others detect it

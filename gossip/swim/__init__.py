@@ -1,4 +1,24 @@
 """The membership state machine: what memberlist does, without I/O.
 
 It does not know Serf, which it reaches only through a delegate.
+
+The path of a packet:
+
+1. `gossip/driver/datagrams.py` receives it, and `gossip/driver/driver.py` calls
+   `Node.receive_packet`, which passes it to `gossip/swim/membership.py`.
+2. `gossip/wire/packet.py` removes label, encryption, checksum and compression.
+   `gossip/wire/messages.py` decodes the messages. Malformed input is counted and dropped.
+3. Pings go to `gossip/swim/responder.py`, and acks to `gossip/swim/probe.py`, which passes on those
+   that answer no probe. News about a member must pass `gossip/swim/validation.py`, then
+   `supersedes` in `gossip/swim/members.py` decides whether it replaces the stored state. A name at
+   another address goes to `gossip/swim/claims.py`, or to `gossip/swim/comeback.py` if it is our
+   own.
+4. Member changes and Serf's messages reach the next layer through `gossip/serf/delegate.py`.
+5. `gossip/swim/dissemination.py` chooses when and to whom news is sent. Packets wait in
+   `gossip/swim/outbox.py`.
+6. The driver sends them, and events reach the application through `gossip/api/subscriptions.py`.
+
+TCP takes a parallel path through `gossip/driver/streams.py`, `gossip/swim/exchange.py` and
+`gossip/swim/push_pull.py`, and `gossip/swim/merge.py` applies the state of a peer. Work that grows
+with the pool is a job of `gossip/swim/slices.py`, so that the node answers pings in between.
 """

@@ -1,4 +1,11 @@
 """What the library needs from the system: tasks, threads, files, sockets and name lookups.
 
 It does not know the protocol's state, the driver or `gossip.Cluster`.
+
+`Writer` in `gossip/system/writer.py` writes the progress files, each `RecordFile`, the history and
+the waiting notifications. Use it for a new file that follows state in memory. It has one write in
+flight, and then asks the owner for the next, so writes keep their order and none queues up behind a
+slow disk. It asks again after a failure, and once more at a stop. The event log, the snapshot and
+`agent/local/files.py` schedule their own writes, because their callers wait for one particular
+change.
 """

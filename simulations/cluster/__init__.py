@@ -1,6 +1,10 @@
 """Clusters of local agent processes, such as ``LocalCluster(3)``, and experiments on them.
 
 It must not know the fixture, the benchmarks or the command line.
+
+`simulations/cluster/network/` has the namespaces and packet faults of an experiment, and
+`simulations/cluster/results/` its record, checks and reports. `simulations/cluster/workload/` has
+the clients of a workload.
 """
 
 from simulations.cluster.cluster import LocalCluster

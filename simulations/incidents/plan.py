@@ -19,7 +19,7 @@ _LENGTHS = (1, 12), (12, 40), (45, 90), (45, 90)
 
 
 class Kind(StrEnum):
-    """A fault. docs/testing.md describes each."""
+    """A fault. tests/RULES.md describes each."""
 
     KILL = "kill"
     POWER = "power"

@@ -1,4 +1,4 @@
-"""Judges the messages of a run by its faults. Pure. docs/testing.md lists the rules."""
+"""Judges the messages of a run by its faults. Pure. tests/RULES.md lists the rules."""
 
 from __future__ import annotations
 

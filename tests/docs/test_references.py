@@ -6,7 +6,7 @@ import pytest
 
 from tests.support.pages import ALL, ROOT, page
 
-PAGES = [*ALL, ROOT / "CHANGELOG.md", ROOT / "tests" / "RULES.md"]
+PAGES = [*ALL, ROOT / "CHANGELOG.md"]
 
 
 def anchors(path):

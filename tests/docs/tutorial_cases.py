@@ -1,4 +1,4 @@
-"""Types the commands of docs/tutorial.md, and compares their output with the page.
+"""Types the commands of docs/guide/tutorial.md, and compares their output with the page.
 
 A ``text`` block shows lines of the ``sh`` block before it, or else of the first terminal. Times, IDs,
 ports and pids may differ, and ``...`` stands for any text.
@@ -70,15 +70,15 @@ async def take_step(commands, shown):
 
 
 def test_no_section_with_commands_is_left_out():
-    covered = "".join(section("tutorial", title) for title in (START, *ON_THE_AGENTS, FAULTS))
+    covered = "".join(section("guide/tutorial", title) for title in (START, *ON_THE_AGENTS, FAULTS))
 
-    assert blocks("sh", covered) == blocks("sh", page("tutorial"))
+    assert blocks("sh", covered) == blocks("sh", page("guide/tutorial"))
 
 
 async def test_the_parts_on_five_agents(tmp_path):
-    (install,) = blocks("sh", section("tutorial", START))
-    (listed,) = blocks("text", section("tutorial", START))
-    notified = blocks("text", section("tutorial", "Break a member"))[-1]
+    (install,) = blocks("sh", section("guide/tutorial", START))
+    (listed,) = blocks("text", section("guide/tutorial", START))
+    notified = blocks("text", section("guide/tutorial", "Break a member"))[-1]
     start = shlex.split(install.splitlines()[-1])  # test_wheel.py covers the installation
 
     async with Process("the first terminal", start, log=tmp_path / "first") as first:
@@ -88,11 +88,11 @@ async def test_the_parts_on_five_agents(tmp_path):
         assert "node5" in await type_in(re.search(r"gossip inspect .*", printed())[0])
         pid = re.search(r"node5 .* pid (\d+)", printed())[1]
         for title in ON_THE_AGENTS:
-            for commands, shown in STEP.findall(section("tutorial", title)):
+            for commands, shown in STEP.findall(section("guide/tutorial", title)):
                 await take_step(commands.replace("PID", pid), shown)
         await eventually(lambda: shows(printed(), notified), within=60, what=printed)
 
 
 async def test_the_part_on_faults():
-    for commands, shown in STEP.findall(section("tutorial", FAULTS)):
+    for commands, shown in STEP.findall(section("guide/tutorial", FAULTS)):
         await take_step(commands, shown)

@@ -313,6 +313,14 @@ def test_the_map_shows_the_same_order() -> None:
     assert [" ".join(re.findall(r"`(\w+)(?:/|\.py)`", row)) for row in rows] == layers
 
 
+def test_the_prefaces_name_only_existing_files() -> None:
+    text = "".join(path.read_text() for path in MODULES.values() if path.name == "__init__.py")
+    named = re.findall(r"`((?:gossip|agent|simulations)/[\w./-]*)`", text)
+
+    assert named
+    assert [name for name in named if not (ROOT / name).exists()] == []
+
+
 def test_the_agent_does_not_reach_into_the_core() -> None:
     for module, path in MODULES.items():
         assert not (module.startswith("agent") and "cluster.node." in path.read_text()), module

@@ -9,7 +9,12 @@ from tests import ROOT
 
 __all__ = ["ALL", "ROOT", "blocks", "commands", "page", "section"]
 
-ALL = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
+ALL = [
+    ROOT / "README.md",
+    ROOT / "CONTRIBUTING.md",
+    ROOT / "tests" / "RULES.md",
+    *sorted((ROOT / "docs").rglob("*.md")),
+]
 
 
 def page(name: str) -> str:

@@ -1,8 +1,52 @@
 """``gossip event -batch``: fires an event at a few members at a time, and stops at failures.
 
 The command only sets the pace. The agents keep the rollout's age and members, and each member its
-outcome, so the same ID resumes it at any agent; see "The path of a rollout" in the architecture.
+outcome, so the same ID resumes it at any agent.
 This file moves requests, time and text for `machine`, and is the only one here with I/O.
+
+When the command dies, the rollout stops, which is the safe direction.
+
+The path of a rollout:
+
+1. `agent/commands/rollout/machine.py` is a state machine without I/O, which the command and the
+   fleet simulation both drive. Its `agent/commands/rollout/batches.py` takes each step through
+   `agent/http/api/rollout.py`. Every step can be repeated, so the command outlasts a restart of its
+   agent.
+2. The *start* is an event that selects nobody (`agent/events/rollouts/steps.py`). Its Lamport time
+   is the rollout's *age*.
+3. Each member gets an event of its own, whose ID derives from the rollout's ID and its name.
+   Members drop an ID that they have had, so other batches or a second command run no handler twice.
+   The event carries the age, by which `gossip/serf/event_log/latest.py` ranks it. A rollback
+   therefore wins at each member, whatever the command does.
+4. The agent asks the members of the batch for their receipts, and for their *reports*
+   (`gossip/api/reports.py`): stored outcomes, services and critical checks. Reports travel over a
+   channel, outside the core, because they do not fit a datagram. For `-healthy`,
+   `agent/local/report.py` runs the member's checks. `agent/events/verdict.py` judges the member.
+5. `agent/events/rollouts/rivals.py` looks for a newer event, which ends the rollout early.
+6. After the last batch, newcomers get turns, and the members that are away their events. If all
+   turns went well, a *finish* event follows. A *note* event carries the options, or counts the
+   failures that the user was shown, so that a resumed rollout stops at any others.
+
+`agent/events/rollouts/records.py` stores what these events say, and
+`gossip/api/handlers/journal.py` a member's outcomes. For `gossip receipts` and the web UI,
+`agent/events/survey.py` asks the members, and `agent/events/known_events.py` gathers the events of
+a name. Without I/O, `agent/events/deployments.py` says which one each member should have, and
+`agent/events/last_runs.py` has the member judged as in step 4. With `-expect`,
+`agent/events/expectation.py` judges the members' answers alone.
+
+What makes a rollout safe in each situation:
+
+* A member leaves before its turn: it is *away*, and is addressed last.
+* A member leaves or fails in its turn: its batch waits. It returns with its outcome on disk, or the
+  rollout stops.
+* A member never returns, and the rollout is resumed at an agent that never knew it: the other
+  agents' records name it.
+* The rollout is resumed after its events have expired: the records have its age, and a member that
+  reports an outcome gets no second event.
+* The agent has not joined yet: it takes no step, because its clock and member list are behind.
+* A clock is wrong: order is Lamport time, and each duration is measured on one machine.
+* A member runs an earlier release, which ignores the age: the agent sends it nothing once it has
+  seen a newer event for it.
 """
 
 from __future__ import annotations

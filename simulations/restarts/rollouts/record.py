@@ -14,7 +14,7 @@ __all__ = ["ON_PROCESSES", "Command", "Kind", "Record", "Round", "Survey"]
 
 
 class Kind(StrEnum):
-    """What disturbs a round. See "Rollouts" in ``docs/testing.md``."""
+    """What disturbs a round. See "Rollouts" in ``tests/RULES.md``."""
 
     AWAY = "away"
     BEFORE = "stop-before"

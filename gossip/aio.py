@@ -638,11 +638,13 @@ class Cluster(PoolInsight):
             handler: a coroutine function or a plain function. A plain function runs in a thread, so
                 it may block but must not use the cluster. An exception is logged, and makes the
                 event's receipt `failed`.
-            on_missed: is called in the same way, with the number of events that were lost.
+            on_missed: is called in the same way, with the number of events that were lost, before
+                the next event. The number may include events of other names.
             latest: skip an event if a newer one of this name has arrived, and run the retained
                 event unless the handler has run that one or a newer one.
             services: the tags of this member's services by name, for the filters of an event.
-            send_error: add an exception's text to the receipt. By default it has only the class.
+            send_error: add an exception's text to the receipt. By default it has only the class,
+                because any member can read a receipt.
 
         Raises:
             TypeError: an argument has the wrong type.

@@ -39,6 +39,8 @@ class GossipError(Exception):
 class WireError(GossipError):
     """Bytes from the network do not parse, authenticate or keep within the limits.
 
+    A running member counts and drops such packets instead of raising this.
+
     Attributes:
         layer: which layer refused them, for example ``label``, ``encrypt``, ``crc32``,
             ``compress``, ``compound`` or the name of a message.
@@ -91,7 +93,7 @@ class AskError(GossipError):
 
 
 class MemberUnavailableError(AskError):
-    """The member is unknown, has failed or left, or cannot be reached. The handler did not run."""
+    """The member is unknown, failed, left, closing or unreachable. The handler did not run."""
 
     is_gone = False
     """Its process is known to be ending or to have ended, whatever the member list says."""
@@ -102,11 +104,15 @@ class AskUnsupportedError(AskError):
 
 
 class NoHandlerError(AskError):
-    """The member has no handler for the query."""
+    """The member has no handler for the query, so none ran."""
 
 
 class BusyError(AskError):
-    """The caller or the member has too many open calls. The handler did not run."""
+    """The caller or the member has too many open calls. The handler did not run.
+
+    A member makes up to 1,024 calls at a time, and answers up to 256. A deeply nested call also
+    gets this error if it would have to wait.
+    """
 
 
 class HandlerFailedError(AskError):
@@ -114,7 +120,10 @@ class HandlerFailedError(AskError):
 
 
 class TooLargeError(AskError):
-    """The request is too large and was not sent, or the handler ran and its answer is too large."""
+    """The request is too large and was not sent, or the handler ran and its answer is too large.
+
+    A payload and an answer may each take 1 MiB, and the query's name 255 bytes.
+    """
 
 
 class AskTimeoutError(AskError, TimeoutError):

@@ -127,7 +127,7 @@ class DeclaredFailed:
 
 @dataclass(slots=True, frozen=True)
 class MemberUpdated:
-    """An alive member changed its tags or versions."""
+    """An alive member changed its tags, data or versions."""
 
     member: Member
 
@@ -225,6 +225,7 @@ a merge (memberlist: merge_delegate.go). Each status is the one that the peer cl
 
 MemberEvent: TypeAlias = MemberJoined | MemberLeft | MemberFailed | MemberUpdated | MemberReaped
 Event: TypeAlias = MemberEvent | UserEvent | QueryReceived | NameConflictLost
+"""A member event, a user event, a query or a lost name. A subscription may also yield a `Gap`."""
 OptInEvent: TypeAlias = MemberSuspected | DeclaredFailed | EventsMissed | OldFailure
 """The events that a subscription receives only if it names them."""
 Emitted: TypeAlias = Event | EventsMissed | OldFailure

@@ -7,8 +7,24 @@
     GET /keys         the keys that each worker has published
     GET /status       this worker's view of the pool
 
-Workers that do not see each other each choose an owner, so a read can return an old value. State
-that must have one owner needs a lock: see docs/leader-election.md.
+Settings, from the environment:
+
+    POOL_BIND         the address for gossip, 127.0.0.1 by default; on several hosts, the host's own
+    POOL_SEED_PORT    the first of the 32 ports that the workers share, 7950 by default
+    POOL_SEEDS        the hosts that run the service, separated by commas
+    POOL_KEY_FILE     a file with the output of `gossip keygen`; without it, nothing is encrypted
+
+On several hosts, set a key, and open those ports for UDP and TCP between the hosts.
+
+When a worker dies, the requests that had reached it fail with 503. Other workers then own its keys,
+without their values. If its whole host is lost, such requests fail until the failure is detected.
+
+Workers that do not see each other each choose an owner, so a read can return an old value. That
+includes a worker that stalls until it is declared failed, and then continues. Every two seconds, a
+worker looks for keys that it holds but no longer owns, and has all workers drop them. If it dies
+before that, the old value can stay until it expires, five minutes after its write.
+
+State that must have one owner needs a lock: see docs/leader-election.md.
 """
 
 import asyncio

@@ -48,7 +48,10 @@ class PoolInsight(PoolView):
         return self._views.digest()
 
     def gossip_keys(self) -> tuple[bytes, ...]:
-        """Return this member's keys, the primary one first. Empty without encryption."""
+        """Return this member's keys, the primary one first. Keep them secret.
+
+        The result is empty without encryption.
+        """
         keyring = self.node.keyring
         return keyring.keys if keyring else ()
 

@@ -49,6 +49,7 @@ class PoolView:
 
     def __init__(self, config: Config, feed: EventFeed | None = None) -> None:
         self.config = config
+        """The pool's settings."""
         self.log_stalls = True
         """Whether to warn about stalls. One member per event loop is enough."""
         self.feed = feed or EventFeed()
@@ -198,7 +199,10 @@ class PoolView:
         return await self._coordinates_changes.wait(version)
 
     def changes(self, since: int = 0) -> list[Change]:
-        """Return the status changes numbered above `since`, oldest first. 4,096 are kept."""
+        """Return the status changes numbered above `since`, oldest first. 4,096 are kept.
+
+        `gossip.stories.tell` makes sentences of a change and its evidence.
+        """
         return self.node.journal.since(since)
 
     @property
@@ -211,7 +215,10 @@ class PoolView:
         return await self._journal_changes.wait(version)
 
     def paths(self) -> dict[str, Path]:
-        """Return how each member answered our last probe. Members not yet probed are missing."""
+        """Return how each member answered our last probe. Members not yet probed are missing.
+
+        A path is ``direct``, ``relayed``, ``tcp`` or ``none``.
+        """
         return dict(self.node.journal.paths)
 
     def suspects(self) -> dict[str, Suspected]:

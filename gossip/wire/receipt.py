@@ -28,7 +28,7 @@ _COLOR = re.compile(r"\x1b\[[0-9;]*[mK]")
 
 
 class ReceiptState(StrEnum):
-    """What became of an event at one member. The first five are good."""
+    """What became of an event at one member. The first five are good. Each equals its text."""
 
     RECEIVED = "received"
     """It has the event. If handlers were asked for, none applies."""

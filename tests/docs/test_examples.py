@@ -33,7 +33,7 @@ class Service:
     """The ASGI example under uvicorn, started with the documented command."""
 
     def __init__(self, folder, ports):
-        (command,) = commands("uvicorn", section("workers", "Workers of a web service"))
+        (command,) = commands("uvicorn", section("reference/workers", "Workers of a web service"))
         self.http, self.seed_port = ("127.0.0.1", ports.take()), ports.take_range(32)[0]
         (folder / "key").write_bytes(base64.b64encode(bytes(32)))
         patience = "--timeout-worker-healthcheck=60"  # a busy machine starts a worker slowly

@@ -1,13 +1,71 @@
-"""Runs the programs of the pages about the library."""
+"""Runs the programs of the pages about the library, and some that no page shows."""
 
 from __future__ import annotations
 
+import base64
 import re
 import subprocess
 import sys
 
 from simulations.local.ports import Ports
-from tests.support.pages import ROOT, blocks, page, section
+from tests.support.pages import ROOT, blocks, section
+
+ONE_MEMBER = """\
+import asyncio
+
+from gossip import Cluster, Config, UserEvent
+
+
+async def main() -> None:
+    async with Cluster(Config.lan("one", bind="127.0.0.1", port=0)) as cluster:
+        events = cluster.subscribe(kinds=(UserEvent,))
+        await cluster.fire("deploy", b"v2")
+        print(await anext(events))
+        await cluster.leave()  # without this, the others see a failure
+
+
+asyncio.run(main())
+"""
+
+LATE_SEED = """\
+import asyncio
+import logging
+
+from gossip import Cluster, Config
+
+
+async def main() -> None:
+    logging.basicConfig()  # shows: join failed, next attempt in 0.7 s attempt=1 error=…
+    async with Cluster(Config.local("two", bind="127.0.0.1", port=0)) as two:
+        joining = asyncio.create_task(two.retry_join(["127.0.0.1:17948"]))
+        await asyncio.sleep(0.5)
+        async with Cluster(Config.local("one", bind="127.0.0.1", port=17948)):
+            async with asyncio.timeout(30):
+                print(await joining)  # 1
+
+
+asyncio.run(main())
+"""
+
+OWNERS = """\
+from gossip import Config, SyncCluster
+
+with SyncCluster(Config.lan("one", bind="127.0.0.1", port=0, tags={"role": "worker"})) as one:
+    if owner := one.owner("user/42", tags={"role": "worker"}):
+        print(owner.name)  # one
+    print(one.owner("user/42", tags={"role": "web"}))  # None
+"""
+
+DATA = """\
+from gossip import Config, SyncCluster
+
+one, two = (SyncCluster(Config.lan(name, bind="127.0.0.1", port=0)) for name in ("one", "two"))
+with one, two:
+    one.set_data(b"shards 1-4000")
+    host, port = one.local_address
+    two.join([f"{host}:{port}"])
+    print(two.data_of("one"))  # b'shards 1-4000'
+"""
 
 
 def output_of(program: str) -> list[str]:
@@ -28,23 +86,34 @@ def output_of(program: str) -> list[str]:
 
 
 def test_the_library_example_runs_and_prints_what_it_says() -> None:
-    (first,) = blocks("python", section("samples", "The library"))
+    guide = section("guide/library", "Start two members")
+    (first,) = blocks("python", guide)
 
     joined, fired, members = output_of(first)
 
     assert joined.startswith("MemberJoined(member=Member(name='two'")
     assert fired == "UserEvent(ltime=1, name='deploy', payload=b'v2', coalesce=True)"
     assert members == "[('one', 'ALIVE', {}), ('two', 'ALIVE', {'role': 'web'})]"
+    assert blocks("text", guide) == [f"{fired}\n{members}\n"]
 
 
-def test_the_first_example_of_the_library_page_prints_its_event() -> None:
-    first, *_ = blocks("python", page("library"))
+def test_the_example_with_a_key_joins_its_seed(monkeypatch) -> None:
+    (program,) = blocks("python", section("guide/library", "Join from several machines"))
+    monkeypatch.setenv("GOSSIP_KEY", base64.b64encode(bytes(range(32))).decode())
+    program = program.replace("keys=", 'bind="127.0.0.1", port=17946, keys=')
+    program = re.sub(r"10\.0\.0\.\d", "127.0.0.1:17946", program)
 
-    assert output_of(first) == ["UserEvent(ltime=1, name='deploy', payload=b'v2', coalesce=True)"]
+    assert output_of(program) == ["joined"]
+
+
+def test_a_single_member_gets_its_own_event() -> None:
+    assert output_of(ONE_MEMBER) == [
+        "UserEvent(ltime=1, name='deploy', payload=b'v2', coalesce=True)"
+    ]
 
 
 def test_the_query_example_is_answered() -> None:
-    (program,) = blocks("python", section("library-reference", "Queries"))
+    (program,) = blocks("python", section("reference/library", "Queries"))
 
     printed = output_of(program)
 
@@ -52,19 +121,19 @@ def test_the_query_example_is_answered() -> None:
 
 
 def test_the_handler_example_is_confirmed() -> None:
-    (program,) = blocks("python", section("library", "Handle events"))
+    (program,) = blocks("python", section("guide/library", "Handle events"))
 
     assert output_of(program) == ["installing v2", "handled"]
 
 
 def test_the_example_of_a_call_prints_its_answer() -> None:
-    (program,) = blocks("python", section("library", "Call one member"))
+    (program,) = blocks("python", section("guide/library", "Call one member"))
 
     assert "b'HELLO'" in output_of(program)
 
 
 def test_the_example_for_http_events_prints_a_fired_event() -> None:
-    (program,) = blocks("python", section("library-reference", "Events fired over HTTP"))
+    (program,) = blocks("python", section("reference/library", "Events fired over HTTP"))
     driver = """
 import asyncio, gossip
 async def main():
@@ -84,31 +153,25 @@ asyncio.run(main())
 
 
 def test_the_retry_join_example_waits_for_its_seed() -> None:
-    (program,) = blocks("python", section("library", "Join before the seeds run"))
-
-    assert output_of(program.replace("basicConfig", "disable")) == ["1"]
+    assert output_of(LATE_SEED.replace("basicConfig", "disable")) == ["1"]
 
 
 def test_the_example_of_owners_runs() -> None:
-    (program,) = blocks("python", section("library", "Who owns a key"))
-
-    assert output_of(program) == ["one", "None"]
+    assert output_of(OWNERS) == ["one", "None"]
 
 
 def test_both_members_of_the_example_call_the_same_owner() -> None:
-    (program,) = blocks("python", section("library", "Call the owner of a key"))
+    (program,) = blocks("python", section("guide/library", "Call the owner of a key"))
 
     assert output_of(program) == ["b'1'", "b'2'"]
 
 
 def test_the_example_of_a_members_data_runs() -> None:
-    (program,) = blocks("python", section("library-reference", "Data of a member"))
-
-    assert output_of(program) == ["b'shards 1-4000'"]
+    assert output_of(DATA) == ["b'shards 1-4000'"]
 
 
 def test_programs_without_asyncio_work_as_the_documentation_says() -> None:
-    (threads,) = blocks("python", section("library", "Threads, Flask, Django, Celery"))
+    (threads,) = blocks("python", section("guide/library", "Threads, Flask, Django, Celery"))
 
     assert output_of(threads) == [
         "UserEvent(ltime=1, name='deploy', payload=b'v2', coalesce=True)",

@@ -16,7 +16,7 @@ from tests.support.pages import blocks, page, section
 
 
 def test_the_library_page_has_every_exported_name():
-    text = page("library") + page("library-reference") + page("workers")
+    text = page("reference/classes")
     code = " ".join(re.findall(r"`([^`\n]+)`", text))
 
     assert set(gossip.__all__) - set(re.findall(r"\w+", code)) == set()
@@ -41,7 +41,7 @@ def test_the_fixture_page_has_every_action_and_option():
 
 @pytest.mark.slow
 async def test_the_workers_of_the_example_join_each_other(tmp_path):
-    (example,) = blocks("python", section("workers", "Several workers"))
+    (example,) = blocks("python", section("reference/workers", "Several workers"))
     worker = """
 import time
 cluster = start_member()

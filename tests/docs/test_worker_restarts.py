@@ -81,8 +81,8 @@ class Server:
 
 
 def gunicorn(folder, ports, *options):
-    guide = section("workers", "A service under gunicorn")
-    (recipe,) = blocks("python", section("workers", "Several workers"))
+    guide = section("reference/workers", "A service under gunicorn")
+    (recipe,) = blocks("python", section("reference/workers", "Several workers"))
     service, hooks = blocks("python", guide)
     (command,) = commands("gunicorn", guide)
     (folder / "recipe.py").write_text(recipe.replace("17950", str(ports.take_range(32)[0])))
@@ -121,7 +121,7 @@ async def test_a_kill_fails_only_the_calls_that_reached_that_worker(tmp_path, po
 
 
 async def test_uvicorn_reloads_and_recycles_its_workers(tmp_path, ports):
-    (command,) = commands("uvicorn", section("workers", "Workers of a web service"))
+    (command,) = commands("uvicorn", section("reference/workers", "Workers of a web service"))
     port = ports.take()
     options = ["--no-access-log", "--timeout-worker-healthcheck=60", "--limit-max-requests=2000"]
     server = Server(

@@ -58,8 +58,8 @@ class Project:
         self.folder = folder
         self.gossip_ports = ports.take_range(32)
         self.port = ports.take()
-        (recipe,) = blocks("python", section("workers", "Several workers"))
-        service, _ = blocks("python", section("workers", "A service under gunicorn"))
+        (recipe,) = blocks("python", section("reference/workers", "Several workers"))
+        service, _ = blocks("python", section("reference/workers", "A service under gunicorn"))
         (folder / "recipe.py").write_text(recipe.replace("17950", str(self.gossip_ports[0])))
         (folder / "service.py").write_text(service)
 
@@ -119,9 +119,9 @@ async def until(condition, server):
 
 
 async def test_an_agent_keeps_the_retained_flags_over_reloads_of_gunicorn(project):
-    guide = section("workers", "Keep a retained event over a reload")
+    guide = section("reference/workers", "Keep a retained event over a reload")
     (service,) = blocks("python", guide)
-    _, hooks = blocks("python", section("workers", "A service under gunicorn"))
+    _, hooks = blocks("python", section("reference/workers", "A service under gunicorn"))
     (project.folder / "service.py").write_text(service)
     (project.folder / "gunicorn.conf.py").write_text(hooks + LOG_FLAGS)
     (keep,), (serve,) = commands("gossip", guide), commands("gunicorn", guide)
@@ -155,7 +155,7 @@ async def test_an_agent_keeps_the_retained_flags_over_reloads_of_gunicorn(projec
 
 
 def uwsgi(project, *options, without=None):
-    guide = section("workers", "Under uWSGI")
+    guide = section("reference/workers", "Under uWSGI")
     (module,) = blocks("python", guide)
     (command,) = commands("uwsgi", guide)
     (project.folder / "wsgi.py").write_text(module)
@@ -190,7 +190,7 @@ async def test_start_warns_if_uwsgi_has_no_threads(project):
 
 async def test_celery_replaces_a_lone_worker_whose_seed_is_silent(project, ports):
     require_modules("celery", "redis")
-    guide = section("workers", "Under Celery")
+    guide = section("reference/workers", "Under Celery")
     (tasks,) = blocks("python", guide)
     work, call = commands("celery", guide)
     port = ports.take()
@@ -223,7 +223,7 @@ async def test_celery_replaces_a_lone_worker_whose_seed_is_silent(project, ports
 
 async def test_only_the_serving_process_of_django_joins(project):
     require_modules("django")
-    guide = section("workers", "Under Django")
+    guide = section("reference/workers", "Under Django")
     (lines,) = blocks("python", guide)
     (command,) = commands("python", guide)
     await project.run("-m", "django", "startproject", "mysite", ".")

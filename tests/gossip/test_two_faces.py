@@ -4,7 +4,7 @@ import inspect
 import re
 
 from gossip import Cluster, Config, SyncCluster
-from tests.support.pages import page, section
+from tests.support.pages import section
 
 THROUGH_CALL = {"feed", "keys"}
 """Objects with coroutines of their own, which `SyncCluster.call` reaches."""
@@ -41,7 +41,10 @@ def test_both_take_the_same_arguments():
     assert differences == OTHER_ARGUMENTS
 
 
-def test_the_manual_names_every_member():
-    code = " ".join(re.findall(r"`([^`\n]+)`", page("library") + page("library-reference")))
+def test_the_manual_describes_every_member():
+    """The site shows the docstrings, also those below an attribute's assignment."""
+    source = "".join(inspect.getsource(kind) for kind in Cluster.__mro__[:-1])
+    attributes = set(re.findall(r'self\.(\w+) = .*\n +"""', source))
+    methods = {name for name, member in inspect.getmembers(Cluster) if member.__doc__}
 
-    assert public(Cluster) - OF_THE_AGENT - set(re.findall(r"\w+", code)) == set()
+    assert public(Cluster) - OF_THE_AGENT - attributes - methods == set()

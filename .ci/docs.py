@@ -2,7 +2,8 @@
 
 The pages are written for the repository. They are copied in its layout, with the files that they
 link to, so the same links work in both places and the README is the home page. The build fails
-if the finished HTML has a broken link or anchor, or loads a file from another host.
+if the finished HTML has a broken link or anchor, or loads a file from another host. It also
+fails if a search in `SEARCHES` finds the wrong page first, which only Node.js can check.
 """
 
 from __future__ import annotations
@@ -22,7 +23,19 @@ ROOT = Path(__file__).resolve().parents[1]
 SITE = ROOT / "site"
 LINK = re.compile(r"\]\(([\w./-]+)[)#]")
 EXPORT = re.compile(r"(?m)^\* `(gossip\.\w+)`$")
-"""An item of docs/library-api.md. It becomes the directive that inserts the docstring."""
+"""An item of docs/reference/classes.md. It becomes a link to a page with the docstrings."""
+CLASSES = "docs/reference/classes"
+UNSEARCHED = {"CHANGELOG.html", "CONTRIBUTING.html", "tests/RULES.html", "docs/systemd.html"}
+"""These pages mention every subject, or only point elsewhere, so they would hide the right one."""
+SEARCHES = {
+    "deploy": "docs/guide/deploy.html",
+    "firewall": "docs/guide/fleet.html",
+    "uninstall": "docs/guide/fleet.html",
+    "rollback": "docs/guide/deploy.html",
+    "upgrade": "docs/guide/operate.html",
+    "backup": "docs/guide/operate.html",
+}
+"""The page that each word must find first. A heading that begins with the word ranks highest."""
 STYLE = ".md-grid { max-width: 80rem }\n"
 """The manual's commands and tables are wider than the theme expects."""
 LOCAL_WORKER = """if (location.protocol === "file:") Worker = class extends Worker {
@@ -41,9 +54,20 @@ def copy_linked(source: Path, pages: Path) -> None:
     shutil.copy(source, copy)
     if source.suffix == ".md":
         text = source.read_text("utf-8")
-        copy.write_text(EXPORT.sub(r"::: \1\n", unescape_pipes(text)), "utf-8")
+        copy.write_text(unescape_pipes(text), "utf-8")
         for link in LINK.findall(text):
             copy_linked((source.parent / link).resolve(), pages)
+
+
+def split_classes(pages: Path) -> None:
+    """Give each exported name a page of its own, and link to it from the list."""
+    listing = pages / f"{CLASSES}.md"
+    text = listing.read_text("utf-8")
+    (pages / CLASSES).mkdir()
+    for name in EXPORT.findall(text):
+        page = f"---\ntitle: {name}\n---\n\n::: {name}\n\n[All classes](../classes.md)\n"
+        (pages / CLASSES / f"{name}.md").write_text(page, "utf-8")
+    listing.write_text(EXPORT.sub(r"* [`\1`](classes/\1.md)", text), "utf-8")
 
 
 def unescape_pipes(text: str) -> str:
@@ -56,13 +80,51 @@ def unescape_pipes(text: str) -> str:
 
 
 def menu() -> list[object]:
-    """Return the groups and pages of docs/index.md."""
+    """Return the groups and pages of docs/index.md.
+
+    The theme shows a group closed, so the pages of the guide stand at the top level.
+    """
     entries: list[object] = [{"Overview": "README.md"}, "docs/index.md"]
     for group in (ROOT / "docs/index.md").read_text("utf-8").split("\n## ")[1:]:
         links = re.findall(r"(?m)^\* \[(.+?)\]\((.+?)\)", group)
         pages = [{title: os.path.normpath(f"docs/{link}")} for title, link in links]
-        entries.append({group.splitlines()[0]: pages})
+        heading = group.splitlines()[0]
+        entries += pages if heading == "Guide" else [{heading: pages}]
     return entries
+
+
+def searched(items: list[dict[str, str]]) -> list[dict[str, str]]:
+    """Return the sections to search. Of equal matches the earlier wins, so the guide is first."""
+    kept = [item for item in items if item["location"].partition("#")[0] not in UNSEARCHED]
+    return sorted(kept, key=lambda item: not item["location"].startswith("docs/guide/"))
+
+
+def rewrite_search_index() -> None:
+    """Rewrite both copies of the index: one is for a web server, and one for local files."""
+    index = json.loads((SITE / "search.json").read_text("utf-8"))
+    index["items"] = searched(index["items"])
+    (SITE / "search.json").write_text(json.dumps(index))
+    (SITE / "search.js").write_text(f"var __index = {json.dumps(index)};")
+
+
+def search_worker() -> Path:
+    """Return the script that searches the site."""
+    (worker,) = SITE.glob("assets/javascripts/workers/search.*.js")
+    return worker
+
+
+def bad_searches() -> list[str]:
+    """Run the site's own search, and describe each word that finds the wrong page first."""
+    if not shutil.which("node"):
+        print("The searches are not checked, because node is not on the PATH.")
+        return []
+    command = ["node", str(ROOT / ".ci/search.js"), str(SITE), str(search_worker()), *SEARCHES]
+    firsts = subprocess.check_output(command, text=True).splitlines()
+    return [
+        f"a search for {word} finds {first} first, not {page}"
+        for (word, page), first in zip(SEARCHES.items(), firsts, strict=True)
+        if first.partition("#")[0] != page
+    ]
 
 
 class Page(HTMLParser):
@@ -105,6 +167,7 @@ def build() -> None:
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
         copy_linked(ROOT / "README.md", folder / "pages")
+        split_classes(folder / "pages")
         settings = (ROOT / ".ci/docs.yml").read_text("utf-8")
         (folder / "mkdocs.yml").write_text(f"{settings}nav: {json.dumps(menu())}\n", "utf-8")
         command = [sys.executable, "-m", "zensical", "build"]
@@ -112,16 +175,17 @@ def build() -> None:
         shutil.rmtree(SITE, ignore_errors=True)
         shutil.move(folder / "site", SITE)
     (SITE / "404.html").unlink()  # its links are absolute, and the site has no fixed address
-    (worker,) = SITE.glob("assets/javascripts/workers/search.*.js")
-    (SITE / "iframe-worker.js").write_text(LOCAL_WORKER % json.dumps(worker.read_text("utf-8")))
+    worker = search_worker().read_text("utf-8")
+    (SITE / "iframe-worker.js").write_text(LOCAL_WORKER % json.dumps(worker))
+    rewrite_search_index()
     (SITE / "wide.css").write_text(STYLE)
     # In a docstring, :: introduces an example.
-    reference = SITE / "docs/library-api.html"
-    reference.write_bytes(reference.read_bytes().replace(b"<p>::</p>", b""))
+    for page in (SITE / CLASSES).glob("*.html"):
+        page.write_bytes(page.read_bytes().replace(b"<p>::</p>", b""))
 
 
 if __name__ == "__main__":
     build()
-    if problems := bad_links(SITE):
+    if problems := bad_links(SITE) + bad_searches():
         sys.exit("\n".join(problems))
     print(f"Open {(SITE / 'index.html').as_uri()}")

@@ -5,7 +5,7 @@ strict: true
 validation: false # docs.py checks the links
 theme:
   font: false # it would come from Google
-  features: [navigation.sections, navigation.footer, content.code.copy]
+  features: [navigation.footer, content.code.copy]
 extra_css: [wide.css]
 extra:
   # Written by docs.py. Unless a polyfill has this name, the plugin `offline` loads one from a CDN.
@@ -24,7 +24,7 @@ plugins:
         python:
           paths: [!ENV SOURCE]
           options:
-            heading_level: 3
+            heading_level: 1
             show_root_heading: true
             show_root_full_path: false
             show_if_no_docstring: true # such as the values of an enum

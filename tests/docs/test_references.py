@@ -30,6 +30,9 @@ def test_source_paths_exist(path):
 
 
 def test_the_index_lists_every_page():
-    pages = [f"]({path.name}): " for path in (ROOT / "docs").glob("*.md") if path.stem != "index"]
+    docs = ROOT / "docs"
+    pages = {path.relative_to(docs).as_posix() for path in docs.rglob("*.md")}
+    listed = set(re.findall(r"(?m)^\* \[.+?\]\((.+?)\)", page("index")))
 
-    assert [link for link in pages if link not in page("index")] == []
+    # Installed units name systemd.md, so it stays as a pointer.
+    assert pages - listed == {"index.md", "systemd.md"}

@@ -32,10 +32,36 @@ def test_only_the_bad_link_is_reported(tmp_path, html, problem):
 def test_the_reference_has_every_exported_name():
     exported = {f"gossip.{name}" for name in gossip.__all__ if name != "__version__"}
 
-    assert set(BUILD["EXPORT"].findall(page("library-api"))) == exported
+    assert set(BUILD["EXPORT"].findall(page("reference/classes"))) == exported
 
 
 def test_a_pipe_is_unescaped_only_in_the_code_of_a_table():
     text = "`a\\|b`\n| `a\\|b` c\\|d `e` |"
 
     assert BUILD["unescape_pipes"](text) == "`a\\|b`\n| `a|b` c\\|d `e` |"
+
+
+def test_each_exported_name_gets_a_page(tmp_path):
+    listing = tmp_path / "docs/reference/classes.md"
+    listing.parent.mkdir(parents=True)
+    listing.write_text("* `gossip.Gap`\n")
+
+    BUILD["split_classes"](tmp_path)
+
+    assert listing.read_text() == "* [`gossip.Gap`](classes/gossip.Gap.md)\n"
+    assert "\n::: gossip.Gap\n" in (listing.parent / "classes/gossip.Gap.md").read_text()
+
+
+def test_the_menu_fits_a_screen_with_the_guide_open():
+    menu = BUILD["menu"]()
+
+    assert {"Tutorial": "docs/guide/tutorial.md"} in menu
+    assert len(menu) <= 17  # the rows that a window of 1280x800 shows
+
+
+def test_the_search_prefers_the_guide_and_omits_the_changelog():
+    locations = ["CHANGELOG.html#a", "docs/reference/dns.html", "docs/guide/fleet.html#a"]
+
+    items = BUILD["searched"]([{"location": location} for location in locations])
+
+    assert [item["location"] for item in items] == [locations[2], locations[1]]

@@ -25,7 +25,13 @@ LINK = re.compile(r"\]\(([\w./-]+)[)#]")
 EXPORT = re.compile(r"(?m)^\* `(gossip\.\w+)`$")
 """An item of docs/reference/classes.md. It becomes a link to a page with the docstrings."""
 CLASSES = "docs/reference/classes"
-UNSEARCHED = {"CHANGELOG.html", "CONTRIBUTING.html", "tests/RULES.html", "docs/systemd.html"}
+UNSEARCHED = {
+    "CHANGELOG.html",
+    "CONTRIBUTING.html",
+    "tests/RULES.html",
+    "docs/index.html",
+    "docs/systemd.html",
+}
 """These pages mention every subject, or only point elsewhere, so they would hide the right one."""
 SEARCHES = {
     "deploy": "docs/guide/deploy.html",

@@ -34,5 +34,5 @@ def test_the_index_lists_every_page():
     pages = {path.relative_to(docs).as_posix() for path in docs.rglob("*.md")}
     listed = set(re.findall(r"(?m)^\* \[.+?\]\((.+?)\)", page("index")))
 
-    # Installed units name systemd.md, so it stays as a pointer.
+    # Installed units name systemd.md, which only points to other pages.
     assert pages - listed == {"index.md", "systemd.md"}

@@ -5,7 +5,10 @@ __all__ = ["IF_LAST", "join_advice"]
 IF_LAST = "If it is the last machine of its pool, remove join.hcl or its retry_join, and restart it"
 """The step for an agent whose seeds do not answer."""
 
-_KEY = "give both agents the same gossip key (-encrypt); after a missed rotation, see encryption.md"
+_KEY = (
+    "give both agents the same gossip key (-encrypt); after a missed rotation, see"
+    " docs/reference/security.md"
+)
 _CLOSED = "check that a member has this gossip port, with the same label and key, and read its log"
 _STEPS = {
     "is an HTTP port": "use the gossip port, by default 8301, or 8302 for the WAN",

@@ -4,7 +4,7 @@ Installing the package enables the plugin. By default, each member is a real `go
 virtual-time event loop, and the same seed gives the same run. With ``kind="processes"`` the members
 are agents on loopback, and time is real.
 
-``docs/fixture.md`` has examples, and ``docs/fixture-reference.md`` the marker, actions and limits.
+``docs/guide/fixture.md`` has examples, and ``docs/reference/fixture.md`` the marker, actions and limits.
 
 Every pytest run loads this module, whatever its version. It therefore uses no hook wrappers and no
 stash, and imports the rest of the package only for a test that needs the fixture.
@@ -79,7 +79,7 @@ def _after_fixtures(item: pytest.Item) -> contextlib.ExitStack:
 
 @pytest.fixture
 def gossip_cluster(request: pytest.FixtureRequest) -> Iterator[GossipCluster]:
-    """A joined pool under test; ``docs/fixture-reference.md`` lists its actions."""
+    """A joined pool under test; ``docs/reference/fixture.md`` lists its actions."""
     # Imported lazily, because most pytest runs do not use the fixture.
     import asyncio  # noqa: PLC0415
 

@@ -144,7 +144,7 @@ class HttpConfig:
     trust_local: bool | None = setting(
         None,
         "With `http_tokens`, clients on this machine need no token. That includes the clients of a"
-        " [proxy](https.md#behind-a-proxy) here. `false` trusts only the agent's Unix socket.",
+        " [proxy](security.md#behind-a-proxy) here. `false` trusts only the agent's Unix socket.",
         default_text="true",
     )
     allow_write_http_from: tuple[str, ...] = setting(
@@ -290,7 +290,7 @@ class HttpsSettings:
 
     cert_file: str = setting(
         "",
-        "PEM file with the certificate for [HTTPS](https.md), followed by any intermediates.",
+        "PEM file with the certificate for [HTTPS](security.md#https), followed by any intermediates.",
         spellings=_https_keys("cert_file"),
     )
     key_file: str = setting(

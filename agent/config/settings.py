@@ -362,7 +362,7 @@ class AgentSettings:
     )
     http_tokens: tuple[HttpToken, ...] | None = setting(
         None,
-        "[Tokens that need no server](deploy-from-ci.md), each with `name`, `secret_file` and"
+        "[Tokens that need no server](security.md#tokens-without-a-server), each with `name`, `secret_file` and"
         " `rules`. If this is set, even to an empty list, clients on other machines need one.",
         secret=True,
         reloadable=True,
@@ -423,7 +423,7 @@ class AgentSettings:
 
     acl_datacenter: str = setting(
         "",
-        "Datacenter that stores the tokens. Setting `acl_datacenter` enables [ACLs](acl.md);"
+        "Datacenter that stores the tokens. Setting `acl_datacenter` enables [ACLs](security.md#acls);"
         " `acl.enabled` overrides that either way.",
         default_text="the agent's own, if ACLs are enabled",
         spellings=("primary_datacenter", "acl_datacenter"),
@@ -503,7 +503,7 @@ class AgentSettings:
 
     services: tuple[ServiceDefinition, ...] = setting(
         (),
-        "[Services](services.md) of this node. Files may also use `service`.",
+        "[Services](consul.md#register-a-service) of this node. Files may also use `service`.",
         secret=True,
         reloadable=True,
         heading="Services, checks and watches",

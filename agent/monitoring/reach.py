@@ -56,7 +56,7 @@ def with_cause(finding: Finding, pool: Pool, *, may_name: bool) -> Finding:
     if pool.cluster.internals.ignores_configured_key and finding.state != "differ":
         step = (
             "If it has missed a rotation, stop it, put that key first in serf/*.keyring, and start"
-            " it (see encryption.md). To move it to another pool, delete those files instead."
+            " it (see docs/reference/security.md). To move it to another pool, delete those files instead."
         )
         reasons.insert(0, "It uses its stored keyring, which lacks the configured key.")
         steps.insert(0, step)
@@ -70,7 +70,7 @@ def with_callers(finding: Finding, pool: Pool) -> Finding:
     reason = f"It cannot decrypt recent messages from {', '.join(callers)}."
     step = (
         "If those callers are its pool, it has another gossip key: "
-        "give it the pool's current key and seeds (see encryption.md)."
+        "give it the pool's current key and seeds (see docs/reference/security.md)."
     )
     return finding._replace(
         reason=f"{finding.reason} {reason}".lstrip(), next=f"{step} {finding.next}"

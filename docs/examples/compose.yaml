@@ -1,4 +1,4 @@
-# One server and two clients. docs/deployment.md says how to build the image and create the key.
+# One server and two clients. docs/reference/agents.md says how to build the image and create the key.
 name: gossip
 
 x-agent: &agent

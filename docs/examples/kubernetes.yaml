@@ -1,4 +1,4 @@
-# Three agents; gossip-0 is the server. docs/deployment.md says how to create the image and the key.
+# Three agents; gossip-0 is the server. docs/reference/agents.md says how to create the image and the key.
 
 # The seed name. It resolves to the addresses of all pods.
 apiVersion: v1
@@ -70,7 +70,7 @@ spec:
             - -encrypt-file=/etc/gossip/key
             # A folder inside the volume, because some volumes are writable by everybody.
             - -data-dir=/var/lib/gossip/data
-            # Other pods may read. For writes, see "HTTP from other machines" in docs/deployment.md.
+            # Other pods may read. For writes, see "HTTP from other machines" in docs/reference/agents.md.
             - -client=127.0.0.1 $(POD_IP)
             - -allow-host=gossip-http
             - -allow-host=gossip-http.$(POD_NAMESPACE)

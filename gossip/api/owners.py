@@ -1,6 +1,6 @@
 """Chooses the members that own a key, by consistent hashing on many small rings.
 
-docs/library-reference.md defines the hash. All releases must agree, so it can never change.
+docs/reference/library.md defines the hash. All releases must agree, so it can never change.
 
 Each member has one point on each ring, and a key uses one ring. That spreads keys as evenly as a
 single ring with `RINGS` points per member. But a lookup has to update only its own ring, so no

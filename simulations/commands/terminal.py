@@ -47,7 +47,7 @@ PLAN_FORMAT = """a plan is a TOML file, or the same as JSON:
 
 on processes, datacenters = { east = 3, west = 3 } can replace nodes; dc:east then selects nodes.
 
-on processes, a plan can also test your own software (docs/plans.md and docs/workloads.md):
+on processes, a plan can also test your own software (docs/reference/plans.md):
   network = "isolated"       at the top: each node has its own address, and its name resolves
   [[programs]]               name, command, ready
   [workload]                 write, read, rate, timeout, forbid: finds lost writes and stale reads

@@ -36,3 +36,29 @@ def test_the_index_lists_every_page():
 
     # Installed units name systemd.md, which only points to other pages.
     assert pages - listed == {"index.md", "systemd.md"}
+
+
+def named_pages():
+    """Yield each file that names a page, with the page's path and anchor."""
+    folders = ("gossip", "agent", "simulations", "docs/examples", "docs/metrics")
+    files = [path for folder in folders for path in (ROOT / folder).rglob("*") if path.is_file()]
+    for path in (*files, ROOT / "Makefile", ROOT / "pyproject.toml"):
+        if "__pycache__" in path.parts or "reports" in path.parts[len(ROOT.parts) + 2 :]:
+            continue
+        text = path.read_text(errors="replace")
+        for link, name, anchor in re.findall(r"(\]\()?([\w/-]+\.md)\b(?:#([\w-]+))?", text):
+            if not name.endswith("report.md"):  # which the simulations write
+                # A help text has Markdown links, which the generated reference pages print.
+                yield path, ROOT / "docs/reference" / name if link else ROOT / name, anchor
+
+
+def test_messages_and_docstrings_name_pages_that_exist():
+    named = list(named_pages())
+    wrong = [
+        f"{path} names {target}#{anchor}"
+        for path, target, anchor in named
+        if not target.exists() or (anchor and anchor not in anchors(target))
+    ]
+
+    assert len(named) > 20
+    assert wrong == []

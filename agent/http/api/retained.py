@@ -62,7 +62,7 @@ def routes() -> tuple[Route, ...]:
 
 
 async def retained(call: Call) -> Reply:
-    """List the [retained events](retained-events.md), or with ``?name=`` those of one name."""
+    """List the [retained events](rollouts.md#retained-events), or with ``?name=`` those of one name."""
     keeper = call.agent.cluster.internals.keeper
     reason = await doubt_about_pool(call)
     if not reason and keeper.loss():
@@ -83,7 +83,7 @@ def _listed(call: Call, events: Iterable[RetainedEvent]) -> list[dict[str, Any]]
 
 
 async def adopt(call: Call) -> Reply:
-    """Give the pool the retained events that this agent has [set aside](machines.md), and list them."""
+    """Give the pool the retained events that this agent has [set aside](agents.md#copies-and-moves), and list them."""
     _refuse_parameters(call)
     if reason := await doubt_about_pool(call):
         raise HttpError(503, reason)

@@ -1,4 +1,4 @@
-"""Reads every series from the pools, the agent and the process. docs/metrics.md lists them."""
+"""Reads every series from the pools, the agent and the process. docs/reference/metrics.md lists them."""
 
 from __future__ import annotations
 

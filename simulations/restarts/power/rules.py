@@ -1,4 +1,7 @@
-"""The rules for a record of power cuts. They restate "After a power cut" in docs/delivery.md."""
+"""The rules for a record of power cuts. They restate a table of the manual.
+
+It is docs/reference/delivery.md#after-a-power-cut.
+"""
 
 from __future__ import annotations
 

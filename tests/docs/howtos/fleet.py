@@ -26,7 +26,7 @@ nsenter -t ${namespace[$host]} -n -m nginx -e stderr -p "$PWD" -c "$PWD/nginx.co
 before_long 30 listens 10.0.0.1 8443
 """
 
-BACK_UP, _ = blocks("sh", section("guide/operate", "Back up"))
+BACK_UP, _ = blocks("sh", section("guide/operate", "Backups"))
 
 # Stands in for sudo and systemd, which the hosts of a how-to lack.
 SERVICE = """sudo() { if [ $1 = systemctl ]; then $2; else here "$@"; fi; }
@@ -41,7 +41,7 @@ start
 HOW_TOS = [
     HowTo(
         "guide/operate",
-        "Back up",
+        "Backups",
         1,
         before=f"{SERVICE}gossip event -retain deploy v1\n{BACK_UP}gossip event -retain deploy v2\n",
         shows={"gossip events -retained": "deploy +- +v1"},

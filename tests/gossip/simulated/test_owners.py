@@ -27,7 +27,7 @@ def fail(lone, number, incarnation=1):
 
 
 def documented(key, members):
-    """The order that docs/library-reference.md defines."""
+    """The order that docs/reference/library.md defines."""
 
     def h(text):
         return int.from_bytes(blake2b(text.encode(), digest_size=8).digest(), "big")

@@ -26,7 +26,7 @@ MEANINGS: dict[str, dict[str, str]] = {
         "Behind": "The members that have run neither the retained event that selects them nor a "
         "newer event that selects them.",
         "Ahead": "The members with a newer payload than the retained event that selects them.",
-        "Expect": "Echoes `expect`.",
+        "Expect": "The payload of `?expect=`, in base64.",
         "HasCritical": "A selected member has a critical check.",
         "Mixed": "The selected members last ran different payloads.",
     },
@@ -38,7 +38,8 @@ MEANINGS: dict[str, dict[str, str]] = {
         "At": "The start of the run, by the member's clock; the year 1970 if that time is lost.",
         "Right": "Whether this member lets `gossip receipts` exit with 0.",
         "Problem": "Why the member is not `Right`, if its state does not say so.",
-        "Critical": "The names of the member's critical checks. Maintenance is one.",
+        "Critical": "The names of the member's critical checks. Maintenance is one. A token needs "
+        "`service:read` to see the name of a service's check.",
         "NotReached": "The member is wrong only because an unfinished rollout has not come to it.",
     },
     "EventEntry": {
@@ -46,6 +47,7 @@ MEANINGS: dict[str, dict[str, str]] = {
         "without a number, as from Serf or Consul.",
         "Run": "The series in which the sender numbers its events.",
         "Seq": "The event's number in that series.",
+        "FiredAt": "When the event was fired, by the sender's clock.",
     },
     "MissedEntry": {
         "Count": "The number of events of `Origin`, from `First` to `Last`, that this agent never "

@@ -3,6 +3,8 @@
 They are state, not messages. Each member has the same `table`, whose digest travels in push/pulls.
 `spreading` compares tables over TCP when digests differ, and after a change. `histories` orders
 tables that grew apart, and `aside` holds those from before a move. `keeper` ties these together.
+While members agree, only that digest of 32 bytes travels. A pool that has never retained an event
+sends nothing for them.
 
 A retained event is also fired as an ordinary one, which is how present members usually get it.
 This folder must not know handlers: they ask for what they lack, in `gossip.api.handlers.catch_up`.

@@ -33,9 +33,9 @@ def test_the_example_plan_runs(tmp_path):
 def run_the_plan_with_datacenters(folder, *, far):
     """Run the guide's own plan by the guide's command, and return the times to cross."""
     text = section("guide/simulations", "Simulate two datacenters")
-    plan, delay = blocks("toml", text)
+    plan, delay, cut = blocks("toml", text)
     _included, (_gossip, *arguments) = commands("gossip simulate", text)
-    (folder / "sites.toml").write_text(f"{plan}\n{delay}" if far else plan)
+    (folder / "sites.toml").write_text(f"{plan}\n{delay}\n{cut}" if far else plan)
 
     done = subprocess.run(
         [sys.executable, "-m", "agent", *arguments],
@@ -54,7 +54,7 @@ def test_the_example_event_crosses_without_privileges(tmp_path):
 
 
 @pytest.mark.system
-def test_the_example_delay_slows_the_crossing(tmp_path):
+def test_the_example_delay_slows_the_crossing_and_the_cut_comes_after_it(tmp_path):
     require_machines()
     require_tun()
 

@@ -122,7 +122,7 @@ async def test_r35_our_agent_on_ipv6_and_serf_join_each_other(start_serf: StartS
 
         fired = await ours.ask("PUT", "/v1/event/fire/deploy", body=b"v2", host=V6)
         assert fired.status == 200
-        await eventually(serf.user_events, within=10, what="our event at Serf")
+        await eventually(lambda: user_events(serf), within=10, what="our event at Serf")
         await ours.agent.leave()
         await eventually(partial(_status, serf, "ours", "left"), within=10, what="ours left")
 

@@ -8,6 +8,8 @@ for the next round then, so it answers the open questions once more as it closes
 
 A worker never returns. If it leaves before it has begun an event, it owes no receipt, like a member
 that left before the firing. If it leaves in a run, the sender waits only while it answers.
+A new worker owes none either for an event that it skipped as fired before its join. A sender can
+already list the worker at that time, because the worker joins several siblings at once.
 """
 
 from __future__ import annotations
@@ -143,7 +145,11 @@ class ReceiptDesk:
 
     def own_receipt(self, subject: Subject) -> Receipt:
         """Return this member's state. Flight records store the result, since they omit the log."""
-        return self._node.event_log.receipt(subject)
+        node = self._node
+        receipt = node.event_log.receipt(subject)
+        # A member that has never given an event up can lack only those from before its join.
+        was_before_join = receipt.state is ReceiptState.MISSED and not node.stats["events_missed"]
+        return _LEFT if node.worker and was_before_join else receipt
 
     def answer(
         self, question: ReceiptQuestion, *, over_tcp: bool = False, is_late: bool = False

@@ -147,3 +147,32 @@ async def test_a_worker_that_leaves_before_its_run_owes_no_receipt(gossip_cluste
 
     assert b"0" not in began
     assert (states, is_complete, seconds < 2) == ({"a": "handled"}, True, True)
+
+
+def own_state(member, sender):
+    """Return what a member answers about the sender's last event."""
+    subject = (*sender.node.user_events.ordering.last_fired, True)
+    return member.node.receipts.own_receipt(subject).state
+
+
+@pytest.mark.parametrize(("given_up", "state"), [(0, "left"), (1, "missed")])
+async def test_a_worker_owes_no_receipt_for_an_event_from_before_its_join(
+    gossip_cluster, given_up, state
+):
+    async with service(gossip_cluster) as start:
+        sender = await start("a")
+        await sender.fire("flush", b"0")
+        worker = await start("b", on_flush=sleep_for_the_payload)
+        await asyncio.sleep(10)
+        worker.node.stats["events_missed"] = given_up
+
+        assert own_state(worker, sender) == state  # the sender omits a member that answers "left"
+
+
+async def test_any_other_member_has_missed_an_event_from_before_its_join(gossip_cluster, web):
+    sender = gossip_cluster["node1"]
+    await sender.fire("flush", b"0")
+    member = await web()
+    await asyncio.sleep(10)
+
+    assert own_state(member, sender) == "missed"

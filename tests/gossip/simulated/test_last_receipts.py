@@ -169,9 +169,11 @@ async def test_a_worker_owes_no_receipt_for_an_event_from_before_its_join(
         assert own_state(worker, sender) == state  # the sender omits a member that answers "left"
 
 
+@pytest.mark.gossip_cluster(nodes=2)
 async def test_any_other_member_has_missed_an_event_from_before_its_join(gossip_cluster, web):
     sender = gossip_cluster["node1"]
     await sender.fire("flush", b"0")
+    await asyncio.sleep(10)  # or the event's gossip could reach the new member
     member = await web()
     await asyncio.sleep(10)
 

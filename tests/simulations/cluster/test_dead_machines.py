@@ -97,7 +97,9 @@ def test_a_power_cut_drops_unsynced_files_of_program_and_agent_and_keeps_a_disk_
     """
     both = "cd $GOSSIP_FOLDER; for f in . ../../../data; do test {} || exit 1; done"
     has_all = sh(both.format("-s $f/unsynced"))
-    is_full = "! head -c 1000000 /dev/zero >$GOSSIP_FOLDER/big"
+    # A try can come while the node is still down, and its disk is not yet filled again. Each one
+    # needs its own file, or it would reuse the space that such a try took.
+    is_full = "! head -c 1000000 /dev/zero >$GOSSIP_FOLDER/big.$$"
     steps = [
         {"at": 0, "do": "run", "nodes": A, "command": has_all},
         {"at": 0, "do": "disk_full", "nodes": B, "program": "idle"},

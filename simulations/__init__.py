@@ -1,12 +1,18 @@
-"""Clusters for experiments, on local processes and in virtual time.
+"""Clusters under faults, on local processes and in virtual time. The folders form three groups.
 
-It knows the agent only as a program, and must not know the tests.
+    for users           their plans, tests and flight records: all folders but the next three
+    protocol studies    `simulations/experiments/`: the protocol beside what theory predicts
+    for our developers  `simulations/selftest/` searches for our bugs, `simulations/bench/` measures
+
+The users' simulator knows the agent only as a program. Nothing here may know the tests.
 
 PYTEST_DONT_REWRITE: without this word, pytest warns if the package was imported before it started.
 """
 
 from pkgutil import extend_path
 
+# Released manuals print commands such as ``python -m simulations.restarts``.
+__path__.append(f"{__path__[0]}/selftest/former")
 # A user's project may have its own ``simulations`` folder without an __init__.py. Extend the path
 # so that this package does not hide its modules.
 __path__ = extend_path(__path__, __name__)

@@ -33,10 +33,10 @@ from gossip.wire.packet import PacketCodec
 from gossip.wire.serf import JoinIntent, LeaveIntent
 from gossip.wire.user_event import RUN_SIZE, Stamp, stamped
 from simulations.bench.crowd.members import PORT, TAGS, VERSIONS
-from simulations.incidents.fleet import Fleet
-from simulations.incidents.plan import Plan
-from simulations.incidents.record import Record
 from simulations.local.usage import memory
+from simulations.selftest.incidents.fleet import Fleet
+from simulations.selftest.incidents.plan import Plan
+from simulations.selftest.incidents.record import Record
 from simulations.virtual import VirtualLoop
 
 if TYPE_CHECKING:

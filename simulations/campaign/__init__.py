@@ -1,4 +1,6 @@
-"""The checkers of our protocol's invariants, and campaigns that run random plans under them.
+"""Runs a plan in virtual time, under the checkers of the protocol's invariants.
+
+Every ``gossip simulate run`` goes through it. A campaign does the same with a random plan per seed.
 
 It must not know real processes or reports.
 """

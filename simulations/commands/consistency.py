@@ -11,9 +11,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from simulations.commands.terminal import Steps, add_command, say
-from simulations.consistency.run import Run
 from simulations.peers import find_peer
 from simulations.plans.steps import PlanError, parse_seconds
+from simulations.selftest.consistency.run import Run
 
 if TYPE_CHECKING:
     from simulations.commands.terminal import Subparsers

@@ -15,9 +15,9 @@ from simulations.commands.terminal import (
     say,
     say_json,
 )
-from simulations.fuzz import entries
-from simulations.fuzz.fuzzer import Report, fuzz
 from simulations.local.workers import in_processes
+from simulations.selftest.fuzz import entries
+from simulations.selftest.fuzz.fuzzer import Report, fuzz
 
 if TYPE_CHECKING:
     import argparse

@@ -29,8 +29,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
     from simulations.commands.terminal import Subparsers
-    from simulations.model.agreement import Agreement
-    from simulations.model.spread import Pool
+    from simulations.experiments.model.agreement import Agreement
+    from simulations.experiments.model.spread import Pool
     from simulations.reports.scenario import Lines
 
 __all__ = ["add_to"]
@@ -83,7 +83,7 @@ exit status: 1 when --validate finds them too far apart.
 def model(options: argparse.Namespace) -> int:
     """Model a pool, or compare the model with the simulator."""
     try:
-        from simulations.model.spread import Pool  # noqa: PLC0415 - NumPy is an extra
+        from simulations.experiments.model.spread import Pool  # noqa: PLC0415 - NumPy is an extra
     except ModuleNotFoundError:
         sys.stderr.write(NEEDS_NUMPY)
         return 2
@@ -103,7 +103,7 @@ def model(options: argparse.Namespace) -> int:
 
 
 def _plan(pool: Pool, options: argparse.Namespace) -> int:
-    from simulations.model.planning import plan, plots  # noqa: PLC0415 - NumPy is an extra
+    from simulations.experiments.model.planning import plan, plots  # noqa: PLC0415 - NumPy is an extra
 
     seeds = range(options.seed, options.seed + options.seeds)
     started = time.monotonic()
@@ -147,7 +147,7 @@ def _table(pool: Pool, figures: dict[str, dict[str, float]]) -> Iterable[str]:
 
 
 def _validate(pool: Pool, options: argparse.Namespace) -> int:
-    from simulations.model.agreement import (  # noqa: PLC0415 - NumPy is an extra
+    from simulations.experiments.model.agreement import (  # noqa: PLC0415 - NumPy is an extra
         compare_detection,
         compare_spread,
     )

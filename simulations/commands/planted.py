@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from simulations.campaign.planted import MAX_SEEDS, PLANTED, hunt
 from simulations.commands.terminal import (
     Progress,
     add_command,
@@ -13,6 +12,7 @@ from simulations.commands.terminal import (
     say,
     say_json,
 )
+from simulations.selftest.planted import MAX_SEEDS, PLANTED, hunt
 
 if TYPE_CHECKING:
     import argparse
@@ -40,8 +40,8 @@ exit status: 1 when a bug was overlooked.
 
 def planted(options: argparse.Namespace) -> int:
     """Look for every planted bug."""
-    from simulations.deployments.moves.planted import MOVE_BUGS  # noqa: PLC0415 - as below
-    from simulations.deployments.planted import BUGS  # noqa: PLC0415 - it loads the agent
+    from simulations.selftest.deployments.moves.planted import MOVE_BUGS  # noqa: PLC0415 - as below
+    from simulations.selftest.deployments.planted import BUGS  # noqa: PLC0415 - it loads the agent
 
     bugs = (*PLANTED, *BUGS, *MOVE_BUGS)
     missed = []

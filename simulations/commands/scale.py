@@ -12,8 +12,8 @@ from simulations.commands.terminal import (
     say,
     say_json,
 )
+from simulations.experiments.scenarios.support.scale import measure
 from simulations.plans.plan import MAX_NODES
-from simulations.scenarios.support.scale import measure
 
 if TYPE_CHECKING:
     import argparse

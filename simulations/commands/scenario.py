@@ -18,9 +18,9 @@ from simulations.commands.terminal import (
     say_report,
     writable,
 )
+from simulations.experiments.scenarios import SCENARIOS
 from simulations.reports.report import Part, document
 from simulations.reports.scenario import Run, Size, perform
-from simulations.scenarios import SCENARIOS
 
 if TYPE_CHECKING:
     import argparse

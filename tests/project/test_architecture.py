@@ -28,11 +28,11 @@ LAYERS = {
         "aio sync",
     ],
     "simulations": [
-        "world local fuzz replay",
+        "world local replay",
         "virtual reports peers plans campaign",
-        "scenarios cluster model",
-        "fixture consistency search incidents deployments restarts",
-        "bench commands pytest_plugin __main__ toplevel",
+        "cluster fixture pytest_plugin",
+        "experiments selftest",
+        "bench commands __main__ toplevel",
     ],
     "agent": [
         "version clock overload durations decode flags join_advice manual logs net",
@@ -49,6 +49,19 @@ LAYERS = {
 ORDER = [
     f"{package}.{entry}" for package, layers in LAYERS.items() for entry in " ".join(layers).split()
 ]
+GROUPS = {
+    "simulations.experiments": "scenarios model",
+    "simulations.selftest": "fuzz planted consistency search incidents deployments restarts former",
+}
+"""The folders that no user's simulation needs, each with the order of its own entries."""
+USERS_WAYS_IN = {
+    "simulations.commands.agents",
+    "simulations.commands.cluster",
+    "simulations.commands.examples",
+    "simulations.commands.replay",
+    "simulations.commands.run",
+    "simulations.pytest_plugin",
+}
 PURE = set(ORDER[: ORDER.index("gossip.serf") + 1])
 SIMULATE = {"agent.commands.simulate"}
 """The only modules of the agent that may import the simulations."""
@@ -116,12 +129,12 @@ def imports_of(module: str, source: str) -> list[Import]:
 
 
 HOST_AGENTS = {
-    "simulations.incidents.fleet",
-    "simulations.incidents.process",
-    "simulations.deployments.commands",
-    "simulations.deployments.moves.planted",
-    "simulations.deployments.planted",
-    "simulations.deployments.software",
+    "simulations.selftest.incidents.fleet",
+    "simulations.selftest.incidents.process",
+    "simulations.selftest.deployments.commands",
+    "simulations.selftest.deployments.moves.planted",
+    "simulations.selftest.deployments.planted",
+    "simulations.selftest.deployments.software",
 }
 """They import the agent, because virtual time cannot run one as a process."""
 MODULES = {
@@ -146,13 +159,22 @@ def target_of(imported: str) -> str:
     return imported if imported in MODULES else imported.rpartition(".")[0] or imported
 
 
+def place_of(module: str) -> tuple[int, int]:
+    """Return the position of a module's entry in `ORDER`, and its position within a group."""
+    entry = entry_of(module)
+    if entry not in GROUPS or module == entry:
+        return ORDER.index(entry), -1
+    return ORDER.index(entry), GROUPS[entry].split().index(module.split(".")[2])
+
+
 def breaches(imports: list[Import]) -> list[str]:
     """Every import that breaks a rule, with the rule."""
     wrong = []
     for item in imports:
         importer, root = item.importer, item.imported.partition(".")[0]
-        own, other = entry_of(importer), entry_of(target_of(item.imported))
-        is_upward = own in ORDER and other in ORDER and ORDER.index(other) > ORDER.index(own)
+        target = target_of(item.imported)
+        own, other = entry_of(importer), entry_of(target)
+        is_upward = own in ORDER and other in ORDER and place_of(target) > place_of(importer)
         hosts_agent = importer in HOST_AGENTS and root == "agent"
         if is_upward and importer != LAUNCHER and not hosts_agent:
             wrong.append(f"{importer} imports {item.imported}, which stands above it")
@@ -313,8 +335,30 @@ def test_the_map_shows_the_same_order() -> None:
     assert [" ".join(re.findall(r"`(\w+)(?:/|\.py)`", row)) for row in rows] == layers
 
 
-def test_the_prefaces_name_only_existing_files() -> None:
-    text = "".join(path.read_text() for path in MODULES.values() if path.name == "__init__.py")
+@pytest.mark.parametrize("group", GROUPS)
+def test_the_preface_of_a_group_lists_its_entries_in_their_order(group: str) -> None:
+    entries = {module.split(".")[2] for module in MODULES if module.startswith(f"{group}.")}
+    listed = re.findall(r"(?m)^    (\w+)  ", MODULES[group].read_text())
+
+    assert listed == GROUPS[group].split()
+    assert set(listed) == entries
+
+
+@pytest.mark.parametrize("start", sorted(USERS_WAYS_IN))
+def test_a_users_simulation_needs_no_experiment_search_or_benchmark(start: str) -> None:
+    """The layers do not ensure this, because all commands share a folder above the groups."""
+    reached, new = set(), {start}
+    while new:
+        reached |= new
+        new = {target_of(item.imported) for item in all_imports() if item.importer in new} - reached
+
+    assert len(reached & MODULES.keys()) > 1
+    assert not {entry_of(module) for module in reached} & {*GROUPS, "simulations.bench"}
+
+
+def test_the_map_and_the_prefaces_name_only_existing_files() -> None:
+    prefaces = [path for path in MODULES.values() if path.name == "__init__.py"]
+    text = "".join(path.read_text() for path in [*prefaces, ROOT / "docs" / "architecture.md"])
     named = re.findall(r"`((?:gossip|agent|simulations)/[\w./-]*)`", text)
 
     assert named
@@ -338,18 +382,18 @@ def test_the_judges_of_deployments_share_no_code_with_the_product() -> None:
         "moves.rules",
         "moves.truth",
     )
-    judges = {f"simulations.deployments.{name}" for name in names}
+    judges = {f"simulations.selftest.deployments.{name}" for name in names}
     imported = {target_of(item.imported) for item in all_imports() if item.importer in judges}
 
-    assert (imported & MODULES.keys()) - judges == {"simulations.incidents.record"}
+    assert (imported & MODULES.keys()) - judges == {"simulations.selftest.incidents.record"}
 
 
 def test_there_are_no_import_cycles() -> None:
     assert cycles(all_imports()) == []
 
 
-def test_the_configuration_has_no_cycle_even_for_types_or_inside_functions() -> None:
-    own = [item for item in all_imports() if entry_of(item.importer) == "agent.config"]
+def test_the_agent_has_no_cycle_even_for_types_or_inside_functions() -> None:
+    own = [item for item in all_imports() if item.importer.startswith("agent.")]
 
     assert cycles([replace(item, at_module_level=True, for_types_only=False) for item in own]) == []
 
@@ -413,6 +457,14 @@ def test_r10_pure_modules_call_no_impure_builtins() -> None:
         ("agent.forward.post", "def f():\n    import agent.http", "which stands above it"),
         ("agent.config.rules", "from agent.store.store import Store", "which stands above it"),
         ("agent.agent", "import simulations.world", "runs no simulation"),
+        ("simulations.fixture.base", "import simulations.selftest.search", "stands above it"),
+        ("simulations.cluster.pool", "import simulations.experiments.model", "stands above it"),
+        ("simulations.selftest.search", "import simulations.selftest.restarts", "stands above it"),
+        (
+            "simulations.experiments.scenarios.storm",
+            "from simulations.experiments.model.spread import Pool",
+            "which stands above it",
+        ),
         ("gossip.api.keys", "from gossip import Cluster", "from the top of its own package"),
         ("gossip.wire.serf", "import msgpack", "which belongs in ['gossip.recording"),
         ("gossip.patterns", "import re2", "imports re2 before it is needed"),

@@ -109,7 +109,7 @@ ELSEWHERE = {
     "simulate scenario": ("project/test_installed.py", 'gossip("simulate scenario '),
     "simulate simulate": ("simulations/test_simulate.py", 'gossip("simulate simulate '),
     "simulate consistency": (
-        "simulations/consistency/test_consistency_runs.py",
+        "simulations/selftest/consistency/test_consistency_runs.py",
         '*python_module("simulations"), "consistency"',
     ),
 }

@@ -6,8 +6,8 @@ import pytest
 
 from gossip import Config, MemberFailed
 from gossip.stories import tell
-from simulations.scenarios import adversaries, crashes
-from simulations.scenarios.support import troubles
+from simulations.experiments.scenarios import adversaries, crashes
+from simulations.experiments.scenarios.support import troubles
 from simulations.world.network import Rejection
 from tests.support.pools import Pool
 

@@ -9,7 +9,7 @@ from gossip.events import UserEvent
 from gossip.serf.event_log.receipts import INTERVAL, MAX_TALLIES, QUESTIONS
 from gossip.swim.exchange import RequestExchange
 from gossip.wire.user_event import LARGE_MAX
-from simulations.scenarios import receipts
+from simulations.experiments.scenarios import receipts
 from simulations.world.shared import SharedWorld
 from simulations.world.watch import call_before
 from tests.support.event_pools import EventPool, numbers, payloads

@@ -17,7 +17,7 @@ import pytest
 from gossip.swim.probe import Prober
 from simulations.__main__ import main
 from simulations.campaign.campaign import COVERAGE, plan_of, run_seed, uncovered
-from simulations.campaign.planted import PLANTED, Planted, hunt
+from simulations.selftest.planted import PLANTED, Planted, hunt
 from simulations.world.network import Weather
 from simulations.world.world import World
 from tests import ROOT
@@ -308,7 +308,7 @@ def test_scale_prints_its_figures(capsys: pytest.CaptureFixture[str]) -> None:
 
 
 def test_scale_works_with_a_coarse_cpu_clock(monkeypatch, capsys):
-    monkeypatch.setattr("simulations.scenarios.support.scale.process_time", lambda: 1.0)
+    monkeypatch.setattr("simulations.experiments.scenarios.support.scale.process_time", lambda: 1.0)
 
     assert main(["scale", "--nodes", "3", "--seconds", "0.1", "--idle", "--json"]) == 0
 

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from gossip.events import MemberFailed, MemberLeft, MemberReaped, UserEvent
 from gossip.serf.members import SerfMember
 from gossip.swim.members import MemberTable, NodeInfo, Record, Status
-from simulations.scenarios.support import scale
+from simulations.experiments.scenarios.support import scale
 from simulations.world.shared import (
     Roster,
     SharedOrder,

@@ -1,0 +1,57 @@
+"""``python -m simulations.selftest.deployments [-seeds N | -seed N]``: search the life of a fleet.
+
+People deploy to real agents in virtual time, while machines fail. The exit status is 1 if a handler
+ran where it should not, or a command said something other than what the handlers and checks did.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections import Counter
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from simulations.selftest.deployments.draw import FEATURES, draw
+from simulations.selftest.deployments.situations import SITUATIONS, situations_of
+from simulations.selftest.deployments.story import Step, Story, play
+from simulations.selftest.search import Outcome, Search, new_parser, parse, print_situations
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+
+class _Deployments(Search[Story, Step, Counter[str]]):
+    def draw(self, seed: int) -> Story:
+        return draw(seed, self.options.features)
+
+    def play(self, story: Story) -> Outcome[Counter[str]]:
+        stage = play(story)
+        return Outcome(stage.violations, stage.fleet.record.actions, situations_of(stage))
+
+    def steps(self, story: Story) -> Sequence[Step]:
+        return story.steps
+
+    def with_steps(self, story: Story, steps: tuple[Step, ...]) -> Story:
+        return replace(story, steps=steps)
+
+    def summarize(self, facts: Sequence[Counter[str]]) -> None:
+        print_situations(SITUATIONS, facts)
+
+
+def main(argv: Sequence[str] | None = None) -> int:
+    """Run the command; returns its exit status."""
+    parser = new_parser("simulations.selftest.deployments", __doc__)
+    parser.add_argument(
+        "-with",
+        action="append",
+        default=[],
+        choices=FEATURES,
+        dest="features",
+        metavar="FEATURE",
+        help="add this to every seed; repeatable. One of: %(choices)s",
+    )
+    return _Deployments(parse(parser, argv)).run()
+
+
+if __name__ == "__main__":
+    sys.exit(main())

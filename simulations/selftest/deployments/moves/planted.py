@@ -1,0 +1,77 @@
+"""A planted bug for each promise about data directories, with a story that shows it."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from agent.events import last_runs
+from gossip.api.directory import directory
+from gossip.api.directory.owner import Change
+from gossip.api.handlers.event_reader import EventReader
+from gossip.api.retained import keeper
+from gossip.api.retained.aside import Aside
+from simulations.selftest.deployments.moves.steps import (
+    Calm,
+    ChangeKey,
+    Deploy,
+    Fire,
+    Isolate,
+    Move,
+    PowerCut,
+    Start,
+    Step,
+    Stop,
+    Wipe,
+)  # fmt: skip
+from simulations.selftest.deployments.moves.story import Story, play
+from simulations.selftest.planted import Planted
+from simulations.selftest.planted.experiments import CALM
+from simulations.selftest.planted.mistakes import nothing, replacing
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from contextlib import ExitStack
+
+__all__ = ["MOVE_BUGS"]
+
+
+def _bug(name: str, rule: str, plant: Callable[[ExitStack], None], *steps: Step) -> Planted:
+    def run(seed: int) -> list[str]:
+        return play(Story(steps, has_one_seed=True, seed=seed)).violations
+
+    return Planted(name, rule, plant, CALM, run)
+
+
+_REBUILD_SEED = (
+    Fire("p1", "job", 3), Deploy("p1", "v1"), PowerCut("p0"), Wipe("p0"), Isolate(("p0",)), Start("p0"),
+)  # fmt: skip
+
+MOVE_BUGS = (
+    _bug(
+        "a member does not notice its move", "D6",
+        replacing(directory, compare=lambda *_: Change()), Deploy("s0", "v1"), Move("s2"),
+    ),
+    _bug(
+        "a restart loses the events that are aside", "D7",
+        replacing(Aside, _take_line=nothing),
+        Deploy("p0", "v1"), ChangeKey("prod"), Calm(), PowerCut("p1"),
+    ),
+    _bug(
+        "receipts overlook an undone deployment", "D8",
+        replacing(last_runs, undone_run=nothing), *_REBUILD_SEED, Deploy("p0", "v2", retain=False),
+    ),
+    _bug(
+        "Lamport times decide between two histories", "D9",
+        replacing(keeper, interleaved=lambda _ours, theirs: theirs),
+        *_REBUILD_SEED, Deploy("p0", "v2"),
+    ),
+    _bug(
+        "every restart counts as a move", "D10",
+        replacing(directory, compare=lambda *_: Change(move="planted")),
+        Deploy("p0", "v1"), PowerCut("p0"), PowerCut("p1"),
+    ),
+    _bug(
+        "a handler is not told that its log was set aside", "D11",
+        replacing(EventReader, _lose=nothing), Stop("p1"), Fire("p0", "job"), ChangeKey("prod"),
+    ),
+)  # fmt: skip

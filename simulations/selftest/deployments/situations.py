@@ -1,0 +1,36 @@
+"""What a search of deployments should exercise, and what one story has."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import TYPE_CHECKING
+
+from simulations.selftest.deployments.versions import SUFFIXES, suffix_of
+
+if TYPE_CHECKING:
+    from simulations.selftest.deployments.stage import Stage
+
+__all__ = ["SITUATIONS", "situations_of"]
+
+SITUATIONS = (
+    "Deploy", "-retain", "-batch", "-healthy", "two commands at once", "KillCommands", "Resume",
+    "ReuseId", "forgotten event", "Maintain", "Retag", "SetHandler", "Join", "join during a command",
+    "Stop", "Kill", "left during a calm", "dead during a calm", "Partition", "FillDisk", "Truncate",
+    "lost disk", "Incident", "successful run", "failed run", "status 0", "status 2",
+    "receipts must give 0", "receipts must give 2", "receipts must give 0 or 2", "Rotate",
+    "owed, but not run", "Outage", "Leave", "Retire", "-expect must give 0", "-expect must give 2",
+    "-node", "check script", "check ttl", "check none", *(f"version{one}" for one in SUFFIXES),
+)  # fmt: skip
+"""What a search should have exercised. The names with a capital are steps."""
+
+
+def situations_of(stage: Stage) -> Counter[str]:
+    """Count the situations of a story that has been played."""
+    history = stage.history
+    covered = Counter(stage.covered)
+    covered.update(f"status {command.status}" for command in history.commands)
+    covered.update("successful run" if one.has_succeeded else "failed run" for one in history.runs)
+    covered.update(f"version{suffix_of(one.version)}" for one in history.runs)
+    covered.update(f"check {one.machine.check}" for one in history.runs)
+    covered["-node"] = sum(one.flags.to.startswith("^") for one in history.deployments)
+    return covered

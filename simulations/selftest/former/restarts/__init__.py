@@ -1,0 +1,1 @@
+"""The released names of the commands of `simulations.selftest.restarts`."""

@@ -1,0 +1,111 @@
+"""``python -m simulations.selftest.incidents [-seeds N | -seed N]``: compare notifications with the truth.
+
+Real agents suffer random faults in virtual time. The exit status is 1 if their webhook missed a
+lasting fault, or got a message that is false, late or repeated.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections import Counter, defaultdict
+from dataclasses import replace
+from statistics import median
+from typing import TYPE_CHECKING
+
+from simulations.selftest.incidents.faults import run
+from simulations.selftest.incidents.plan import MIN_SIZE, Fault, Kind, Plan, draw
+from simulations.selftest.incidents.record import Record
+from simulations.selftest.incidents.rules import is_lasting, judge, time_to_chat
+from simulations.selftest.search import Outcome, Search, new_parser, parse
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+MAX_SEEDS_SHOWN = 8
+
+
+class _Incidents(Search[Plan, Fault, Record]):
+    def draw(self, seed: int) -> Plan:
+        return draw(seed, self.options.kind or list(Kind), self.options.faults, self.options.size)
+
+    def play(self, story: Plan) -> Outcome[Record]:
+        record = run(story)
+        violations = [f"{one.rule} ({one.fault}): {one.text}" for one in judge(record)]
+        return Outcome(violations, _actions(record, views=self.options.views), record)
+
+    def steps(self, story: Plan) -> Sequence[Fault]:
+        return story.faults
+
+    def with_steps(self, story: Plan, steps: tuple[Fault, ...]) -> Plan:
+        return replace(story, faults=steps)
+
+    def summarize(self, facts: Sequence[Record]) -> None:
+        _print_faults(facts)
+        _print_violations(facts)
+
+    def title(self, seed: int) -> str:
+        return f"seed {seed} ({', '.join(fault.kind for fault in self.draw(seed).faults)})"
+
+
+def main(argv: Sequence[str] | None = None) -> int:
+    """Run the command; returns its exit status."""
+    parser = new_parser("simulations.selftest.incidents", __doc__)
+    parser.add_argument("-views", action="store_true", help="add each agent's changes and history")
+    parser.add_argument("-faults", type=int, default=3, metavar="N", help="per seed (default 3)")
+    parser.add_argument("-size", type=int, metavar="N", help="members (default 5 to 9)")
+    parser.add_argument(
+        "-kind", action="append", type=Kind, choices=list(Kind), help="only such faults; repeatable"
+    )
+    options = parse(parser, argv)
+    if options.size is not None and options.size < MIN_SIZE:
+        parser.error(f"-size must be at least {MIN_SIZE}")
+    if options.faults < 1:
+        parser.error("-faults must be at least 1")
+    if options.views and options.seed is None:
+        parser.error("-views needs -seed")
+    return _Incidents(options).run()
+
+
+def _actions(record: Record, *, views: bool) -> list[tuple[float, str]]:
+    plan = record.plan
+    expects_back = "on" if plan.expects_back else "off"
+    pool = f"{len(plan.names)} members, server {plan.server or 'none'}, expect_back {expects_back}"
+    lines = [(0.0, pool), *record.actions]
+    for episode in record.episodes:
+        for one in episode.messages:
+            ending = "" if one.lasted is None else f" ({one.ending}, {one.lasted:.0f} s)"
+            lines.append((one.at, f"  > {one}{ending}\n{'':14}{one.text}"))
+    if views and record.episodes:
+        began_at = record.episodes[0].began_at
+        lines += [(at, f"      {text}") for at, text in record.views if at >= began_at]
+    return sorted(lines, key=lambda line: line[0])
+
+
+def _print_faults(records: Sequence[Record]) -> None:
+    print("fault         made  lasting  messages  seconds to the chat")
+    for kind in Kind:
+        made = [
+            (run.plan, one) for run in records for one in run.episodes if one.fault.kind is kind
+        ]
+        lasting = [one for plan, one in made if is_lasting(plan, one)]
+        messages = sum(len(one.messages) for _, one in made)
+        line = f"{kind:12}{len(made):6}{len(lasting):9}{messages:10}"
+        times = [seconds for seconds in map(time_to_chat, lasting) if seconds is not None]
+        if times and kind not in {Kind.CRASH_LOOP, Kind.SWITCH}:
+            line += f"  median {median(times):.1f}, at most {max(times):.1f}"
+        if made:
+            print(line)
+
+
+def _print_violations(records: Sequence[Record]) -> None:
+    found: dict[tuple[str, str], Counter[int]] = defaultdict(Counter)
+    for record in records:
+        for one in judge(record):
+            found[one.rule, one.fault][record.plan.seed] += 1
+    for (rule, fault), seeds in sorted(found.items()):
+        shown = " ".join(map(str, list(seeds)[:MAX_SEEDS_SHOWN]))
+        print(f"WRONG  {rule:9}{fault:12}{seeds.total():4}  seeds {shown}")
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,243 @@
+"""Real agents on virtual machines, and the webhook that they notify."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+import random
+import uuid
+from collections import defaultdict
+from contextlib import ExitStack, closing, contextmanager, suppress
+from functools import partial
+from types import SimpleNamespace
+from typing import TYPE_CHECKING, Any, TypeVar
+from unittest.mock import patch
+
+from agent.config.schema import AgentConfig
+from agent.model.receivers import Format, Receiver
+from simulations.selftest.incidents.disks import Disks
+from simulations.selftest.incidents.process import AgentProcess
+from simulations.selftest.incidents.record import Message, Status
+from simulations.virtual.loop import START
+from simulations.virtual.machine import VirtualMachine
+from simulations.world.disk import EPOCH
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Coroutine, Iterator
+    from pathlib import Path
+
+    from agent.monitoring.incidents.incident import Incident
+    from agent.monitoring.monitor import Monitor
+    from simulations.selftest.incidents.record import Record
+    from simulations.virtual import VirtualLoop
+
+__all__ = ["EXPECT_BACK", "REAP_TIMEOUT", "RECEIVER", "Fleet"]
+
+RECEIVER = "chat"
+"""The name of the webhook's machine."""
+RECEIVER_PORT = 8065
+EXPECT_BACK = 60.0
+REAP_TIMEOUT = 240.0
+"""Seconds until a failed member is reaped, instead of days. Every other fault is shorter."""
+
+_T = TypeVar("_T")
+
+
+class _Errors(logging.Handler):
+    """Collects logged exceptions."""
+
+    def __init__(self, errors: list[str]) -> None:
+        super().__init__(logging.ERROR)
+        self._errors = errors
+
+    def emit(self, record: logging.LogRecord) -> None:
+        if record.exc_info:
+            self._errors.append(self.format(record))
+
+
+class Fleet:
+    """The machines of one run. Its loop must run within `simulated`.
+
+    Attributes:
+        inbox: what the receiver got.
+        clock_errors: seconds by which the wall clock of each machine is ahead.
+        settings: further fields of `AgentConfig`, for the agents that start from now on.
+        own_settings: the same for single machines, by name.
+        tuning: further fields of their pool's `Config`.
+        reap_timeout: their reconnect timeout.
+        on_status: called when an agent starts, begins to stop, or is killed.
+    """
+
+    def __init__(self, loop: VirtualLoop, record: Record, folder: Path) -> None:
+        self.loop = loop
+        self.record = record
+        self.inbox: list[Message] = []
+        self.clock_errors: dict[str, float] = defaultdict(float)
+        # The flight recorder costs time, and a seed repeats the run anyway.
+        self.settings: dict[str, Any] = {"record_size": 0}
+        self.own_settings: dict[str, dict[str, Any]] = defaultdict(dict)
+        self.tuning: dict[str, Any] = {}
+        self.reap_timeout = REAP_TIMEOUT
+        self.on_status: Callable[[str, Status], None] = lambda _name, _status: None
+        self.disks = Disks(loop, folder)
+        self._running: dict[str, AgentProcess] = {}
+        self._ips = {name: loop.machine_called(name).ip for name in (*record.plan.names, RECEIVER)}
+
+    @property
+    def now(self) -> float:
+        """Virtual seconds since the start."""
+        return self.loop.time() - START
+
+    @property
+    def running(self) -> list[str]:
+        """The names of the running agents, in order."""
+        return sorted(self._running)
+
+    def monitor(self, name: str) -> Monitor:
+        """Return the monitor of a running agent, which also leads to the agent."""
+        return self._running[name].monitor
+
+    def note(self, action: str) -> None:
+        """Add a line to the story."""
+        self.record.actions.append((self.now, action))
+
+    @contextmanager
+    def simulated(self) -> Iterator[None]:
+        """Replace the clocks, the randomness and the disk that the agent gets from Python."""
+        loop = self.loop
+
+        def wall(machine: VirtualMachine) -> float:
+            return EPOCH + loop.time() + self.clock_errors[machine.name]
+
+        replacements = {
+            "time.monotonic": loop.time,
+            "time.time": lambda: wall(loop.here()),
+            "agent.clock.time": SimpleNamespace(clock_gettime=lambda _: loop.time()),
+            "agent.agent.random": SimpleNamespace(Random=lambda: random.Random(random.random())),
+            "os.urandom": random.Random(f"urandom {self.record.plan.seed}").randbytes,
+            "logging.root.handlers": [_Errors(self.record.errors)],
+        }
+        with ExitStack() as stack:
+            stack.callback(random.setstate, random.getstate())
+            random.seed(self.record.plan.seed)
+            stack.enter_context(patch.object(VirtualMachine, "wall", wall))
+            stack.enter_context(self.disks.simulated())
+            for target, value in replacements.items():
+                stack.enter_context(patch(target, value))
+            yield
+
+    async def listen(self) -> None:
+        """Start the receiver."""
+        await self._on(
+            RECEIVER, asyncio.start_server(self._receive, self._ips[RECEIVER], RECEIVER_PORT)
+        )
+
+    async def close(self) -> None:
+        """End everything."""
+        for name in list(self._running):
+            await self._end(name)
+        await self.loop.machines[RECEIVER].kill()
+
+    async def start(self, name: str) -> None:
+        """Power a machine and start its agent from its data directory."""
+        self.loop.network.mend(f"power {name}")
+        self.on_status(name, Status.UP)
+        await self._on(name, self._start(name))
+
+    async def stop(self, name: str, *, for_good: bool = False) -> None:
+        """Stop an agent as SIGTERM does, or `for_good` as ``gossip leave`` does."""
+        self.note(f"{name} stops cleanly")
+        self.on_status(name, Status.LEFT)
+        process = self._running[name]
+        await self._on(name, process.agent.leave() if for_good else process.leave())
+        await self._on(name, process.close())
+        await self._end(name)
+
+    async def kill(self, name: str, *, power: bool = False) -> None:
+        """Kill an agent. With `power`, its machine no longer answers either."""
+        self.note(f"{name} loses power" if power else f"{name} is killed")
+        self.on_status(name, Status.DEAD)
+        if power:
+            self.loop.network.partition(f"power {name}", [[name]])
+        self.disks.freeze(name)  # a simulated kill runs cleanup code, which writes
+        await self._end(name)
+
+    async def force_leave(self, name: str, *, at: str, prune: bool) -> None:
+        """Have the agent `at` remove a member."""
+        self.note(f"force-leave {'-prune ' if prune else ''}{name} at {at}")
+        await self._on(at, self._running[at].agent.force_leave(name, prune=prune))
+
+    async def announce_maintenance(self, name: str, seconds: float) -> None:
+        """Do what ``gossip maint -enable -for`` does."""
+        self.note(f"maintenance of {name} for {seconds:g} s")
+        await self._on(name, self._running[name].maintain(seconds))
+
+    async def reload(self, name: str) -> None:
+        """Let a running agent follow its changed settings."""
+        await self._on(name, self._running[name].reload(self._config(name)))
+
+    async def request(
+        self, name: str, method: str, target: str, body: bytes = b""
+    ) -> tuple[int, bytes]:
+        """Return the status and body of an HTTP response. The status is 0 if the agent is gone."""
+        process = self._running.get(name)
+        if process is None or not process.is_listening or self.loop.machines[name].down:
+            return 0, b"connection refused"
+        response = self._on(name, process.request(method, target, body))
+        await asyncio.wait([response])
+        if response.cancelled() or not process.is_listening:
+            return 0, b"connection closed"
+        return response.result()
+
+    def _on(self, name: str, work: Coroutine[Any, Any, _T]) -> asyncio.Task[_T]:
+        with self.loop.on_machine(self.loop.machine_called(name)):
+            return self.loop.create_task(work)
+
+    def _config(self, name: str) -> AgentConfig:
+        plan = self.record.plan
+        defaults: dict[str, Any] = {
+            "node_name": name,
+            "node_id": str(uuid.uuid5(uuid.NAMESPACE_DNS, name)),
+            "retry_join": tuple(self._ips[one] for one in plan.names),
+        }
+        return AgentConfig(
+            data_dir=str(self.disks.folder(name)),
+            bind_addr=self.loop.machines[name].ip,
+            server=name == plan.server,
+            bootstrap=name == plan.server,
+            expect_back=EXPECT_BACK if plan.expects_back else 0.0,
+            notify=(Receiver(f"http://{self._ips[RECEIVER]}:{RECEIVER_PORT}/hook", Format.JSON),),
+            **(defaults | self.settings | self.own_settings[name]),
+        )
+
+    async def _start(self, name: str) -> None:
+        if self.record.actions:  # the story begins after the first starts
+            self.note(f"{name} starts")
+        tuning = self.tuning | {"reconnect_timeout": self.reap_timeout}
+        process = AgentProcess(self._config(name), tuning)
+        self._running[name] = process
+        self.loop.machines[name].on_kill(process.close)
+        process.monitor.incidents.listeners.append(partial(self._note_incident, name))
+        await process.start()
+
+    async def _end(self, name: str) -> None:
+        process = self._running.pop(name)
+        for one in process.agent.cluster.changes():
+            text = f"{name} sees {one.member}: {one.before.name} > {one.after.name}".lower()
+            by = f", declared by {one.declared_by}" if one.declared_by else ""
+            self.record.views.append((one.at - START, f"{text} #{one.incarnation}{by}"))
+        await self.loop.machines[name].kill()
+
+    def _note_incident(self, name: str, one: Incident) -> None:
+        state = "open" if one.end is None else "ended"
+        text = f"{name} records {state} {one.kind} [{' '.join(one.members)}] {one.id[:6]}"
+        self.record.views.append((self.now, f"{text}: {one.text}"))
+
+    async def _receive(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        # The sender may give up or die. Python 3.11 logs an error for a cancelled handler.
+        with closing(writer), suppress(OSError, EOFError, asyncio.CancelledError):
+            head = await reader.readuntil(b"\r\n\r\n")
+            size = int(head.lower().partition(b"content-length:")[2].split()[0])
+            self.inbox.append(Message.of(json.loads(await reader.readexactly(size)), self.now))
+            writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")

@@ -1,0 +1,92 @@
+"""What a run did, and what its receiver got. Pure. Times are virtual seconds since its start."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from datetime import datetime
+from enum import StrEnum
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from simulations.selftest.incidents.plan import Fault, Plan
+
+__all__ = ["Episode", "Message", "Record", "Status"]
+
+
+class Status(StrEnum):
+    """Whether an agent runs, was stopped cleanly, or was killed."""
+
+    UP = "up"
+    LEFT = "left"
+    DEAD = "dead"
+
+
+@dataclass(frozen=True, slots=True)
+class Message:
+    """One request to the webhook. `lasted` is its ``end`` minus its ``start``."""
+
+    at: float
+    id: str
+    state: str
+    kind: str
+    members: tuple[str, ...]
+    sender: str
+    text: str
+    ending: str | None
+    lasted: float | None
+
+    @classmethod
+    def of(cls, body: dict[str, Any], at: float) -> Message:
+        """Read the JSON of a request."""
+        lasted = None
+        if body["end"] is not None:
+            span = datetime.fromisoformat(body["end"]) - datetime.fromisoformat(body["start"])
+            lasted = span.total_seconds()
+        texts = {key: body[key] for key in ("id", "state", "kind", "sender", "text")}
+        members = tuple(body["members"])
+        return cls(at, members=members, ending=body.get("ending"), lasted=lasted, **texts)
+
+    @property
+    def is_open(self) -> bool:
+        """Whether it says that something is wrong now."""
+        return self.state == "open"
+
+    def __str__(self) -> str:
+        return f"{self.sender}'s {self.state} {self.kind} [{' '.join(self.members)}] {self.id[:6]}"
+
+
+@dataclass(slots=True)
+class Episode:
+    """A fault and the calm after it.
+
+    Attributes:
+        due_at: the end of the grace period of an absence, or else `began_at`.
+        ended_at: the repair, the force-leave, or the earliest time of reaping.
+        whole_at: when all agents ran again, also those that were removed or reaped.
+        crashes: the beginning and end of each failure of a crash loop before its last.
+    """
+
+    fault: Fault
+    began_at: float
+    due_at: float
+    ended_at: float = 0.0
+    whole_at: float = 0.0
+    crashes: list[tuple[float, float]] = field(default_factory=list)
+    messages: list[Message] = field(default_factory=list)
+
+
+@dataclass(slots=True)
+class Record:
+    """One run.
+
+    Attributes:
+        actions: what the run did, and when.
+        views: the changes and the history of each agent. They are shown, but never judged.
+        errors: exceptions that agents logged or did not handle.
+    """
+
+    plan: Plan
+    episodes: list[Episode] = field(default_factory=list)
+    actions: list[tuple[float, str]] = field(default_factory=list)
+    views: list[tuple[float, str]] = field(default_factory=list)
+    errors: list[str] = field(default_factory=list)

@@ -1,0 +1,265 @@
+"""Judges the messages of a run by its faults. Pure. tests/RULES.md lists the rules."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from typing import TYPE_CHECKING, NamedTuple
+
+from simulations.selftest.incidents.plan import CUTS, Ending, Kind
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from simulations.selftest.incidents.plan import Plan
+    from simulations.selftest.incidents.record import Episode, Message, Record
+
+__all__ = ["Violation", "is_lasting", "judge", "time_to_chat"]
+
+LASTING = 45.0
+"""Seconds after which a fault must have been told."""
+NEWS_TIME = 5.0
+"""Seconds after a repair in which a sender may not know of it."""
+VERDICT_TIME = 20.0
+"""Seconds by which an incident may start after its fault."""
+REUNION_TIME = 35.0
+"""Seconds by which an incident may outlast a cut or a timeout. Both are checked periodically."""
+FAILURES_BEFORE_FLAPPING = 3
+
+_ALL_RESTART = frozenset({Kind.ROLLING, Kind.BLACKOUT, Kind.SHUTDOWN})
+_DURATION = re.compile(r"\bafter (?=\d+ [hms]\b)(?:(\d+) h ?)?(?:(\d+) m ?)?(?:(\d+) s)?")
+
+
+class Violation(NamedTuple):
+    """A broken rule. `fault` is the kind of fault that it happened under."""
+
+    rule: str
+    fault: str
+    text: str
+
+
+def judge(record: Record) -> list[Violation]:
+    """Return every violation, in the order of the faults."""
+    wrong = [Violation("error", "any", text) for text in record.errors]
+    for episode in record.episodes:
+        # A false message is counted once: there is no true time or ending to compare it with.
+        true = [one for one in episode.messages if _is_founded(record.plan, episode, one)]
+        found = {
+            "told": _untold(record.plan, episode),
+            "blame": (_cite(one) for one in episode.messages if one not in true),
+            "early": _early(episode, true),
+            "once": _repeated(episode, true),
+            "stale": _stale(episode),
+            "merged": _unmerged(episode),
+            "id": _shared_ids(episode),
+            "ended": _unended(episode),
+            "ending": _wrong_endings(episode, true),
+            "duration": _wrong_durations(episode, true),
+        }
+        for rule, texts in found.items():
+            wrong += (Violation(rule, episode.fault.kind, text) for text in texts)
+    return wrong
+
+
+def is_lasting(plan: Plan, episode: Episode) -> bool:
+    """Whether the receiver must hear of this fault."""
+    if episode.fault.kind is Kind.SHUTDOWN and not plan.expects_back:
+        return False  # the member left, although those that stopped before it cannot know that
+    is_fault = bool(episode.fault.members and _true_kinds(plan, episode))
+    return is_fault and episode.ended_at - episode.due_at >= LASTING
+
+
+def time_to_chat(episode: Episode) -> float | None:
+    """Return the seconds until the first ``open`` that names a victim, if there was one."""
+    for one in episode.messages:
+        if one.is_open and set(one.members) & set(episode.fault.members):
+            return one.at - episode.due_at
+    return None
+
+
+# The truth
+
+
+def _true_kinds(plan: Plan, episode: Episode) -> set[str]:
+    """Return the kinds of message that may name the victims."""
+    missing = {"missing"} if plan.expects_back else set()
+    kinds = {
+        Kind.LINK: set(),
+        Kind.LOSS: set(),
+        Kind.ROLLING: set(),
+        Kind.STOP: missing,
+        Kind.SHUTDOWN: {"failed", *missing},
+        Kind.CRASH_LOOP: {"failed", "flapping"},
+        Kind.LONE_START: {"partition", *(missing or {"failed"})},
+        Kind.SWITCH: {"partition"},
+    }
+    looks_like_cut = episode.fault.kind in {*CUTS, Kind.RACK}
+    return kinds.get(episode.fault.kind, {"failed", "partition"} if looks_like_cut else {"failed"})
+
+
+def _is_founded(plan: Plan, episode: Episode, message: Message) -> bool:
+    fault = episode.fault
+    if message.kind != "leaderless":
+        names_victims = bool(message.members) and set(message.members) <= set(fault.members)
+        return names_victims and message.kind in _true_kinds(plan, episode)
+    if plan.server is None or fault.kind in {Kind.LINK, Kind.LOSS}:
+        return False
+    if fault.kind in CUTS and message.sender in fault.members:
+        return False  # an agent that is cut off knows nothing about the leader
+    return plan.server in fault.members or fault.kind in _ALL_RESTART
+
+
+def _is_cut_off(episode: Episode, message: Message) -> bool:
+    return episode.fault.kind in CUTS and message.sender in episode.fault.members
+
+
+def _is_early_crash(episode: Episode, message: Message) -> bool:
+    """Whether it may be about a failure of a crash loop from which the member returned."""
+    if not episode.crashes or message.kind != "failed":
+        return False
+    return message.at <= episode.crashes[-1][1] + VERDICT_TIME
+
+
+def _cite(message: Message) -> str:
+    return f"{message} at {message.at:.1f}"
+
+
+# The rules
+
+
+def _untold(plan: Plan, episode: Episode) -> Iterator[str]:
+    if not is_lasting(plan, episode):
+        return
+    fault = episode.fault
+    what = f"the fault at {episode.began_at:.1f}"
+    named = {name for one in episode.messages for name in one.members}
+    if fault.kind is Kind.SWITCH:  # nobody reaches the receiver until it is over
+        if not named:
+            yield f"{what} was never told"
+        return
+    seconds = time_to_chat(episode)
+    if seconds is None or seconds > LASTING:
+        yield f"{what} was not opened within {LASTING:g} s"
+    elif unnamed := sorted(set(fault.members) - named):
+        yield f"{what} was told without {' '.join(unnamed)}"
+    elif episode.crashes and episode.ended_at - episode.crashes[-1][1] >= LASTING:
+        last = {one.id: one for one in episode.messages if one.at < episode.ended_at}
+        if not any(one.is_open and one.members for one in last.values()):
+            yield f"nothing was open when {what} ended"
+
+
+def _early(episode: Episode, messages: list[Message]) -> Iterator[str]:
+    if episode.fault.kind in {Kind.STOP, Kind.MAINTENANCE}:
+        for one in messages:
+            if one.members and min(one.at, episode.ended_at) < episode.due_at - NEWS_TIME:
+                yield f"{_cite(one)}, although it was excused until {episode.due_at:.1f}"
+
+
+def _repeated(episode: Episode, messages: list[Message]) -> Iterator[str]:
+    groups: dict[tuple[str, bool], list[Message]] = defaultdict(list)
+    for one in messages:
+        if one.is_open:
+            topic = one.kind if one.kind in {"leaderless", "flapping"} else "down"
+            groups[topic, _is_cut_off(episode, one)].append(one)
+    limits = {}
+    if episode.crashes:
+        # The last failure lasts, so it may be told beside the flapping.
+        limits = {"down": FAILURES_BEFORE_FLAPPING + 1, "leaderless": len(episode.crashes) + 1}
+    for (topic, _), opens in groups.items():
+        if len(opens) > limits.get(topic, 1):
+            yield ", ".join(map(_cite, opens))
+
+
+def _stale(episode: Episode) -> Iterator[str]:
+    for one in episode.messages:
+        over_at = episode.whole_at if one.kind == "leaderless" else episode.ended_at
+        # Flapping is concluded from returns, so it may open after the last one.
+        if one.is_open and one.kind != "flapping" and one.at > over_at + NEWS_TIME:
+            yield f"{_cite(one)}, {one.at - over_at:.1f} s after the end"
+
+
+def _unmerged(episode: Episode) -> Iterator[str]:
+    """A message that waited for the repair must be the only one that announces the outage."""
+    if episode.crashes:
+        return
+    opened = {one.id for one in episode.messages if one.is_open}
+    news = [
+        one for one in episode.messages if one.members and (one.is_open or one.id not in opened)
+    ]
+    has_waited = any(
+        not one.is_open or (episode.fault.is_muted and _is_cut_off(episode, one)) for one in news
+    )
+    if has_waited and len(news) > 1:
+        yield ", ".join(map(_cite, news))
+
+
+def _shared_ids(episode: Episode) -> Iterator[str]:
+    """Two sides may open one ID, but only about the same members."""
+    still_open: dict[str, Message] = {}
+    for one in episode.messages:
+        other = still_open.pop(one.id, None)
+        if not one.is_open:
+            continue
+        still_open[one.id] = one
+        if other is None or episode.fault.kind is Kind.SWITCH:
+            continue
+        if _is_cut_off(episode, one) == _is_cut_off(episode, other):
+            is_same = (one.kind, one.members) == (other.kind, other.members)
+        else:
+            is_same = one.members == other.members or bool(set(one.members) & set(other.members))
+        if not is_same:
+            yield f"{_cite(other)} and {_cite(one)}"
+
+
+def _unended(episode: Episode) -> Iterator[str]:
+    last: dict[str, Message] = {}
+    for one in episode.messages:
+        if not one.is_open and one.id in last and not last[one.id].is_open:
+            yield f"{_cite(one)} ends it again"
+        last[one.id] = one
+    yield from (f"{_cite(one)} never ends" for one in last.values() if one.is_open)
+
+
+def _wrong_endings(episode: Episode, messages: list[Message]) -> Iterator[str]:
+    for one in messages:
+        if one.is_open:
+            wanted = None
+        elif one.kind == "leaderless":
+            continue  # it ends with any leader, whatever became of the last
+        elif _is_early_crash(episode, one):
+            wanted = Ending.RETURNED
+        elif one.at < episode.ended_at:
+            yield f"{_cite(one)}, but the fault lasted until {episode.ended_at:.1f}"
+            continue
+        else:
+            wanted = episode.fault.ending
+        if one.ending != wanted:
+            yield f"{_cite(one)} says {one.ending} instead of {wanted}"
+
+
+def _wrong_durations(episode: Episode, messages: list[Message]) -> Iterator[str]:
+    for one in messages:
+        if one.lasted is None:
+            continue
+        shortest, longest = _true_duration(episode, one)
+        claims = [one.lasted]
+        if match := _DURATION.search(one.text):
+            hours, minutes, seconds = map(int, match.groups("0"))
+            claims.append(3600 * hours + 60 * minutes + seconds)
+        if false := [claim for claim in claims if not shortest <= claim <= longest]:
+            yield f"{_cite(one)} says {false[0]:.0f} s instead of {shortest:.0f} to {longest:.0f}"
+
+
+def _true_duration(episode: Episode, message: Message) -> tuple[float, float]:
+    """Return the least and the most seconds that an agent can have measured."""
+    if message.kind == "leaderless":
+        return 0, episode.whole_at - episode.began_at + REUNION_TIME
+    is_slow = episode.fault.kind in CUTS or episode.fault.ending is Ending.GIVEN_UP
+    longest = episode.ended_at - episode.began_at + (REUNION_TIME if is_slow else NEWS_TIME)
+    if episode.crashes:
+        return 0, longest
+    if episode.fault.ending is Ending.GIVEN_UP:
+        longest += episode.due_at - episode.began_at  # the timeout may count from the verdict
+    # An agent that is cut off doubts itself, and nobody confirms its suspicions.
+    delay = LASTING if _is_cut_off(episode, message) else VERDICT_TIME
+    return max(episode.ended_at - episode.due_at - delay, 0), longest

@@ -1,0 +1,139 @@
+"""Stories that once broke a rule. ``python -m simulations.selftest.deployments -shrink`` prints new ones."""
+
+import pytest
+
+from simulations.selftest.deployments.machines import (
+    Calm,
+    FailOnce,
+    FillDisk,
+    Join,
+    Kill,
+    Outage,
+    Start,
+    Stop,
+    Truncate,
+    Wait,
+)
+from simulations.selftest.deployments.people import (
+    AwaitCommands,
+    AwaitRun,
+    Deploy,
+    KillCommands,
+    Maintain,
+    Resume,
+    Retag,
+    ReuseId,
+    Rotate,
+    SetHandler,
+)
+from simulations.selftest.deployments.story import Story, play
+
+TWO_APPS = "web", "web", "api"
+ALL = "m0", "m1", "m2"
+
+
+def deployed(version, **flags):
+    return Deploy(version, **flags), AwaitCommands()
+
+
+V1 = deployed("v1", to="web", retain=True)
+STORIES = {
+    "a slow check has not seen the new version": Story(
+        deployed("v1-sick", batch=1, healthy=3), check_interval=60
+    ),
+    "the only batch is unhealthy": Story(deployed("v1-sick", batch=3, healthy=3)),
+    "a new machine has no handler": Story([*V1, Join("m3", handler="none")]),
+    "a machine is overdue": Story([Stop("m2", stays_off=True), Wait(70), *V1], expects_back=True),
+    "a resume lacks the options": Story(
+        [Deploy("v1", to="web", batch=1), AwaitRun("m0"), KillCommands(), Resume("m1", bare=True)],
+        apps=TWO_APPS,
+    ),
+    "a machine was dead before its turn": Story(
+        [Kill("m1", stays_off=True), Wait(40), Deploy("v1", retain=True, batch=1, max_failures=1)]
+    ),
+    "a member is repaired before the resume": Story(
+        [FailOnce("m1"), *deployed("v1", retain=True, batch=1), *deployed("v1", to="m1"), Resume()]
+    ),
+    "a canary is taken back": Story([*V1, Deploy("v2", to="m1"), Calm(), Deploy("v1", to="m1")]),
+    "each member has a version of its own": Story(
+        [*deployed("v1", to="web", batch=1), *deployed("v2", to="m0"), *deployed("v3", to="m1")],
+        apps=TWO_APPS,
+    ),
+    "two applications share the name": Story(
+        [*V1, Deploy("v2", to="api", retain=True)], apps=TWO_APPS
+    ),
+    "a retagged machine keeps the other version": Story(
+        [*V1, *deployed("v2", to="api", retain=True), Retag("m2", "web")], apps=TWO_APPS
+    ),
+    "a member is in maintenance": Story(
+        [Maintain("m1"), Wait(6), Deploy("v1", batch=1, healthy=3)]
+    ),
+    "a machine joins during a rollout": Story(
+        [Deploy("v1", to="web", batch=1, healthy=3), AwaitRun("m0"), Join("m3")]
+    ),
+    "a handler is removed and put back": Story(
+        [*V1, *deployed("v2"), SetHandler("m1", "none"), Wait(1), SetHandler("m1", "latest")]
+    ),
+    "a machine restarts after a full disk": Story(
+        [*V1, FillDisk("m1"), *deployed("v2"), Stop("m1"), Start("m1")]
+    ),
+    "a full disk loses a failure": Story(
+        [*deployed("v1"), FillDisk("m1"), *deployed("v2-broken"), Stop("m1"), Start("m1")]
+    ),
+    "a progress file loses its end": Story(
+        [*V1, Stop("m1"), Truncate("m1", "events/cursors/*", 100)]
+    ),
+    "no disk has stored a retained event": Story([*map(FillDisk, ALL), *V1, *map(Kill, ALL)]),
+    "a machine returns to an unhealthy version": Story(
+        [Kill("m1"), Wait(40), *deployed("v1-sick", batch=2, healthy=3)]
+    ),
+    "no machine of an application has a handler": Story(
+        [*V1, Join("m3", "api", "none"), Wait(6), Deploy("v2", to="api", batch=1)]
+    ),
+    "a command is killed before a slow check has run": Story(
+        [Deploy("v1", batch=3, healthy=3), Wait(1), KillCommands()], check_interval=60
+    ),
+    "a machine moves to an application without a version": Story([*V1, Retag("m1", "api")]),
+    "an event expires while a member is away": Story(
+        [Stop("m2", stays_off=True), Wait(15), Deploy("v1", to="web", at="m1")],
+        event_retention=15,
+        seed=283,
+    ),
+    "the ID of a canary is used for all": Story([*deployed("v1", to="m0", retain=True), ReuseId()]),
+    "a machine misses a deployment and a rotation": Story(
+        [Stop("m1"), Wait(6), *deployed("v1"), Rotate()], is_encrypted=True
+    ),
+    "a second member turns critical while the rollout waits for the first": Story(
+        [
+            Deploy("v1", batch=1, healthy=3, max_failures=1),
+            *(AwaitRun("m1"), Outage("m0", 60), Wait(12), Outage("m1", 60), AwaitCommands()),
+        ]
+    ),
+    "a handler ends while its agent promises to return": Story(
+        [Deploy("v2", batch=1), AwaitRun("m1"), Stop("m1"), AwaitCommands()],
+        expects_back=True,
+        seed=51,
+    ),
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("story", STORIES.values(), ids=STORIES)
+def test_no_rule_is_broken_when(story):
+    stage = play(story)
+
+    assert stage.violations == []
+    assert all(stage.covered[type(step).__name__] for step in story.steps)
+
+
+@pytest.mark.slow
+def test_a_rollout_ends_although_a_machine_joins_in_every_turn():
+    steps = [Deploy("v1", to="web", batch=3, healthy=3, retain=True)]
+    for number in range(2, 7):
+        steps += AwaitRun(f"m{number}"), Join(f"m{number + 1}")
+
+    stage = play(Story(steps))
+
+    (command,) = stage.history.commands
+    assert (command.status, command.is_retained, stage.violations) == (2, True, [])
+    assert any("Joined too late for a turn: m7" in text for _, text in stage.fleet.record.actions)

@@ -1,0 +1,97 @@
+"""Deployments tell the truth in random stories, and each rule finds a bug that is planted for it."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+from gossip.api.retained.keeper import Keeper
+from simulations.selftest.deployments.__main__ import main
+from simulations.selftest.deployments.draw import CI_SEEDS, draw
+from simulations.selftest.deployments.machines import Join
+from simulations.selftest.deployments.mutants import MUTANTS
+from simulations.selftest.deployments.people import Deploy, Maintain
+from simulations.selftest.deployments.planted import BUGS
+from simulations.selftest.deployments.story import Story, play
+from simulations.selftest.planted.hunt import hunt, planted
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize("seed", [1, 12, 32])
+def test_no_rule_is_broken_in_a_random_story(seed):
+    assert play(draw(seed)).violations == []
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+def test_a_short_search_exercises_every_situation(capsys):
+    status = main([f"-seeds={CI_SEEDS}"])
+
+    report = capsys.readouterr().out
+    assert status == 0, report
+    assert "never" not in report
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("bug", BUGS, ids=lambda bug: bug.name)
+def test_a_story_breaks_its_rule_only_with_the_planted_bug(bug):
+    seeds, _ = hunt(bug, seeds=1)
+
+    assert seeds == 1
+    assert bug.run(1) == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)
+def test_a_drawn_story_of_ci_catches_a_mutant(mutant):
+    assert 1 <= mutant.seed <= CI_SEEDS  # so the short search shows that it passes without the bug
+    assert mutant.violations(mutant.seed), "run python -m simulations.selftest.deployments.mutants"
+
+
+def test_every_rule_has_a_planted_bug():
+    rules = {f"D{number}" for number in range(1, 6)} | {f"E{number}" for number in range(9, 14)}
+
+    assert {bug.caught_by for bug in BUGS} == rules | {f"D{number}" for number in range(11, 16)}
+
+
+@pytest.mark.slow
+def test_a_logged_exception_is_a_violation(monkeypatch):
+    async def broken(*_):
+        raise KeyError("planted")
+
+    monkeypatch.setattr(Keeper, "_offer", broken)
+
+    violations = play(Story([Deploy("v1", retain=True), Join("m3")])).violations
+
+    assert any(one.startswith("D5 error") and "planted" in one for one in violations)
+
+
+@pytest.mark.slow
+def test_a_failure_is_shrunk_to_a_story_that_can_be_pasted(monkeypatch, capsys):
+    story = Story([Maintain("m1"), Deploy("v1"), Maintain("m2")], seed=7)
+    monkeypatch.setattr("simulations.selftest.deployments.__main__.draw", lambda *_: story)
+
+    with planted(BUGS[1]):
+        status = main(["-seed=7", "-shrink"])
+
+    assert status == 1
+    assert capsys.readouterr().out.endswith("Story([\n    Deploy(version='v1'),\n], seed=7)\n")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "module", ["simulations.selftest.deployments", "simulations.campaign.retained"]
+)
+def test_a_seed_gives_the_same_story_in_every_process(module):
+    first, second = (
+        subprocess.check_output(
+            [sys.executable, "-m", module, "-seed=12"],
+            env=os.environ | {"PYTHONHASHSEED": hash_seed},
+            text=True,
+        )
+        for hash_seed in "12"
+    )
+
+    assert "has handled" in first
+    assert first == second

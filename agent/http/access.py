@@ -7,22 +7,20 @@ look at tokens themselves.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from agent.acl.rights import MANAGE, AclError, Need, Rights
 from agent.config.rule_language import Policy
-from agent.http.endpoint import Call, Forwards, Reply, Route
+from agent.http.endpoint import Access, Call, Forwards, Reply, Route
 from agent.model.entries import DENIED
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterable
+    from collections.abc import Callable
 
 __all__ = [
     "MANAGEMENT",
     "OPEN",
-    "Access",
     "authorize",
     "in_path",
     "lists",
@@ -33,23 +31,6 @@ __all__ = [
     "writes",
     "writes_all",
 ]
-
-
-@dataclass(slots=True, frozen=True)
-class Access:
-    """The ACL rule of one route.
-
-    Attributes:
-        needs: returns the permissions without which the request is refused.
-        shows: tells whether an item stays in the list that the route returns.
-        explains: a refusal names the missing permission, as Consul's does on this route.
-        text: the rule in a few words, for the table of routes in the documentation.
-    """
-
-    needs: Callable[[Call, Rights], Awaitable[Iterable[Need]]] | None = None
-    shows: Callable[[Rights, Any], bool] | None = None
-    explains: bool = False
-    text: str = field(kw_only=True)
 
 
 def own_node(call: Call) -> str:

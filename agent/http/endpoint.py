@@ -15,15 +15,15 @@ if TYPE_CHECKING:
         Awaitable,
         Callable,
         Hashable,
+        Iterable,
         Mapping,
         Sequence,
     )
 
     from agent.acl.own_tokens import OwnToken
-    from agent.acl.rights import Rights
+    from agent.acl.rights import Need, Rights
     from agent.agent import Agent
     from agent.forward.messages import Answer
-    from agent.http.access import Access
     from agent.http.filters.fields import Fields
     from agent.http.guard import Caller
     from agent.monitoring.monitor import Monitor
@@ -31,6 +31,7 @@ if TYPE_CHECKING:
 __all__ = [
     "EVERY_DATACENTER",
     "NOTHING",
+    "Access",
     "Call",
     "Forwards",
     "Methods",
@@ -244,6 +245,23 @@ class Reply:
     version: Hashable = None
     lines: AsyncGenerator[str] | None = None
     status: int = 200
+
+
+@dataclass(slots=True, frozen=True)
+class Access:
+    """The ACL rule of one route. `agent.http.access` builds the common ones, and enforces them.
+
+    Attributes:
+        needs: returns the permissions without which the request is refused.
+        shows: tells whether an item stays in the list that the route returns.
+        explains: a refusal names the missing permission, as Consul's does on this route.
+        text: the rule in a few words, for the table of routes in the documentation.
+    """
+
+    needs: Callable[[Call, Rights], Awaitable[Iterable[Need]]] | None = None
+    shows: Callable[[Rights, Any], bool] | None = None
+    explains: bool = False
+    text: str = field(kw_only=True)
 
 
 @dataclass(slots=True, frozen=True, eq=False)

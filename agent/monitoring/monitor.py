@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from agent.monitoring.feed import Feed
     from agent.monitoring.incidents.incident import Incident
     from agent.monitoring.member_texts import MemberTexts
+    from agent.monitoring.metrics.reporter import Reporter
     from agent.monitoring.notifications.notifier import Notifier
     from agent.monitoring.survey import Survey
     from agent.watches.watcher import Watches
@@ -31,6 +32,7 @@ class Monitor:
     """Observes an agent and the parts that run beside it. Its listeners share one monitor.
 
     Attributes:
+        reporter: renders the metrics; None until the first scrape.
         incidents: the history. It is empty until its `start` is called.
         member_texts: the JSON of members, by the pool's name and whether it is indented.
         connections: the counters of each listener, by its name.
@@ -45,6 +47,7 @@ class Monitor:
         self.agent = agent
         self._tasks = Tasks(log)
         self.metrics = Measurements(self._tasks, lambda: self.watches)
+        self.reporter: Reporter | None = None
         self.incidents = Tracker(agent, self._tasks)
         self.member_texts: dict[tuple[str, bool], MemberTexts] = {}
         self.connections: dict[str, Callable[[], Mapping[str, int]]] = {}

@@ -18,6 +18,7 @@ from agent.events.merged_events import MergedEvents
 from agent.logs.lines import Value
 from agent.net.listeners import listen_tcp, listen_unix, remove_socket, serve
 from agent.process.file_limit import rpc_share
+from agent.rpc import commands, keys, query_commands, stream_commands
 from agent.rpc.command_error import RpcError
 from agent.rpc.session import Session
 from gossip.errors import WireError
@@ -28,9 +29,10 @@ from gossip.wire.address import join_host_port, plain_ip
 from gossip.wire.rpc import RequestReader
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Mapping
 
     from agent.agent import Agent
+    from agent.rpc.session import Command
 
 __all__ = ["RpcLimits", "RpcServer"]
 
@@ -38,6 +40,13 @@ log = logging.getLogger(__name__)
 
 READ_SIZE = 16 * 1024
 _LINGER = 1.0  # seconds allowed to flush a response on close
+COMMANDS: Mapping[str, Command] = {
+    **commands.COMMANDS,
+    **keys.COMMANDS,
+    **query_commands.COMMANDS,
+    **stream_commands.COMMANDS,
+}
+"""The commands available to an admitted client."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -192,7 +201,13 @@ class _Connection:
             join_host_port(plain_ip(peer[0]), peer[1]) if isinstance(peer, tuple) else "unix"
         )
         self.session = Session(
-            agent, events, self._write, stats, peer=self._peer, check_watcher=check_watcher
+            agent,
+            events,
+            self._write,
+            stats,
+            commands=COMMANDS,
+            peer=self._peer,
+            check_watcher=check_watcher,
         )
         self.idle = asyncio.Event()
         self.idle.set()

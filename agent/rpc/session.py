@@ -12,13 +12,11 @@ import contextlib
 import enum
 import hmac
 import logging
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeAlias
 
-from agent.rpc import commands, keys
-from agent.rpc import query_commands as queries
-from agent.rpc import stream_commands as streams
 from agent.rpc.answers import encode
 from agent.rpc.command_error import RpcError
+from agent.rpc.pending_queries import PendingQueries
 from gossip.errors import GossipError, WireError
 from gossip.system.tasks import Tasks
 from gossip.wire.codec import FieldError, int64, text
@@ -32,6 +30,8 @@ if TYPE_CHECKING:
     from agent.agent import Agent
     from agent.events.merged_events import MergedEvents
     from gossip.wire.rpc import Request
+
+    Command: TypeAlias = Callable[["Session", Request], Awaitable[Mapping[str, Any] | None]]
 
 __all__ = ["Session"]
 
@@ -48,14 +48,6 @@ COMMAND_UNSUPPORTED = "Unsupported command"
 AUTH_INVALID = "Invalid authentication token"
 STREAM_EXISTS = "Stream with given sequence exists"
 
-COMMANDS: Mapping[str, Callable[[Session, Request], Awaitable[Mapping[str, Any] | None]]] = {
-    **commands.COMMANDS,
-    **keys.COMMANDS,
-    **queries.COMMANDS,
-    **streams.COMMANDS,
-}
-"""The commands available to an admitted client."""
-
 
 class _Stage(enum.Enum):
     CONNECTED = enum.auto()
@@ -71,6 +63,7 @@ class Session:
         events: the source of event streams.
         write: sends bytes, waiting while the client does not read.
         stats: the server's counters.
+        commands: those that the client may run once it is admitted, by name.
         peer: the client's address, for the log.
 
     Attributes:
@@ -86,6 +79,7 @@ class Session:
         write: Callable[[bytes], Awaitable[None]],
         stats: Counter[str],
         *,
+        commands: Mapping[str, Command],
         peer: str,
         check_watcher: Callable[[], None],
     ) -> None:
@@ -94,8 +88,9 @@ class Session:
         self.stats = stats
         self.streams: dict[int, asyncio.Task[None]] = {}
         self.monitor: int | None = None
-        self.pending = queries.PendingQueries()
+        self.pending = PendingQueries()
         self._write = write
+        self._commands = commands
         self.peer = peer
         self._check_watcher = check_watcher
         self._stage = _Stage.CONNECTED
@@ -241,7 +236,7 @@ class Session:
         return True
 
     async def _command(self, request: Request) -> bool:
-        handler = COMMANDS.get(request.command)
+        handler = self._commands.get(request.command)
         if handler is None:
             await self.send(request.seq, error=COMMAND_UNSUPPORTED)
             return False

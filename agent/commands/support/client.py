@@ -93,6 +93,21 @@ class TlsSettings:
         self.server_name = server_name
         self.verify = verify
 
+    def context(self) -> ssl.SSLContext:
+        """Load the files. Raise `ApiError` if one cannot be used."""
+        from agent.commands.support import client_tls  # noqa: PLC0415 - rarely needed
+
+        try:
+            return client_tls.tls_context(
+                ca_file=self.ca_file,
+                ca_path=self.ca_path,
+                client_cert=self.client_cert,
+                client_key=self.client_key,
+                verify=self.verify,
+            )
+        except client_tls.TlsFileError as error:
+            raise ApiError(str(error)) from None
+
 
 class Response:
     """A successful response."""
@@ -163,10 +178,8 @@ class Client:
         self._tls: ssl.SSLContext | None = None
         self._server_name = tls.server_name or self._host.partition("%")[0]
         if scheme == "https" or (tls.always and not self._path):
-            from agent.commands.support.client_tls import tls_context  # noqa: PLC0415 - rarely needed
-
             scheme = "https"
-            self._tls = tls_context(tls)
+            self._tls = tls.context()
         host = f"[{self._host}]" if ":" in self._host else self._host
         self.address = f"unix://{path}" if self._path else f"{scheme}://{host}:{self._port}{path}"
         if "%" in self._host:  # the zone has no meaning on the agent's machine

@@ -7,41 +7,49 @@ import ssl
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from agent.commands.support.client import ApiError
 from agent.net.tls import make_context, order_problem, split_pem
 
 if TYPE_CHECKING:
     import socket
 
-    from agent.commands.support.client import TlsSettings
-
-__all__ = ["tls_context", "tls_problem", "wrap"]
+__all__ = ["TlsFileError", "tls_context", "tls_problem", "wrap"]
 
 _NO_TLS = frozenset({"WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "HTTP_REQUEST"})
 
 
-def tls_context(settings: TlsSettings) -> ssl.SSLContext:
-    """Create the context for all connections of a client.
+class TlsFileError(Exception):
+    """A certificate or a key cannot be used. The text names the file."""
+
+
+def tls_context(
+    *,
+    ca_file: str = "",
+    ca_path: str = "",
+    client_cert: str = "",
+    client_key: str = "",
+    verify: bool = True,
+) -> ssl.SSLContext:
+    """Create the context for all connections of a client. `TlsSettings` explains the arguments.
 
     Raises:
-        ApiError: a file cannot be used.
+        TlsFileError: a file cannot be used.
     """
-    if bool(settings.client_cert) != bool(settings.client_key):
-        raise ApiError("a client certificate needs its key, and the other way round")
-    context = make_context(verify=settings.verify)
-    if settings.ca_file or settings.ca_path:
-        for path in [settings.ca_file] if settings.ca_file else _files(settings.ca_path):
+    if bool(client_cert) != bool(client_key):
+        raise TlsFileError("a client certificate needs its key, and the other way round")
+    context = make_context(verify=verify)
+    if ca_file or ca_path:
+        for path in [ca_file] if ca_file else _files(ca_path):
             with _using(path):
                 _trust(context, path)
     else:
         context.load_default_certs()
-    if settings.client_cert:
+    if client_cert:
         try:
-            with _using(f"{settings.client_cert} with {settings.client_key}"):
+            with _using(f"{client_cert} with {client_key}"):
                 # The callback stops OpenSSL from prompting for a password.
-                context.load_cert_chain(settings.client_cert, settings.client_key, lambda: b"")
-        except ApiError as error:
-            raise ApiError(order_problem(settings.client_cert) or str(error)) from None
+                context.load_cert_chain(client_cert, client_key, lambda: b"")
+        except TlsFileError as error:
+            raise TlsFileError(order_problem(client_cert) or str(error)) from None
     return context
 
 
@@ -63,12 +71,12 @@ def _files(folder: str) -> list[str]:
     """List all files under a directory, recursively and regardless of name, as Consul does."""
     found = sorted(str(Path(top, name)) for top, _, names in os.walk(folder) for name in names)
     if not found:
-        raise ApiError(f"cannot use {folder}: it is not a directory with certificates")
+        raise TlsFileError(f"cannot use {folder}: it is not a directory with certificates")
     return found
 
 
 class _using:  # noqa: N801 - used as a statement
-    """Convert an error in the block to an `ApiError` that names the file."""
+    """Convert an error in the block to a `TlsFileError` that names the file."""
 
     def __init__(self, path: str) -> None:
         self._path = path
@@ -78,9 +86,11 @@ class _using:  # noqa: N801 - used as a statement
 
     def __exit__(self, _kind: object, error: object, _traceback: object) -> None:
         if isinstance(error, ssl.SSLError):
-            raise ApiError(f"cannot use {self._path}: not a certificate, or not its key") from None
+            raise TlsFileError(
+                f"cannot use {self._path}: not a certificate, or not its key"
+            ) from None
         if isinstance(error, OSError):
-            raise ApiError(f"cannot use {self._path}: {error.strerror}") from None
+            raise TlsFileError(f"cannot use {self._path}: {error.strerror}") from None
 
 
 def wrap(context: ssl.SSLContext, connection: socket.socket, name: str) -> ssl.SSLSocket:

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Any
 
 from agent.acl.needs import to_deregister, to_register
 from agent.decode import Body
-from agent.http.access import OPEN, Access, lists
+from agent.http.access import OPEN, lists
 from agent.http.api.entries import node_data, node_json, row_data, row_json, service_data
 from agent.http.api.readable import READABLE
-from agent.http.endpoint import Call, Forwards, Methods, Reply, Route, Rows
+from agent.http.endpoint import Access, Call, Forwards, Methods, Reply, Route, Rows
 from agent.http.error_responses import HttpError
 from agent.http.filters.fields import NODE, ROW, SERVICE
 from agent.http.query import consistency

@@ -8,10 +8,10 @@ from typing import Any
 from agent.acl.rights import Need, Rights
 from agent.config.rule_language import Policy
 from agent.decode import Body, DecodeError
-from agent.http.access import OPEN, Access, in_path, lists, reads
+from agent.http.access import OPEN, in_path, lists, reads
 from agent.http.answers import row_json
 from agent.http.api.agent import render_coordinate
-from agent.http.endpoint import Call, Forwards, Methods, Reply, Route, Rows
+from agent.http.endpoint import Access, Call, Forwards, Methods, Reply, Route, Rows
 from agent.http.error_responses import HttpError
 from agent.http.query import blocking
 from agent.model.consul_fields import WRITE, log_warnings

@@ -12,9 +12,9 @@ from agent.acl.rights import Need, Rights
 from agent.config.blocks import MAX_BODY
 from agent.config.rule_language import Policy
 from agent.forward.messages import RAW_HEADERS
-from agent.http.access import Access, in_path, writes
+from agent.http.access import in_path, writes
 from agent.http.answers import json_text
-from agent.http.endpoint import Call, Forwards, Methods, Reply, Route, Rows
+from agent.http.endpoint import Access, Call, Forwards, Methods, Reply, Route, Rows
 from agent.http.error_responses import HttpError, TooLargeError
 from agent.http.query import blocking, check_scope
 from agent.http.reading import index_headers, store_of

@@ -12,7 +12,8 @@ from agent.acl.needs import to_write
 from agent.acl.rights import Need, Rights
 from agent.config.rule_language import Policy
 from agent.decode import Body
-from agent.http.access import Access, own_node
+from agent.http.access import own_node
+from agent.http.endpoint import Access
 from agent.http.error_responses import HttpError
 from agent.model.definitions import CheckDefinition, check_definition, service_definition
 

@@ -20,12 +20,12 @@ def routes() -> tuple[Route, ...]:
 
 async def metrics(call: Call) -> Reply:
     """Report the metrics as JSON, or with ``?format=prometheus`` in Prometheus's text format."""
-    measured = call.monitor.metrics
-    if measured.reporter is None:
+    monitor = call.monitor
+    if monitor.reporter is None:
         from agent.monitoring.metrics.reporter import Reporter  # noqa: PLC0415 - only if scraped
 
-        measured.reporter = Reporter(call.agent, measured, partial(check_servers, call.monitor))
+        monitor.reporter = Reporter(call.agent, monitor.metrics, partial(check_servers, monitor))
     if call.get("format") == "prometheus":
-        text = await measured.reporter.text(call.rights)
+        text = await monitor.reporter.text(call.rights)
         return Reply(text=text, headers={"Content-Type": TEXT_TYPE})
-    return Reply(await measured.reporter.json(call.rights))
+    return Reply(await monitor.reporter.json(call.rights))

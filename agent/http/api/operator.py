@@ -14,9 +14,8 @@ from typing import TYPE_CHECKING
 from agent.acl.rights import Need, Rights
 from agent.config.rule_language import Policy
 from agent.decode import Body
-from agent.http.access import Access
 from agent.http.api.key_operations import KEYRING_PATH, METHODS, error_text, operate
-from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
+from agent.http.endpoint import Access, Call, Forwards, Methods, Reply, Route
 from agent.http.error_responses import HttpError
 from agent.http.guard import proxy_header
 from agent.http.query import parse_truth

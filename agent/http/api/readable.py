@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from agent.acl.needs import may_read
-from agent.http.access import Access
+from agent.http.endpoint import Access
 
 __all__ = ["READABLE"]
 

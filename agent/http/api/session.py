@@ -9,10 +9,9 @@ from agent.acl.rights import Need, Rights
 from agent.config.rule_language import Policy
 from agent.decode import Body, DecodeError
 from agent.durations import format_duration, parse_duration
-from agent.http.access import Access
 from agent.http.answers import json_text
 from agent.http.api.readable import READABLE
-from agent.http.endpoint import Call, Forwards, Methods, Reply, Route, Rows
+from agent.http.endpoint import Access, Call, Forwards, Methods, Reply, Route, Rows
 from agent.http.error_responses import HttpError
 from agent.http.reading import FAILED_READ, check_read, index_headers, require_name, store_of
 from agent.model.consul_fields import SCOPE, log_warnings

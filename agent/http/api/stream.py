@@ -16,12 +16,12 @@ from agent.acl.rights import Need, Rights
 from agent.config.rule_language import Policy
 from agent.events.recent import event_index
 from agent.events.rendering import render_event
-from agent.http.access import Access, authorize, own_node
+from agent.http.access import authorize, own_node
 from agent.http.answers import to_json
 from agent.http.api.agent import render_member
 from agent.http.api.event import render_entry
 from agent.http.api.overview import pool_of, report_for, visible_members
-from agent.http.endpoint import Call, Methods, Reply, Route
+from agent.http.endpoint import Access, Call, Methods, Reply, Route
 from agent.http.error_responses import HttpError
 from agent.http.guard import Guard
 from agent.http.shared_json import entry_key, shared_json

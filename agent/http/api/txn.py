@@ -9,11 +9,10 @@ from typing import TYPE_CHECKING, Any
 
 from agent.acl.needs import may_read, to_run
 from agent.decode import Body, DecodeError
-from agent.http.access import Access
 from agent.http.answers import json_text, to_json
 from agent.http.api.entries import check_data, node_data, service_data
 from agent.http.api.kv import key_json, read_limited
-from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
+from agent.http.endpoint import Access, Call, Forwards, Methods, Reply, Route
 from agent.http.error_responses import HttpError
 from agent.http.query import blocking, check_scope
 from agent.http.reading import store_of

@@ -13,7 +13,6 @@ from gossip.swim.meter import Meter
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from agent.monitoring.metrics.reporter import Reporter
     from agent.watches.watcher import Watches
     from gossip.system.tasks import Tasks
 
@@ -28,7 +27,6 @@ class Measurements:
         watches: returns the agent's watches, if they run.
         meter: samples under Consul's names and in Consul's units.
         notifications: messages that were delivered or dropped, and attempts that failed.
-        reporter: created by the first scrape.
     """
 
     def __init__(self, tasks: Tasks, watches: Callable[[], Watches | None]) -> None:
@@ -38,7 +36,6 @@ class Measurements:
         self.notifications = {"delivered": 0, "failed": 0, "dropped": 0}
         self.gc = _gc_timer()
         self.stability = Stability()
-        self.reporter: Reporter | None = None
 
     def time_request(self, method: str, route: str, seconds: float) -> None:
         """Record a request. `route` is the declared path, and `method` is one that it accepts."""

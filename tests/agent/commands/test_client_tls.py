@@ -20,7 +20,6 @@ from cryptography.hazmat.primitives.serialization import (
 from cryptography.x509.oid import NameOID
 
 from agent.commands.support.client import TlsSettings
-from agent.commands.support.client_tls import tls_context
 from tests.agent.commands.fake_agent import FakeAgent, member
 
 if TYPE_CHECKING:
@@ -196,6 +195,6 @@ def test_a_ca_is_trusted_as_windows_saves_it(files, tmp_path, encoding):
     saved = tmp_path / "ca.pem"
     saved.write_text((files / "ca.pem").read_text(), encoding, newline="\r\n")
 
-    (trusted,) = tls_context(TlsSettings(ca_file=str(saved))).get_ca_certs()
+    (trusted,) = TlsSettings(ca_file=str(saved)).context().get_ca_certs()
 
     assert trusted["subject"] == ((("commonName", "Test CA"),),)

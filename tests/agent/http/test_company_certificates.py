@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 import agent
-from agent.commands.support import client, client_tls
+from agent.commands.support import client
 from agent.config.blocks import HttpsSettings, TlsSettings
 from agent.config.etcd import EtcdSettings
 from agent.config.schema import AgentConfig
@@ -97,7 +97,7 @@ async def test_each_client_trusts_exactly_what_its_ca_signed(user, ca, monkeypat
     monkeypatch.setenv("SSL_CERT_FILE", ca if user == "check" else "root.pem")
     settings = TlsSettings(ca_file=ca, verify_server_hostname=True)
     context = {
-        "command": client_tls.tls_context(client.TlsSettings(ca_file=ca)),
+        "command": client.TlsSettings(ca_file=ca).context(),
         "agent": load_tls(CONFIG.replace(tls=settings)).outgoing,
         "receiver": await posting._tls(SimpleNamespace(ca_file=ca), None),
         "check": await Dialer(None)._context(ClientTls()),
@@ -148,7 +148,7 @@ def test_a_reversed_chain_is_not_blamed_on_the_key():
     with pytest.raises(ConfigError, match="wrong order"):
         etcd._tls_context(EtcdSettings(url="etcds://localhost", **pair("leaf")))
     with pytest.raises(client.ApiError, match="wrong order"):
-        client_tls.tls_context(client.TlsSettings(client_cert=path.name, client_key="leaf-key.pem"))
+        client.TlsSettings(client_cert=path.name, client_key="leaf-key.pem").context()
     with pytest.raises(ConfigError, match="is not the key"):
         load_tls(CONFIG.replace(tls=TlsSettings(cert_file="of-root.pem", key_file="leaf-key.pem")))
 

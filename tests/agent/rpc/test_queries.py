@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from agent.rpc.command_error import RpcError as Refused
-from agent.rpc.query_commands import MAX_PENDING, PendingQueries
+from agent.rpc.pending_queries import MAX_PENDING, PendingQueries
 from agent.rpc.server import RpcLimits
 from gossip.events import QueryReceived
 from gossip.wire.rpc import encode_answer

@@ -65,7 +65,7 @@ async def test_json_has_the_last_interval_and_text_has_totals_over_both_pools(le
     await scrape(leader)
     for meter, seconds in ((lan, 0.002), (wan, 0.004), (lan, 0.006)):
         meter.observe("probe", seconds)
-    leader.monitor.metrics.reporter.end_interval(10)
+    leader.monitor.reporter.end_interval(10)
     wan.observe("probe", 0.1)
 
     (row,), text = await rows(leader, "consul.memberlist.probeNode"), await scrape(leader)

@@ -71,6 +71,13 @@ def release_0_6_0(tmp_path_factory: pytest.TempPathFactory) -> tuple[str, ...]:
     return require_release(release, tmp_path_factory.mktemp("release"))
 
 
+@pytest.fixture(scope="session")
+def release_0_7_0(tmp_path_factory: pytest.TempPathFactory) -> tuple[str, ...]:
+    """The command that starts an agent of release 0.7.0, the first that judges an expected payload."""
+    release = os.environ.get("GOSSIP_0_7_0_BIN", "540ab1c5")
+    return require_release(release, tmp_path_factory.mktemp("release"))
+
+
 @pytest.fixture
 async def start_serf(tmp_path: Path, ports: Ports) -> AsyncIterator[StartSerf]:
     """A function that starts one more genuine Serf agent, ended with the test."""

@@ -15,6 +15,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import errno
+import gc
 import logging
 import os
 import signal
@@ -62,6 +63,12 @@ Each pool needs at most 8: the broadcast timeout plus the propagation delay.
 """
 THREADS_END_WITHIN = 1.0
 """Total seconds to wait for idle threads to exit."""
+YOUNG_OBJECTS = 10_000
+"""New objects between garbage collections.
+
+With Python's 700, the objects of requests that are still open survive several collections, and are
+scanned in each.
+"""
 
 
 def run(
@@ -83,6 +90,7 @@ def run(
     for outlet in outlets:
         handler.report_drops(outlet)
     raise_file_limit()
+    gc.set_threshold(YOUNG_OBJECTS)
     try:
         if config.log_file:
             from agent.logs.file import LogFile  # noqa: PLC0415 - rarely needed

@@ -25,7 +25,7 @@ import asyncio
 import enum
 import logging
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from math import inf
 from typing import TYPE_CHECKING, cast
@@ -116,7 +116,8 @@ class Gate:
         self._borrowed = 0  # spare descriptors used by connections that are not watchers
         self.watchers = Watchers(files)
         self.backlog = Backlog()
-        self._serving: dict[asyncio.Task[object] | None, Connection] = {}
+        self.serving: dict[asyncio.Task[object] | None, Connection] = {}
+        """The connection whose request each task is handling. The listener keeps it current."""
         self._has_members = has_members
         self._slots = Places[Connection](Bounds(total=0), Connection.abort)
         self.limits = limits
@@ -162,7 +163,7 @@ class Gate:
             BusyError: a limit is reached. The connection closes after the answer.
         """
         task = asyncio.current_task()
-        connection = self._serving.get(task)
+        connection = self.serving.get(task)
         try:
             self._admit_watch(connection)
         except BusyError as error:
@@ -203,10 +204,8 @@ class Gate:
         limits, files = self.limits, self._files
         total = min(limits.total, files.own_share + self._borrowed + files.free)
         if self._has_members is None:
-            bounds = Bounds(total=total, per_address=limits.per_client)
-        else:
-            bounds = Bounds.with_members(total, per_address=limits.per_client)
-        return replace(bounds, grace=limits.silence)
+            return Bounds(total=total, per_address=limits.per_client, grace=limits.silence)
+        return Bounds.with_members(total, per_address=limits.per_client, grace=limits.silence)
 
     async def end_watchers(self) -> None:
         """Close the watchers that are blocked or idle, a few in each turn of the loop."""
@@ -229,7 +228,7 @@ class Gate:
 
     def dismiss_https(self) -> None:
         """Close all HTTPS connections. A request that does not block, such as the reload, ends first."""
-        finishing = {one for task, one in self._serving.items() if task not in self._blocked}
+        finishing = {one for task, one in self.serving.items() if task not in self._blocked}
         for connection in list(self._by_transport.values()):
             if connection.make_tls is None:
                 continue
@@ -256,16 +255,6 @@ class Gate:
     def spoke(self, connection: Connection) -> None:
         """Record a connection's first request, which protects it from eviction."""
         self._slots.spoke(connection)
-
-    @contextmanager
-    def serving(self, connection: Connection) -> Iterator[None]:
-        """Mark the current task as the one that answers a request of this connection."""
-        task = asyncio.current_task()
-        self._serving[task] = connection
-        try:
-            yield
-        finally:
-            del self._serving[task]
 
     def forget(self, connection: Connection) -> None:
         """Free the slot of a connection, if it has one."""

@@ -128,9 +128,13 @@ class Listener(ABC):
         started = time.perf_counter()
         connection.request_begins()
         last = True
+        task = asyncio.current_task()
+        self.gate.serving[task] = connection
         try:
-            with self.gate.serving(connection):
+            try:
                 response = await self._answer(request)
+            finally:
+                del self.gate.serving[task]  # a reload may cut off a response that is being sent
             # An unread body would be parsed as the next request.
             if connection.turned_away or not request.content.is_eof():
                 response.force_close()

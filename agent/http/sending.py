@@ -25,8 +25,11 @@ BASE_HEADERS = {
     "Server": "gossip-agent",
 }
 TEXT = "text/plain; charset=utf-8"
-PIECE = 16 * 1024
-"""Bodies above twice this size are sent in pieces, so only one is buffered for a slow reader."""
+PIECE = 32 * 1024
+"""Bodies above twice this size are sent in pieces, so only one is buffered for a slow reader.
+
+A full list of small events is below that, and takes one write.
+"""
 
 _REASONS = {status.value: status.phrase for status in HTTPStatus}
 

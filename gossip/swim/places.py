@@ -28,6 +28,8 @@ T = TypeVar("T")
 MIN_PER_STRANGER = 4
 REPORT_INTERVAL = 60.0
 """Seconds between reports of refused or evicted connections."""
+GRACE = 0.25
+"""The default of `Bounds.grace`."""
 
 
 @dataclass(slots=True, frozen=True, kw_only=True)
@@ -42,17 +44,18 @@ class Bounds:
     """The part of `total` reserved for addresses with members."""
     per_stranger: int = 0
     """Limit for one address without members; 0 for none."""
-    grace: float = 0.25
+    grace: float = GRACE
     """Seconds before a silent connection can be evicted."""
 
     @classmethod
-    def with_members(cls, total: int, *, per_address: int = 0) -> Bounds:
+    def with_members(cls, total: int, *, per_address: int = 0, grace: float = GRACE) -> Bounds:
         """Return bounds that give strangers 3/4 of the slots, and one stranger address half."""
         return cls(
             total=total,
             per_address=per_address,
             reserved=total // 4,
             per_stranger=max(total // 2, MIN_PER_STRANGER),
+            grace=grace,
         )
 
 

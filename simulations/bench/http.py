@@ -40,7 +40,7 @@ EVENTS = 300
 SLOWEST = 0.1
 """The latency limit in seconds for any request, at any catalog size."""
 REPEATS = 5
-"""Requests to each endpoint of the full catalog after a change."""
+"""Repetitions within a case, such as the requests to each endpoint of the full catalog."""
 WAIT = "wait=120s"
 KEYS = "/v1/kv/bench/"
 EXAMPLES = """examples:
@@ -122,6 +122,11 @@ GROUPS: dict[str, Group] = {
             Quantity("core", "requests per CPU second", "/s"),
             Quantity("share", "compared with plain HTTP", "x", Goal(0.7, above=True, against=None)),
         ),
+    ),
+    "watch-events": Group(
+        "watch-events",
+        "blocking queries for the full event list, which an event ends",
+        (Quantity("core", "queries per CPU second", "/s"),),
     ),
     "kv-get": _request_group("kv-get", "read one key, each in turn", 1.5),
     "kv-put": _request_group("kv-put", "change one key, each in turn, synced to disk", 1.0),
@@ -220,6 +225,8 @@ class Bench:
         if request := REQUESTS.get(name):
             data = server.request(request.method, request.target, request.body)
             return await self._load(server, repeat(data))
+        if name == "watch-events":
+            return await self._watch_events(server)
         if name == "kv-get":
             gets = [server.request("GET", f"{KEYS}{number}") for number in range(self.keys)]
             return await self._load(server, cycle(gets))
@@ -296,6 +303,25 @@ class Bench:
         times = [1e3 * (at - started) for at in woken]
         parts = {"first": 0.0, "median": 0.5, "p99": 0.99, "last": 1.0}
         return {key: [share(times, part)] for key, part in parts.items()}
+
+    async def _watch_events(self, server: Served) -> Samples:
+        """Count the CPU of whole queries, from request to answer, on connections that stay open."""
+        fire = server.request("PUT", "/v1/event/fire/deploy", b"x" * 30)
+        async with server.connected(1 + self.waiters) as (writer, *waiters):
+            index = (await writer.call(server.request("GET", "/v1/event/list"))).index
+            await server.settled()
+            before = server.cpu()
+            for _ in range(REPEATS):
+                query = server.request("GET", f"/v1/event/list?index={index}&{WAIT}")
+                calls = [asyncio.ensure_future(waiter.call(query)) for waiter in waiters]
+                await server.settled()
+                if any(call.done() for call in calls):
+                    raise LoadError(f"{server.system}: a client did not wait")
+                await writer.call(fire)
+                answers = await asyncio.gather(*calls)
+                index = answers[0].index
+            spent = server.cpu() - before
+        return {"core": [REPEATS * self.waiters / spent]}
 
     async def _tree(self, server: Served) -> Samples:
         times = []

@@ -79,9 +79,6 @@ async def members(call: Call) -> Reply:
         return Reply([])
     index = await pool.members_changed(index=query.index, wait=query.wait)
     cluster, pretty = pool.cluster, call.pretty
-    texts = call.monitor.member_texts.setdefault(
-        (pool.name, pretty), MemberTexts(partial(_member_json, pretty=pretty))
-    )
 
     def select(found: Sequence[Member]) -> Sequence[Member]:
         if segment not in {"", ALL_SEGMENTS}:
@@ -91,6 +88,9 @@ async def members(call: Call) -> Reply:
         return call.filtered(found, render_member)
 
     def make() -> Rows:
+        texts = call.monitor.member_texts.setdefault(
+            (pool.name, pretty), MemberTexts(partial(_member_json, pretty=pretty))
+        )
         found = cluster.members()
         texts.prune(cluster, len(found))
         return Rows(found, texts.text, select, is_indented=pretty)

@@ -101,6 +101,9 @@ PARTS = {
     ),
     # On servers of its own, so that its many events do not weigh on the other requests.
     "https": Part("http -cases fire-https -nodes 4 -rounds 3 -seconds 0.5", _API, "-rounds 1"),
+    "list": Part(
+        "http -cases events,watch-events -nodes 4 -waiters 200", _API, "-rounds 1", separate=True
+    ),
     "dns": Part("dns -cases server,client,server-many", _API, "-rounds 1"),
     "blocking": Part("blocking -cases kv,close", _API),
     "crowd": Part("crowd -n 1000 -figures join,pushpull,list,seed", _API),

@@ -100,6 +100,10 @@ _STRESS = (
         without=("node",),
     ),
 )
+_LIST = (
+    Row("the list, unchanged", "list", "events.core", above=True),
+    Row("one of 200 blocking queries that an event ends", "list", "watch-events.core", above=True),
+)
 _WAITING = (
     Row("1,000 have a changed check, p99, ms", "http", "wake-health.p99"),
     Row("a write ends 10,000: longest pause, ms", "blocking", "kv.ack"),
@@ -156,6 +160,7 @@ TABLES = {
     "stress": Table("under stress", _GOSSIP, _STRESS),
     "outages": Table("in an outage", ("agent", "serf"), _OUTAGES),
     "requests": Table("answers per CPU second", _API, PER_CPU),
+    "list": Table("the list of 256 events: answers per CPU second", _API, _LIST),
     "waiting": Table("blocking queries", _API, _WAITING),
     "crowd": Table("a client among 1,000 members", _API, _CROWD),
     "exchange": Table("CPU of an exchange of the whole state", _API, _EXCHANGE, ratio=True),

@@ -18,6 +18,11 @@ __all__ = ["SharedJson", "entry_key", "shared_json"]
 
 MAX_BYTES = 16 * 1024 * 1024
 """Maximum size of the cache. It holds the largest page of the feed together with its entries."""
+MAX_VALUES = 4096
+"""Maximum number of values: four pages of the feed, or many times the events that a stream can send.
+
+`MAX_BYTES` alone would keep 40,000 small events, long after the last reader has had them.
+"""
 OVERHEAD = 256
 """Bytes that a cached value counts for, besides its length."""
 
@@ -43,7 +48,7 @@ class SharedJson:
             return value
         value = self._values[key] = make()
         self._size += OVERHEAD + len(value)
-        while self._size > MAX_BYTES:
+        while self._size > MAX_BYTES or len(self._values) > MAX_VALUES:
             self._size -= OVERHEAD + len(self._values.popitem(last=False)[1])
         return value
 

@@ -11,9 +11,11 @@ from agent.http import shared_json
 from agent.http.answers import to_json
 from agent.http.api import event_feed, stream
 from agent.http.gate import GateLimits
+from gossip.consul_events import FiredEvent
 from tests.support.agents import eventually, running
 from tests.support.event_logs import miss, receive_plain
 from tests.support.forwarding import KEY, server
+from tests.support.memory import objects_of
 
 FEED = "/v1/event/feed"
 
@@ -152,9 +154,10 @@ async def test_waiting_readers_share_one_encoding_and_take_turns(one, monkeypatc
     assert len(decoded) <= 1
 
 
-async def test_the_cache_of_encodings_is_bounded(one, monkeypatch):
+@pytest.mark.parametrize(("limit", "value"), [("MAX_BYTES", 1000), ("MAX_VALUES", 4)])
+async def test_the_cache_of_encodings_is_bounded(one, monkeypatch, limit, value):
     await fire(one, *"abcde")
-    monkeypatch.setattr(shared_json, "MAX_BYTES", 1000)
+    monkeypatch.setattr(shared_json, limit, value)
     encoded = count_calls(monkeypatch, event_feed, "render_entry")
     assert await page(one) == await page(one)
     assert len(encoded) == 10
@@ -170,6 +173,20 @@ async def test_streams_share_one_encoding(one, monkeypatch, query, render):
         assert '"Name":"a"' in await anext(answer.lines)
         await answer.lines.aclose()
     assert len(encoded) == 1
+
+
+async def test_a_stream_keeps_no_old_events_alive(one, monkeypatch):
+    monkeypatch.setattr(shared_json, "MAX_VALUES", 4)
+    answer = await one.http.ask("/v1/event/stream")
+    for name in "abcdefgh":
+        await fire(one, name)
+        while f'"Name":"{name}"' not in await anext(answer.lines):
+            pass
+    await answer.lines.aclose()
+
+    kept = objects_of(shared_json.shared_json(one.agent.cluster.feed))
+
+    assert sorted(event.name for event in kept if isinstance(event, FiredEvent)) == list("efgh")
 
 
 async def test_a_wait_takes_a_slot_and_ends_with_an_event_of_its_name():

@@ -20,6 +20,7 @@ ENVIRONMENT = ROOT / ".venv-lowest"
 LEFT_OUT = {
     "aiosmtpd",
     "gunicorn",
+    "jsonschema",
     "matplotlib",
     "mypy",
     "numpy",

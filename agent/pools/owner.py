@@ -1,4 +1,7 @@
-"""The agent's part in `gossip.api.directory`: its identity, files, former names and servers."""
+"""Records whose data directory this is, and retires the agent's former names.
+
+`gossip.api.directory` keeps the record. This module gives it the agent's identity, files and servers.
+"""
 
 from __future__ import annotations
 

@@ -4,11 +4,13 @@ Two rules hold for every run:
 
 * Whatever the handler raises reaches the caller as an `Exception`. asyncio would stop its loop at a
   `SystemExit`, and a future that is given a `StopIteration` never ends.
-* A run never waits for something that its own callers hold. The application's calls have *depth* 0,
-  the calls that their handlers make have depth 1, and so on. The *thread depth* counts only the callers
-  that hold a thread. Each thread depth has its own threads here, and each pair of the two has its own
-  slots in `gossip.api.asking`. With shared ones, `put` could take all threads of two members while it
-  waits for the other one's `copy`.
+* A run never waits for something that its own callers hold.
+
+For the second rule, take two members whose handler `put` calls `copy` at the other. With one pool of
+threads, the runs of `put` could take all threads of both members, and wait for ever for a `copy` that
+gets none. So a call has a *depth*: 0 for the application's calls, 1 for those that their handlers
+make, and so on. Its *thread depth* counts only the callers that hold a thread. Each thread depth has
+its own threads here. In `gossip.api.asking`, each combination of the two depths has its own slots.
 """
 
 from __future__ import annotations

@@ -26,7 +26,7 @@ WITNESSED = re.compile(r"is suspected by .*|its process ended( while its.*)?|Sta
 """Only the member that probed node5 is sure to know these."""
 JOINS = re.compile(r"(?m)^.* joined$")
 """The agents join in any order."""
-READS = ("gossip top", "gossip explain", "gossip history", "gossip members")
+READS = ("gossip top", "gossip explain", "gossip history", "gossip members", "curl")
 """These are repeated until the news has spread, because the test types faster than a reader."""
 
 

@@ -200,10 +200,15 @@ async def test_members_of_0_5_0_take_part_and_take_steps(tmp_path, ports, releas
         assert (status, "web-2 may have passed -healthy on an old" in output) == (0, True), output
 
 
-async def test_members_of_0_6_0_take_part_and_take_steps(tmp_path, ports, release_0_6_0):
+@pytest.fixture(params=["release_0_6_0", "release_0_7_0"])
+def recent_release(request):
+    return request.getfixturevalue(request.param)
+
+
+async def test_members_of_recent_releases_take_part_and_take_steps(tmp_path, ports, recent_release):
     async with contextlib.AsyncExitStack() as stack:
         pool = Pool(tmp_path, ports, stack)
-        await asyncio.gather(pool.add("web-1"), pool.add("web-2", command=release_0_6_0))
+        await asyncio.gather(pool.add("web-1"), pool.add("web-2", command=recent_release))
         await pool.join()
         for at in pool.agents:
             flags = f"-where=app=web -batch=1 -retain -healthy=1s -wait={WITHIN}s"

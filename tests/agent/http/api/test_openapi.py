@@ -4,6 +4,7 @@ import json
 import subprocess
 import sys
 from dataclasses import replace
+from uuid import UUID
 
 import pytest
 
@@ -11,7 +12,14 @@ from agent.http.api.routes import ROUTES
 from agent.http.openapi.document import document
 from agent.http.openapi.operations import OPERATIONS
 from tests.support.agents import running
+from tests.support.described import FIRE, checked, server_with_a_past
 from tests.support.own_network import run_in_own_network
+
+
+@pytest.fixture
+async def agent():
+    async with server_with_a_past() as server:
+        yield server
 
 
 async def test_the_agent_describes_every_route_of_events_and_membership():
@@ -40,6 +48,28 @@ def test_the_plugin_of_schemathesis_is_not_loaded(pytestconfig):
     assert pytestconfig.pluginmanager.is_blocked("schemathesis")
 
 
+async def test_ordinary_requests_get_described_responses(agent):
+    """Generated requests seldom name a member or an event that exists."""
+    retried = f"id={UUID(int=1)}&receipts&member=two&member=gone&member=nobody"
+    for query in ("retain&member=two", "retain", retried, retried, "dc=*&receipts", "serf"):
+        await checked(agent, FIRE, query, name="deploy")
+    assert (await checked(agent, "/v1/event/receipts/{name}", name="deploy"))["Members"]
+    assert (await checked(agent, "/v1/event/receipts/{name}", "expect=v2", name="deploy"))["Expect"]
+    assert (await checked(agent, "/v1/event/retained"))["Events"]
+    await checked(agent, "/v1/event/retained/{name}", name="deploy")
+    await checked(agent, "/v1/event/aside/adopt")
+    await checked(agent, "/v1/event/aside/discard")
+    assert await checked(agent, "/v1/event/list")
+    assert await checked(agent, "/v1/event/list", "detailed")
+    assert (await checked(agent, "/v1/event/feed"))["Entries"]
+    history = await checked(agent, "/v1/agent/history")
+    assert history["Entries"]
+    assert history["Events"]
+    for node in ("one", "two", "gone"):
+        assert await checked(agent, "/v1/agent/members/{node}/history", node=node)
+        await checked(agent, "/v1/agent/members/{node}/explain", "ask", node=node)
+
+
 @pytest.mark.system
-def test_real_responses_match_the_description():
+def test_generated_requests_get_described_responses():
     run_in_own_network("empty", "tests/agent/http/api/openapi_cases.py", within=115)

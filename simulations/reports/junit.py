@@ -62,15 +62,23 @@ def write_junit(path: Path, title: str, cases: Sequence[Case], seconds: float = 
     title = printable(title)
     results = Counter(case.result for case in cases)
     totals = {
-        "name": title, "tests": str(len(cases)), "failures": str(results["failure"]),
-        "errors": str(results["error"]), "skipped": str(results["skipped"]), "time": f"{seconds:.3f}",
-    }  # fmt: skip
+        "name": title,
+        "tests": str(len(cases)),
+        "failures": str(results["failure"]),
+        "errors": str(results["error"]),
+        "skipped": str(results["skipped"]),
+        "time": f"{seconds:.3f}",
+    }
     root = ET.Element("testsuites", totals)
     suite = ET.SubElement(root, "testsuite", totals)
     for case in cases:
         test = ET.SubElement(
-            suite, "testcase", classname=title, name=printable(case.name), time=f"{case.seconds:.3f}"
-        )  # fmt: skip
+            suite,
+            "testcase",
+            classname=title,
+            name=printable(case.name),
+            time=f"{case.seconds:.3f}",
+        )
         if case.result != "passed":
             lines = [case.message]
             for excerpt in case.excerpts:

@@ -34,12 +34,15 @@ _LINK = re.compile(r"\[`[^`]+`\]\(\./[\w%./~-]+\)")
 """A link to a file beside the report, as `text.link` writes it. Any other link stays text."""
 _NUMBER = re.compile(r"[+-]?[\d.,]+( %)?|-")
 _STYLE = """
-body { font: 16px/1.5 system-ui, sans-serif; max-width: 60rem; margin: 2rem auto; padding: 0 1rem; color: #222;
+body { font: 16px/1.5 system-ui, sans-serif; max-width: 60rem; margin: 2rem auto; \
+padding: 0 1rem; color: #222;
   background: #fff }
 h1, h2, h3, h4 { line-height: 1.25; margin: 2rem 0 .6rem }
 img { max-width: 100%; margin: .5rem 0 }
-table { border-collapse: collapse; font-size: .9rem; margin: 1rem 0; display: block; overflow-x: auto }
-th, td { text-align: left; vertical-align: top; padding: .3rem .8rem .3rem 0; border-bottom: 1px solid #ddd }
+table { border-collapse: collapse; font-size: .9rem; margin: 1rem 0; \
+display: block; overflow-x: auto }
+th, td { text-align: left; vertical-align: top; padding: .3rem .8rem .3rem 0; \
+border-bottom: 1px solid #ddd }
 td.number { text-align: right; font-variant-numeric: tabular-nums }
 code { background: #f3f3f3; padding: .1rem .3rem; overflow-wrap: anywhere }
 pre { background: #f3f3f3; padding: .5rem; font-size: .8rem; white-space: pre-wrap }

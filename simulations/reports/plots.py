@@ -208,8 +208,15 @@ def _lanes(axes: Any, plot: Lanes) -> None:
             axes.barh(row, until - at, height, at, color=STATE_COLOURS[state], linewidth=0)
         for at, until in lane.stopped:
             axes.barh(
-                row, until - at, height, at, fill=False, hatch="/////", linewidth=0, edgecolor="#333333"
-            )  # fmt: skip
+                row,
+                until - at,
+                height,
+                at,
+                fill=False,
+                hatch="/////",
+                linewidth=0,
+                edgecolor="#333333",
+            )
         for at, state in lane.marks:
             seen.add(state)
             mark, colour = STATE_MARKS[state]
@@ -275,9 +282,14 @@ def _lines(axes: Any, plot: Lines) -> None:
         else:
             mark = MARKS[number % len(MARKS)] if curve.marks else ""
             axes.plot(
-                x, y, f"{mark}-", color=colour, markersize=5, label=curve.label,
+                x,
+                y,
+                f"{mark}-",
+                color=colour,
+                markersize=5,
+                label=curve.label,
                 drawstyle="steps-post" if curve.steps else "default",
-            )  # fmt: skip
+            )
     _scale_x(axes, plot)
     if plot.log_y and any(0 < y < inf for curve in plot.curves for _, y in curve.points):
         axes.set_yscale("log", nonpositive="mask")
@@ -331,9 +343,13 @@ def _dots(axes: Any, plot: Dots) -> None:
         axes.plot([value or zero for value in series], rows, mark, color=colour, label=label)
         for row, value in zip(rows, series, strict=True):
             axes.annotate(
-                f"{value:,.0f}" if value else "none", (value or zero, row), (7, 0),
-                textcoords="offset points", va="center_baseline", fontsize="x-small",
-            )  # fmt: skip
+                f"{value:,.0f}" if value else "none",
+                (value or zero, row),
+                (7, 0),
+                textcoords="offset points",
+                va="center_baseline",
+                fontsize="x-small",
+            )
     axes.set_xscale("log")
     axes.set_xlim(zero / 1.6, most * 4)
     axes.xaxis.set_major_formatter(
@@ -349,6 +365,9 @@ def _dots(axes: Any, plot: Dots) -> None:
     axes.grid(visible=True, axis="x", alpha=0.3)
     if len(plot.series) > 1:
         axes.figure.legend(
-            *axes.get_legend_handles_labels(), loc="outside lower center", ncols=4,
-            fontsize="small", frameon=False,
-        )  # fmt: skip
+            *axes.get_legend_handles_labels(),
+            loc="outside lower center",
+            ncols=4,
+            fontsize="small",
+            frameon=False,
+        )

@@ -83,8 +83,8 @@ def lines_of(parts: Sequence[Part], size: Size, seed: int, *, with_plots: bool) 
     yield "# Simulated experiments"
     yield ""
     yield (
-        "Nodes are the production core; clock, network and faults are simulated, so a seed gives the same "
-        "numbers on every machine. Dashed lines are theory, all others were measured."
+        "Nodes are the production core; clock, network and faults are simulated, so a seed gives "
+        "the same numbers on every machine. Dashed lines are theory, all others were measured."
     )
     yield ""
     yield f"Again: `gossip simulate scenario {names} --{size.value} --seed {seed}`"

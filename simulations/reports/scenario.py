@@ -22,8 +22,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 __all__ = [
-    "Case", "Curve", "Dots", "Findings", "Goal", "Lane", "Lanes", "Lines", "Measured", "Plan", "Plot", "Run",
-    "Scenario", "Size", "Table", "Timed", "grid", "mean", "perform", "select",
+    "Case", "Curve", "Dots", "Findings", "Goal", "Lane", "Lanes", "Lines", "Measured", "Plan",
+    "Plot", "Run", "Scenario", "Size", "Table", "Timed", "grid", "mean", "perform", "select",
 ]  # fmt: skip
 
 Case: TypeAlias = "dict[str, Any]"

@@ -6,8 +6,8 @@
 
 Each member probes every other once per round, in its own order. Probes of the dead member are
 therefore spread evenly, about one per interval at any pool size. Broadcasts follow
-`simulations.experiments.model.spread`, and timeouts follow `gossip.swim.suspicion`. An early verdict
-(`gossip.swim.examination`) assumes that no other member is suspect or dies meanwhile.
+`simulations.experiments.model.spread`, and timeouts follow `gossip.swim.suspicion`. An early
+verdict (`gossip.swim.examination`) assumes that no other member is suspect or dies meanwhile.
 """
 
 from __future__ import annotations
@@ -84,7 +84,9 @@ def detect(
             sources,
             rng,
             about_member=True,
-            on_progress=lambda step, what=what: on_progress(f"{what}, {step}"),  # type: ignore[misc]
+            on_progress=(
+                lambda step, what=what: on_progress(f"{what}, {step}")  # type: ignore[misc]
+            ),
         )
         packets += suspicion.packets
         heard[number] = suspicion.known_at
@@ -121,7 +123,10 @@ def _time_to_fail(pool: Pool, rng: np.random.Generator, probes: int, *, refused:
 
 
 def _time_to_verdict(pool: Pool, rng: np.random.Generator) -> float:
-    """Return the time from a missed ping to the early verdict; infinity if a witness is too late."""
+    """Return the time from a missed ping to the early verdict.
+
+    The time is infinite if a witness is too late.
+    """
     timeout = pool.config.probe_timeout
     due = restart_grace(pool.config) + (timeout if pool.loss else 0.0)
     witnesses = min(MAX_WITNESSES, pool.members - 2)

@@ -79,14 +79,19 @@ def _one(
 ) -> tuple[dict[str, float], dict[str, list[float]]]:
     members = pool.members
     fired = spread(
-        pool, event(pool), np.random.default_rng((seed, 1)), to_the_last_copy=True,
+        pool,
+        event(pool),
+        np.random.default_rng((seed, 1)),
+        to_the_last_copy=True,
         on_progress=lambda step: on_progress(f"{rules}, seed {seed}: event, {step}"),
-    )  # fmt: skip
+    )
     # Use the same seed in both modes, so that the first probe happens at the same time.
     death = detect(
-        pool, np.random.default_rng((seed, 2)), refused=rules == OURS,
+        pool,
+        np.random.default_rng((seed, 2)),
+        refused=rules == OURS,
         on_progress=lambda step: on_progress(f"{rules}, seed {seed}: {step}"),
-    )  # fmt: skip
+    )
     failing = probe_failure(pool)
     probes_per_second = members / pool.config.probe_interval
     figures = {
@@ -119,28 +124,24 @@ def plots(pool: Pool, expected: Expected, seeds: int) -> list[Lines]:
         times = [time for curve in curves.values() for time in curve if 0 < time < inf]
         least, most = min(times, default=1.0), max(times, default=1.0)
         unit, factor = unit_of([most])
+        unit_name = "milliseconds" if unit == "ms" else "seconds"
+        start = "it was fired" if what == "event" else "it died"
         found.append(
             Lines(
-                what, f"How soon {title} is known in a pool of {pool.members:,}",
-                f"{'milliseconds' if unit == 'ms' else 'seconds'} since {'it was fired' if what == 'event' else 'it died'}",
+                what,
+                f"How soon {title} is known in a pool of {pool.members:,}",
+                f"{unit_name} since {start}",
                 "share of the members that know, %",
-                [
-                    Curve(
-                        f"news leaves {rules}",
-                        [
-                            (0.0, 0.0),
-                            *known,
-                            (1.05 * factor * most, max((share for _, share in known), default=0.0)),
-                        ],
-                        marks=False, steps=True,
-                    )
-                    for rules, curve in curves.items()
-                    for known in [
-                        [(factor * t, share) for t, share in zip(curve, CURVE, strict=True) if t < inf]
-                    ]
-                ],
+                [_steps(rules, curve, factor, most) for rules, curve in curves.items()],
                 log_x=most > WIDE * least,
                 note=f"n = {seeds} run{'s' * (seeds > 1)} of the model each, {pool.loss:.1%} loss",
             )
-        )  # fmt: skip
+        )
     return found
+
+
+def _steps(rules: str, times: Sequence[float], factor: float, most: float) -> Curve:
+    """Return one mode's curve up to just past `most` seconds, with times scaled by `factor`."""
+    known = [(factor * t, share) for t, share in zip(times, CURVE, strict=True) if t < inf]
+    end = (1.05 * factor * most, max((share for _, share in known), default=0.0))
+    return Curve(f"news leaves {rules}", [(0.0, 0.0), *known, end], marks=False, steps=True)

@@ -123,10 +123,10 @@ def read(runs: Sequence[Run]) -> Findings:
                 continue
             change, error = difference(some)
             intended = adversary.like_a_crash and amount > GRACE
-            rows.append([
-                name, f"{amount:g}", announced(some, Detector.BASELINE), announced(some, Detector.CURRENT),
-                "by design" if intended else f"{10 * change:+.1f} ± {10 * error:.1f}",
-            ])  # fmt: skip
+            baseline = announced(some, Detector.BASELINE)
+            current = announced(some, Detector.CURRENT)
+            compared = "by design" if intended else f"{10 * change:+.1f} ± {10 * error:.1f}"
+            rows.append([name, f"{amount:g}", baseline, current, compared])
             judged += [] if intended else some
             if change > NOISE * error and not intended:
                 worse.append(f"{name}: {amount:g}")
@@ -135,20 +135,25 @@ def read(runs: Sequence[Run]) -> Findings:
         sum(run.measured["announced"] for run in select(judged, detector=which))
         for which in (Detector.BASELINE, Detector.CURRENT)
     )
-    return Findings(
-        Table(("adversary", "amount", "baseline, per 10 runs", "current, per 10 runs", "change"), rows),
-        [
-            plot("cuts", "a one-way cut between the halves", select(runs, adversary=HALF)),
-            plot("restarts", "a restart", select(runs, adversary=RESTART)),
-        ],
-        [
-            Goal(f"no early verdict unless one port is closed for over {GRACE:g} s",
-                 f"{early:.0f} verdicts", not early),
-            Goal(f"no other row exceeds the baseline by over {NOISE} standard errors",
-                 "; ".join(worse) or "none does", not worse),
-        ],
-        [f"In the rows not marked by design: {after:,.0f} announced, baseline {before:,.0f}."],
-    )  # fmt: skip
+    head = ("adversary", "amount", "baseline, per 10 runs", "current, per 10 runs", "change")
+    plots = [
+        plot("cuts", "a one-way cut between the halves", select(runs, adversary=HALF)),
+        plot("restarts", "a restart", select(runs, adversary=RESTART)),
+    ]
+    no_early_verdict = Goal(
+        f"no early verdict unless one port is closed for over {GRACE:g} s",
+        f"{early:.0f} verdicts",
+        not early,
+    )
+    no_row_worse = Goal(
+        f"no other row exceeds the baseline by over {NOISE} standard errors",
+        "; ".join(worse) or "none does",
+        not worse,
+    )
+    conclusion = (
+        f"In the rows not marked by design: {after:,.0f} announced, baseline {before:,.0f}."
+    )
+    return Findings(Table(head, rows), plots, [no_early_verdict, no_row_worse], [conclusion])
 
 
 def plot(name: str, what: str, runs: Sequence[Run]) -> Lines:
@@ -178,8 +183,8 @@ SCENARIO = Scenario(
     title="Pauses, cuts, restarts and lies beside the baseline",
     question="Do early verdicts announce members as failed that a suspicion alone would spare?",
     setup=(
-        "Settled pools of 10 members unless stated, profile `lan`, one trouble per run. Each seed runs "
-        "with the current detector and with the baseline, which has no examinations. "
+        "Settled pools of 10 members unless stated, profile `lan`, one trouble per run. Each seed "
+        "runs with the current detector and with the baseline, which has no examinations. "
         "A member counts once if anybody announces it."
     ),
     explanation=(
@@ -196,4 +201,4 @@ SCENARIO = Scenario(
     },
     run=run,
     read=read,
-)  # fmt: skip
+)

@@ -41,8 +41,8 @@ LIMIT = 60.0
 PACKETS, P99 = 0.8, 1.2
 """Goals, as ratios to the full number."""
 MORE_LATE = 0.5
-"""Goal for lone events at `HEAVY` loss, in percentage points. Up to 1 % of them are late with either
-rule, so their 99th percentile jumps between 2 and 300 ms with the seed."""
+"""Goal for lone events at `HEAVY` loss, in percentage points. Up to 1 % of them are late with
+either rule, so their 99th percentile jumps between 2 and 300 ms with the seed."""
 HEAVY = 0.3
 
 
@@ -133,11 +133,11 @@ SCENARIO = Scenario(
         "from random members, and a stream from one. A run ends when every member has every event."
     ),
     explanation=(
-        "A member that gets no copy waits for a pull, which takes seconds after a lone event. So the "
-        "99th percentile holds only while fewer than 1 % get none. With k random targets and the loss "
-        "p, that share is about exp(-k (1 - p)). With k neighbors it is about p to the power of k: "
-        "0.2 % for five at 30 % loss, and 0.8 % for four. A stream is batched in the queue, where "
-        "the limit on packets per second decides."
+        "A member that gets no copy waits for a pull, which takes seconds after a lone event. So "
+        "the 99th percentile holds only while fewer than 1 % get none. With k random targets and "
+        "the loss p, that share is about exp(-k (1 - p)). With k neighbors it is about p to the "
+        "power of k: 0.2 % for five at 30 % loss, and 0.8 % for four. A stream is batched in the "
+        "queue, where the limit on packets per second decides."
     ),
     sizes={
         Size.TINY: Plan(grid(nodes=[12], rate=[LONE], loss=[0.0], deliveries=[600], rule=RULES)),

@@ -81,24 +81,42 @@ def read(runs: Sequence[Run]) -> Findings:
         times = seconds(some)
         slow = times[round(0.99 * (len(times) - 1))]
         rows.append([*values, median(times), slow, mean(some, "packets"), mean(some, "streams")])
-    single = select(runs, deaths=1, loss=0)
-    sizes = sorted({run.case["nodes"] for run in single})
-    curves = [
-        Curve(f"{dies}, {which}", [
-            (nodes, median(times)) for nodes in sizes
-            if (times := seconds(single, dies=dies, detector=which, nodes=nodes))
-        ])
-        for dies in (MACHINE, PROCESS) for which in DETECTORS
-    ]  # fmt: skip
+    table = Table((*KEYS, "median, s", "99 %, s", "packets beyond idle", "TCP connections"), rows)
+    plot = _plot(select(runs, deaths=1, loss=0))
     false = sum(run.measured["false"] for run in runs)
-    return Findings(
-        Table((*KEYS, "median, s", "99 %, s", "packets beyond idle", "TCP connections"), rows),
-        [Lines("times", "Time until every member announces a death, by what died", "members",
-               "seconds, median", curves, note=f"n = {len(single)} runs; equal curves cover each other")],
-        [Goal("no running member is announced as failed", f"{false:.0f} announcements", not false)],
-        [f"Dead {curve.label}: " + ", ".join(f"{y:.1f} s at {x} members" for x, y in curve.points) + "."
-         for curve in curves if curve.points],
-    )  # fmt: skip
+    goal = Goal("no running member is announced as failed", f"{false:.0f} announcements", not false)
+    conclusions = [_conclusion(curve) for curve in plot.curves if curve.points]
+    return Findings(table, [plot], [goal], conclusions)
+
+
+def _plot(single: Sequence[Run]) -> Lines:
+    sizes = sorted({run.case["nodes"] for run in single})
+
+    def medians(dies: str, which: str) -> list[tuple[float, float]]:
+        return [
+            (nodes, median(times))
+            for nodes in sizes
+            if (times := seconds(single, dies=dies, detector=which, nodes=nodes))
+        ]
+
+    curves = [
+        Curve(f"{dies}, {which}", medians(dies, which))
+        for dies in (MACHINE, PROCESS)
+        for which in DETECTORS
+    ]
+    return Lines(
+        "times",
+        "Time until every member announces a death, by what died",
+        "members",
+        "seconds, median",
+        curves,
+        note=f"n = {len(single)} runs; equal curves cover each other",
+    )
+
+
+def _conclusion(curve: Curve) -> str:
+    times = ", ".join(f"{y:.1f} s at {x} members" for x, y in curve.points)
+    return f"Dead {curve.label}: {times}."
 
 
 def cases(nodes: Sequence[int], *, loss: float = 0, deaths: Sequence[int] = (1,)) -> list[Case]:
@@ -118,11 +136,16 @@ SCENARIO = Scenario(
         "baseline, which has no examinations."
     ),
     explanation=(
-        "A killed process is announced 2.1 s after the first ping that it misses, at any pool size. "
+        "A killed process is announced 2.1 s after the first ping that it misses, at any pool "
+        "size. "
         "The wait for that ping is random and causes the spread. A dead machine, or several deaths "
         "at once, cannot be told from a short cut, so the suspicion decides them."
     ),
-    sizes={Size.TINY: Plan(cases([6, 10])), Size.QUICK: Plan(CASES, 20), Size.FULL: Plan(CASES, 100)},
+    sizes={
+        Size.TINY: Plan(cases([6, 10])),
+        Size.QUICK: Plan(CASES, 20),
+        Size.FULL: Plan(CASES, 100),
+    },
     run=run,
     read=read,
-)  # fmt: skip
+)

@@ -77,37 +77,61 @@ def read(runs: Sequence[Run]) -> Findings:
     high, slowest = of("all, s")[-1]
     # The lower bound is one message of about 100 B for each of the N members.
     least = [(n, n * 0.1) for n in sizes]
-    return Findings(
-        Table(
-            ("members", "99 % of all views, s", "every view, s", "one piece of news in theory, s",
-             "packets per member", "kB per member"),
-            [
-                (n, mean(select(runs, nodes=n), "most, s"), mean(select(runs, nodes=n), "all, s"),
-                 expected, mean(select(runs, nodes=n), "packets"), mean(select(runs, nodes=n), "kB"))
-                for n, expected in theory
-            ],
-        ),
+    times = Lines(
+        "times",
+        "How soon all members know each other when a pool starts at once, by its size",
+        "members",
+        "seconds since the first start",
         [
-            Lines("times", "How soon all members know each other when a pool starts at once, by its size", "members",
-                  "seconds since the first start",
-                  [Curve("99 % of all views", of("most, s")), Curve("every view", of("all, s")),
-                   Curve("theory: one piece of news at ticks", theory, theory=True)],
-                  log_x=True, log_y=True),
-            Lines("traffic", "What each member sends when a pool starts at once, by its size", "members",
-                  "kB sent per member",
-                  [Curve("measured", of("kB")),
-                   Curve("least: each hears of each once, 100 B", least, theory=True)],
-                  log_x=True, log_y=True),
+            Curve("99 % of all views", of("most, s")),
+            Curve("every view", of("all, s")),
+            Curve("theory: one piece of news at ticks", theory, theory=True),
         ],
+        log_x=True,
+        log_y=True,
+    )
+    traffic = Lines(
+        "traffic",
+        "What each member sends when a pool starts at once, by its size",
+        "members",
+        "kB sent per member",
         [
-            Goal(f"{high:,} members that start within {START_WITHIN:g} s all know each other in 10 s",
-                 f"{slowest:.2f} s", slowest <= 10.0),
+            Curve("measured", of("kB")),
+            Curve("least: each hears of each once, 100 B", least, theory=True),
         ],
-        [
-            (f"Among {high:,} members 99 % of all views were there after {of('most, s')[-1][1]:.2f} s, and the last one after "
-            f"{slowest:.2f} s; each member sent {of('kB')[-1][1]:,.0f} kB, and hearing of each member once takes {least[-1][1]:,.3g} kB."),
-        ],
-    )  # fmt: skip
+        log_x=True,
+        log_y=True,
+    )
+    goal = Goal(
+        f"{high:,} members that start within {START_WITHIN:g} s all know each other in 10 s",
+        f"{slowest:.2f} s",
+        slowest <= 10.0,
+    )
+    most = of("most, s")[-1][1]
+    sent = of("kB")[-1][1]
+    conclusion = (
+        f"Among {high:,} members 99 % of all views were there after {most:.2f} s, and the last one "
+        f"after {slowest:.2f} s; each member sent {sent:,.0f} kB, and hearing of each member once "
+        f"takes {least[-1][1]:,.3g} kB."
+    )
+    return Findings(_table(runs, theory), [times, traffic], [goal], [conclusion])
+
+
+def _table(runs: Sequence[Run], theory: Sequence[tuple[float, float]]) -> Table:
+    head = (
+        "members",
+        "99 % of all views, s",
+        "every view, s",
+        "one piece of news in theory, s",
+        "packets per member",
+        "kB per member",
+    )
+    rows = []
+    for n, expected in theory:
+        some = select(runs, nodes=n)
+        times = mean(some, "most, s"), mean(some, "all, s")
+        rows.append((n, *times, expected, mean(some, "packets"), mean(some, "kB")))
+    return Table(head, rows)
 
 
 SCENARIO = Scenario(
@@ -115,16 +139,18 @@ SCENARIO = Scenario(
     title="A join storm",
     question="How long until everybody knows everybody when a whole pool starts at once?",
     setup=(
-        f"Members start within {START_WITHIN:g} s, each joins through the first {SEEDS}, profile `lan`, no loss. "
+        f"Members start within {START_WITHIN:g} s, each joins through the first {SEEDS}, profile "
+        "`lan`, no loss. "
         "A view is one member as seen by one node; N members have N² of them."
     ),
     explanation=(
-        "The theory curve is one piece of news at memberlist's ticks. Here each of N members is news at the "
-        "same time, and every node must learn of each, so the traffic per member cannot grow slower than N; the "
-        "dashed line in the second plot is that lower bound. A backlog raises the rate at which a node sends, "
-        "so time need not grow as traffic does. Gossip may miss the last views, which the second push/pull brings that "
-        "every joined node does within half a second. The simulator gives every node a CPU "
-        "of its own that takes no time, so in small pools it shows the protocol alone."
+        "The theory curve is one piece of news at memberlist's ticks. Here each of N members is "
+        "news at the same time, and every node must learn of each, so the traffic per member "
+        "cannot grow slower than N; the dashed line in the second plot is that lower bound. A "
+        "backlog raises the rate at which a node sends, so time need not grow as traffic does. "
+        "Gossip may miss the last views, which the second push/pull brings that every joined node "
+        "does within half a second. The simulator gives every node a CPU of its own that takes no "
+        "time, so in small pools it shows the protocol alone."
     ),
     sizes={
         Size.TINY: Plan(grid(nodes=[5, 12])),
@@ -133,4 +159,4 @@ SCENARIO = Scenario(
     },
     run=run,
     read=read,
-)  # fmt: skip
+)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import product
 from random import Random
 from statistics import median
 from typing import TYPE_CHECKING
@@ -94,29 +95,84 @@ def read(runs: Sequence[Run]) -> Findings:
     sizes = sorted({run.case["nodes"] for run in runs})
     lengths = sorted({run.case["seconds"] for run in runs})
     kinds = [once for once in STARTED if select(runs, **{"at once": once})]
+    return Findings(
+        _table(runs, kinds, sizes, lengths),
+        _plots(runs, kinds, sizes, lengths),
+        _goals(runs),
+        [_conclusion(runs, seconds) for seconds in lengths],
+    )
 
-    def of(once: bool, name: str, **case: object) -> float:  # noqa: FBT001 - a value of the case
-        return mean(select(runs, **{"at once": once, **case}), name)
 
-    spread = {n: CONFIG.gossip_interval * rumor_rounds(n, CONFIG.gossip_nodes) for n in sizes}
-    by_length = [
-        Curve(f"{n} members, started {STARTED[once]}",
-              [(s, of(once, "healed, s", nodes=n, seconds=s)) for s in lengths])
-        for once in kinds for n in sizes
-    ]  # fmt: skip
+def _table(
+    runs: Sequence[Run], kinds: Sequence[bool], sizes: Sequence[int], lengths: Sequence[float]
+) -> Table:
+    head = (
+        "members",
+        "started",
+        "partition, s",
+        "views lost, %",
+        "first contact, s",
+        "one pool again, s",
+    )
+    rows = []
+    for once, n, s in product(kinds, sizes, lengths):
+        some = select(runs, nodes=n, seconds=s, **{"at once": once})
+        lost = 100 * mean(some, "lost views")
+        rows.append((n, STARTED[once], s, lost, mean(some, "contact, s"), mean(some, "healed, s")))
+    return Table(head, rows)
+
+
+def _plots(
+    runs: Sequence[Run], kinds: Sequence[bool], sizes: Sequence[int], lengths: Sequence[float]
+) -> list[Lines]:
     long = [s for s in lengths if s >= LONG] or lengths
-    by_size = [
-        Curve(f"started {STARTED[once]}",
-              [(n, sum(of(once, "healed, s", nodes=n, seconds=s) for s in long) / len(long))
-               for n in sizes])
+    spread = {n: CONFIG.gossip_interval * rumor_rounds(n, CONFIG.gossip_nodes) for n in sizes}
+
+    def healed(nodes: int, seconds: float, *, once: bool) -> float:
+        return mean(select(runs, nodes=nodes, seconds=seconds, **{"at once": once}), "healed, s")
+
+    by_length = [
+        Curve(
+            f"{n} members, started {STARTED[once]}", [(s, healed(n, s, once=once)) for s in lengths]
+        )
         for once in kinds
-    ]  # fmt: skip
+        for n in sizes
+    ]
+    by_size = [
+        Curve(
+            f"started {STARTED[once]}",
+            [(n, sum(healed(n, s, once=once) for s in long) / len(long)) for n in sizes],
+        )
+        for once in kinds
+    ]
+    first_timer = [(n, earliest_of(n, INTERVAL) + spread[n]) for n in sizes]
+    one_timer = [(n, earliest_of(1, INTERVAL) + spread[n]) for n in sizes]
     theory = [
-        Curve("theory: the first of N timers, then news at ticks",
-              [(n, earliest_of(n, INTERVAL) + spread[n]) for n in sizes], theory=True),
-        Curve("theory: one timer, then news at ticks",
-              [(n, earliest_of(1, INTERVAL) + spread[n]) for n in sizes], theory=True),
-    ]  # fmt: skip
+        Curve("theory: the first of N timers, then news at ticks", first_timer, theory=True),
+        Curve("theory: one timer, then news at ticks", one_timer, theory=True),
+    ]
+    return [
+        Lines(
+            "lengths",
+            "How soon a pool that was cut into halves is one again, by the length of the cut",
+            "length of the cut, seconds",
+            "seconds until the pool is one again",
+            by_length,
+            log_x=True,
+        ),
+        Lines(
+            "sizes",
+            f"How soon a pool that was cut into halves for {long[0]:g} s or more is one again, "
+            "by its size",
+            "members",
+            "seconds until the pool is one again",
+            [*by_size, *theory],
+            log_x=True,
+        ),
+    ]
+
+
+def _goals(runs: Sequence[Run]) -> list[Goal]:
     short, long_ones = (
         [
             run.measured["healed, s"]
@@ -126,67 +182,56 @@ def read(runs: Sequence[Run]) -> Findings:
         for is_short in (True, False)
     )
     brief = [run.measured for run in runs if run.case["seconds"] <= BRIEF]
-    return Findings(
-        Table(
-            ("members", "started", "partition, s", "views lost, %", "first contact, s",
-             "one pool again, s"),
-            [
-                (n, STARTED[once], s, 100 * of(once, "lost views", nodes=n, seconds=s),
-                 of(once, "contact, s", nodes=n, seconds=s), of(once, "healed, s", nodes=n, seconds=s))
-                for once in kinds for n in sizes for s in lengths
-            ],
+    goals = [
+        Goal(
+            f"a partition of {BRIEF:g} s loses nobody",
+            f"{100 * max(m['lost views'] for m in brief):.1f} % of the views",
+            all(m["lost views"] == 0 for m in brief),
         ),
-        [
-            Lines("lengths", "How soon a pool that was cut into halves is one again, by the length of the cut",
-                  "length of the cut, seconds", "seconds until the pool is one again", by_length, log_x=True),
-            Lines("sizes", f"How soon a pool that was cut into halves for {long[0]:g} s or more is one again, by its size", "members",
-                  "seconds until the pool is one again", [*by_size, *theory], log_x=True),
-        ],
-        [
-            Goal(f"a partition of {BRIEF:g} s loses nobody",
-                 f"{100 * max(m['lost views'] for m in brief):.1f} % of the views",
-                 all(m["lost views"] == 0 for m in brief)),
-            *(
-                Goal(f"cut for less than {SHORT:g} s, every pool is one again within 10 s",
-                     f"{max(short):.1f} s at most", max(short) <= 10.0)
-                for _ in short[:1]
-            ),
-            *(
-                Goal(f"cut for {SHORT:g} s or longer, half are one again within 35 s, all within 75 s",
-                     f"{median(long_ones):.1f} s, {max(long_ones):.1f} s at most",
-                     median(long_ones) <= 35.0 and max(long_ones) <= 75.0)
-                for _ in long_ones[:1]
-            ),
-        ],
-        [
-            f"After a cut of {s:g} s a pool was one again after {median(times):.2f} s (median of {len(times)}; "
-            f"slowest {max(times):.2f} s); the halves had lost {100 * mean(select(runs, seconds=s), 'lost views'):.0f} % "
-            "of all views."
-            for s in lengths
-            if (times := [run.measured["healed, s"] for run in select(runs, seconds=s)])
-        ],
-    )  # fmt: skip
+    ]
+    if short:
+        text = f"cut for less than {SHORT:g} s, every pool is one again within 10 s"
+        goals.append(Goal(text, f"{max(short):.1f} s at most", max(short) <= 10.0))
+    if long_ones:
+        text = f"cut for {SHORT:g} s or longer, half are one again within 35 s, all within 75 s"
+        found = f"{median(long_ones):.1f} s, {max(long_ones):.1f} s at most"
+        goals.append(Goal(text, found, median(long_ones) <= 35.0 and max(long_ones) <= 75.0))
+    return goals
+
+
+def _conclusion(runs: Sequence[Run], seconds: float) -> str:
+    some = select(runs, seconds=seconds)
+    times = [run.measured["healed, s"] for run in some]
+    lost = 100 * mean(some, "lost views")
+    return (
+        f"After a cut of {seconds:g} s a pool was one again after {median(times):.2f} s "
+        f"(median of {len(times)}; slowest {max(times):.2f} s); "
+        f"the halves had lost {lost:.0f} % of all views."
+    )
 
 
 SCENARIO = Scenario(
     name="partition",
     title="Partition and heal",
-    question="After two halves of a pool could not reach each other for a while, how soon are they one?",
+    question=(
+        "After two halves of a pool could not reach each other for a while, how soon are they one?"
+    ),
     setup=(
-        "Pools, profile `lan`, whose members start at random times within half a minute, or all at once. "
+        "Pools, profile `lan`, whose members start at random times within half a minute, or all at "
+        "once. "
         "Nothing passes between the halves for a time, then everything does. "
         f"Every {INTERVAL:g} s a node tries to reach a failed member, one of them at random."
     ),
     explanation=(
-        "While a partition is shorter than a suspicion, nobody is declared dead: the accused refute "
-        "as soon as they can hear. Once the halves have declared each other dead they do not probe "
-        "each other any more. For the half minute after a death the pool keeps gossiping to the dead members, about twice per "
-        "second, so that after a short cut they can refute at once, where memberlist waits for "
-        "a reconnect. After a longer one the first reconnect merges the halves. "
-        "What follows is the spread of N refutations. The reconnects of N members are due at times of their own, whether "
-        "they started together or "
-        "not (Serf's are due together where nodes were), so the first is expected after 30 / (N + 1) s: the "
-        "larger the pool, the sooner."
+        "While a partition is shorter than a suspicion, nobody is declared dead: the accused "
+        "refute as soon as they can hear. Once the halves have declared each other dead they do "
+        "not probe each other any more. For the half minute after a death the pool keeps gossiping "
+        "to the dead members, about twice per second, so that after a short cut they can refute at "
+        "once, where memberlist waits for a reconnect. After a longer one the first reconnect "
+        "merges the halves. What follows is the spread of N refutations. The reconnects of N "
+        "members are due at times of their own, whether they started together or not (Serf's are "
+        "due together where nodes were), so the first is expected after 30 / (N + 1) s: the larger "
+        "the pool, the sooner."
     ),
     sizes={
         Size.TINY: Plan(grid(nodes=[8], seconds=[3, 40], **{"at once": [False]})),
@@ -194,10 +239,14 @@ SCENARIO = Scenario(
             grid(nodes=[40, 20, 10], seconds=[3, 10, 20, 60], **{"at once": [False, True]}), 3
         ),
         Size.FULL: Plan(
-            grid(nodes=[300, 100, 30, 10], seconds=[3, 10, 20, 40, 90, 300, 1800],
-                 **{"at once": [False, True]}), 30,
+            grid(
+                nodes=[300, 100, 30, 10],
+                seconds=[3, 10, 20, 40, 90, 300, 1800],
+                **{"at once": [False, True]},
+            ),
+            30,
         ),
     },
     run=run,
     read=read,
-)  # fmt: skip
+)

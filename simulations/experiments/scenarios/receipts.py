@@ -104,13 +104,13 @@ SCENARIO = Scenario(
     title="Receipts and large events",
     question="How long does a sender wait until every member has confirmed an event?",
     setup=(
-        "Settled pools, profile `lan`, latency 0.25 to 0.75 ms, unlimited bandwidth. Each run fires "
-        "one event and collects its receipts."
+        "Settled pools, profile `lan`, latency 0.25 to 0.75 ms, unlimited bandwidth. Each run "
+        "fires one event and collects its receipts."
     ),
     explanation=(
-        "The sender asks 2,000 members per second, and asks again in rounds until each has confirmed. "
-        "A large event travels only in pulls: each member that gets it announces it to a few others, "
-        "four times in a second."
+        "The sender asks 2,000 members per second, and asks again in rounds until each has "
+        "confirmed. A large event travels only in pulls: each member that gets it announces it to "
+        "a few others, four times in a second."
     ),
     sizes={
         Size.TINY: Plan(cases(40, 10)),

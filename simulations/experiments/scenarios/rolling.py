@@ -57,7 +57,11 @@ def run(case: Case, seed: int) -> Measured:
         begun = world.now
         if case["how"] == "leave":
             world.leave(host)
-            world.run_until(lambda host=host: not host.running, LIMIT, every=LOOK_EVERY)  # type: ignore[misc]
+            world.run_until(
+                lambda host=host: not host.running,  # type: ignore[misc]
+                LIMIT,
+                every=LOOK_EVERY,
+            )
         else:
             world.kill(host)
         stopping.append(world.now - begun)
@@ -95,6 +99,39 @@ def sees(host: Host, nodes: int) -> bool:
 def read(runs: Sequence[Run]) -> Findings:
     """Times against N, for both ways to stop."""
     sizes = sorted({run.case["nodes"] for run in runs})
+    largest = sizes[-1]
+    conclusions = [
+        _conclusion(some, largest, how)
+        for how in WAYS
+        if (some := select(runs, nodes=largest, how=how))
+    ]
+    return Findings(_table(runs, sizes), [_plot(runs, sizes)], _goals(runs), conclusions)
+
+
+def _table(runs: Sequence[Run], sizes: Sequence[int]) -> Table:
+    head = (
+        "members",
+        "how",
+        "to stop, s",
+        "back for all, s",
+        "slowest, s",
+        "whole pool, s",
+        "announced failed",
+        "departures announced, %",
+        "packets/s per member",
+    )
+    names = ("stop, s", "return, s", "slowest return, s", "whole pool, s", "announced failed")
+    rows: list[Sequence[str | float]] = []
+    for how, label in WAYS.items():
+        for n in sizes:
+            some = select(runs, nodes=n, how=how)
+            means = [mean(some, name) for name in names]
+            departures = 100 * mean(some, "announced left")
+            rows.append((n, label, *means, departures, mean(some, "packets/s")))
+    return Table(head, rows)
+
+
+def _plot(runs: Sequence[Run], sizes: Sequence[int]) -> Lines:
     curves = [
         Curve(
             f"{label}",
@@ -104,41 +141,43 @@ def read(runs: Sequence[Run]) -> Findings:
     ]
     least = DOWN + CONFIG.leave_propagate_delay
     theory = [(sizes[0], least), (sizes[-1], least)]
+    legend = f"least with a leave: {CONFIG.leave_propagate_delay:g} s to propagate, {DOWN:g} s down"
+    return Lines(
+        "times",
+        "How long a rolling restart takes for each member, by the size of the pool",
+        "members",
+        "seconds per member",
+        [*curves, Curve(legend, theory, theory=True)],
+        log_x=True,
+    )
+
+
+def _goals(runs: Sequence[Run]) -> list[Goal]:
     failed = sum(run.measured["announced failed"] for run in runs)
     left = [run.measured["announced left"] for run in runs if run.case["how"] == "leave"]
     slowest = max(run.measured["slowest return, s"] for run in runs)
-    return Findings(
-        Table(
-            ("members", "how", "to stop, s", "back for all, s", "slowest, s", "whole pool, s",
-             "announced failed", "departures announced, %", "packets/s per member"),
-            [
-                (n, label, *(mean(select(runs, nodes=n, how=how), name) for name in (
-                    "stop, s", "return, s", "slowest return, s", "whole pool, s", "announced failed")),
-                 100 * mean(select(runs, nodes=n, how=how), "announced left"),
-                 mean(select(runs, nodes=n, how=how), "packets/s"))
-                for how, label in WAYS.items() for n in sizes
-            ],
+    return [
+        Goal("nobody is announced failed", f"{failed:.0f}", failed == 0),
+        Goal(
+            "everybody hears of every departure of a member that leaves",
+            f"{100 * min(left):.2f} %",
+            min(left) == 1,
         ),
-        [
-            Lines("times", "How long a rolling restart takes for each member, by the size of the pool", "members",
-                  "seconds per member",
-                  [*curves, Curve(f"least with a leave: {CONFIG.leave_propagate_delay:g} s to propagate, "
-                                  f"{DOWN:g} s down", theory, theory=True)], log_x=True),
-        ],
-        [
-            Goal("nobody is announced failed", f"{failed:.0f}", failed == 0),
-            Goal("everybody hears of every departure of a member that leaves",
-                 f"{100 * min(left):.2f} %", min(left) == 1),
-            Goal("a member is back in all views within 2 s of its start", f"{slowest:.2f} s at most",
-                 slowest <= 2.0),
-        ],
-        [
-            f"Restarted one after the other, a member took {mean(select(runs, nodes=sizes[-1], how=how), 'whole pool, s') / sizes[-1]:.2f} s "
-            f"in a pool of {sizes[-1]} when it was {'told to leave' if how == 'leave' else 'killed'}, of which it was down "
-            f"for {DOWN:g} s."
-            for how in WAYS if select(runs, nodes=sizes[-1], how=how)
-        ],
-    )  # fmt: skip
+        Goal(
+            "a member is back in all views within 2 s of its start",
+            f"{slowest:.2f} s at most",
+            slowest <= 2.0,
+        ),
+    ]
+
+
+def _conclusion(runs: Sequence[Run], nodes: int, how: str) -> str:
+    per_member = mean(runs, "whole pool, s") / nodes
+    stopped = "told to leave" if how == "leave" else "killed"
+    return (
+        f"Restarted one after the other, a member took {per_member:.2f} s in a pool of {nodes} "
+        f"when it was {stopped}, of which it was down for {DOWN:g} s."
+    )
 
 
 SCENARIO = Scenario(
@@ -146,16 +185,17 @@ SCENARIO = Scenario(
     title="Rolling restart",
     question="Can every member be restarted in turn without anybody noticing more than it must?",
     setup=(
-        f"Pools, profile `lan`. Each member in turn leaves, or is killed, is down for {DOWN:g} s, and "
-        f"joins through {SEEDS} others, without memory of its last life. The next one follows once all "
-        "views are complete."
+        f"Pools, profile `lan`. Each member in turn leaves, or is killed, is down for {DOWN:g} s, "
+        f"and joins through {SEEDS} others, without memory of its last life. The next one follows "
+        "once all views are complete."
     ),
     explanation=(
         "A leave waits for its broadcast and then for `leave_propagate_delay`, so no pool "
         "restarts faster than the dashed line. "
-        "A process that is killed and back before its suspicion ends need not be announced at all: the new process "
-        "learns its old incarnation in its first push/pull and announces a higher one. "
-        "A return takes one push/pull with a seed, then one piece of news, so the time per member should not depend on N."
+        "A process that is killed and back before its suspicion ends need not be announced at all: "
+        "the new process learns its old incarnation in its first push/pull and announces a higher "
+        "one. A return takes one push/pull with a seed, then one piece of news, so the time per "
+        "member should not depend on N."
     ),
     sizes={
         Size.TINY: Plan(grid(nodes=[4], how=["leave", "kill"])),
@@ -164,4 +204,4 @@ SCENARIO = Scenario(
     },
     run=run,
     read=read,
-)  # fmt: skip
+)

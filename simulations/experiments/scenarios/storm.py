@@ -90,61 +90,118 @@ def read(runs: Sequence[Run]) -> Findings:
     """Tabulate and plot the measurements against the rate."""
     rates = sorted({run.case["rate"] for run in runs})
     nodes = runs[0].case["nodes"]
+    return Findings(
+        _table(runs, rates),
+        _plots(runs, rates, nodes),
+        _goals(runs),
+        _conclusions(runs, rates, nodes),
+    )
 
-    def of(name: str, factor: float = 1.0) -> list[tuple[float, float]]:
-        return [(rate, factor * mean(select(runs, rate=rate), name)) for rate in rates]
 
+def _by_rate(
+    runs: Sequence[Run], rates: Sequence[float], name: str, factor: float = 1.0
+) -> list[tuple[float, float]]:
+    return [(rate, factor * mean(select(runs, rate=rate), name)) for rate in rates]
+
+
+def _table(runs: Sequence[Run], rates: Sequence[float]) -> Table:
+    head = (
+        "events/s",
+        "fired",
+        "delivered, %",
+        "median, ms",
+        "99 %, ms",
+        "longest queue",
+        "packets/s per member",
+    )
+
+    def row(rate: float) -> tuple[float, ...]:
+        some = select(runs, rate=rate)
+        return (
+            rate,
+            mean(some, "fired"),
+            100 * mean(some, "delivered"),
+            1000 * mean(some, "median, s"),
+            1000 * mean(some, "99 %, s"),
+            mean(some, "deepest"),
+            mean(some, "packets/s"),
+        )
+
+    return Table(head, [row(rate) for rate in rates])
+
+
+def _plots(runs: Sequence[Run], rates: Sequence[float], nodes: int) -> list[Lines]:
     most = capacity(nodes)
     base = CONFIG.gossip_nodes / CONFIG.gossip_interval + 2 / CONFIG.probe_interval
-    late = of("99 %, s", 1000)
-    wall = [(most, min(y for _, y in of("median, s", 1000))), (most, max(y for _, y in late))]
+    medians = _by_rate(runs, rates, "median, s", 1000)
+    late = _by_rate(runs, rates, "99 %, s", 1000)
+    wall = [(most, min(y for _, y in medians)), (most, max(y for _, y in late))]
+    ceiling = [(rates[0], base), (rates[-1], base)]
+    delays = Lines(
+        "delays",
+        f"How late user events arrive in a pool of {nodes}, by events fired per second",
+        "events fired per second",
+        "milliseconds from fired to delivered",
+        [
+            Curve("median", medians),
+            Curve("99 %", late),
+            Curve("what memberlist's packets carry at most", wall, theory=True),
+        ],
+        log_x=True,
+        log_y=True,
+    )
+    queues = Lines(
+        "queues",
+        f"Queues and packets of a member in a pool of {nodes}, by events fired per second",
+        "events fired per second",
+        "broadcasts; packets per second",
+        [
+            Curve("longest queue of any member, broadcasts", _by_rate(runs, rates, "deepest")),
+            Curve("packets per second and member", _by_rate(runs, rates, "packets/s")),
+            Curve("memberlist's most: 3 per tick and probes", ceiling, theory=True),
+        ],
+        log_x=True,
+        log_y=True,
+    )
+    return [delays, queues]
+
+
+def _goals(runs: Sequence[Run]) -> list[Goal]:
     kept = [run for run in runs if run.case["rate"] <= 500]
+    highest_rate = max(run.case["rate"] for run in kept)
+    delivered = [run.measured["delivered"] for run in kept]
     deepest = max(run.measured["deepest"] for run in runs)
-    return Findings(
-        Table(
-            ("events/s", "fired", "delivered, %", "median, ms", "99 %, ms", "longest queue",
-             "packets/s per member"),
-            [
-                (rate, mean(select(runs, rate=rate), "fired"),
-                 100 * mean(select(runs, rate=rate), "delivered"),
-                 1000 * mean(select(runs, rate=rate), "median, s"),
-                 1000 * mean(select(runs, rate=rate), "99 %, s"),
-                 mean(select(runs, rate=rate), "deepest"), mean(select(runs, rate=rate), "packets/s"))
-                for rate in rates
-            ],
+    deaths = sum(run.measured["declared dead"] for run in runs)
+    return [
+        Goal(
+            f"up to {highest_rate:g} events/s, everybody gets every event",
+            f"{100 * min(delivered):.2f} %",
+            all(share == 1 for share in delivered),
         ),
-        [
-            Lines("delays", f"How late user events arrive in a pool of {nodes}, by events fired per second",
-                  "events fired per second", "milliseconds from fired to delivered",
-                  [Curve("median", of("median, s", 1000)), Curve("99 %", late),
-                   Curve("what memberlist's packets carry at most", wall, theory=True)],
-                  log_x=True, log_y=True),
-            Lines("queues", f"Queues and packets of a member in a pool of {nodes}, by events fired per second", "events fired per second",
-                  "broadcasts; packets per second",
-                  [Curve("longest queue of any member, broadcasts", of("deepest")),
-                   Curve("packets per second and member", of("packets/s")),
-                   Curve("memberlist's most: 3 per tick and probes", [(rates[0], base), (rates[-1], base)],
-                         theory=True)],
-                  log_x=True, log_y=True),
-        ],
-        [
-            Goal(f"up to {max(run.case['rate'] for run in kept):g} events/s, everybody gets every event",
-                 f"{100 * min(r.measured['delivered'] for r in kept):.2f} %",
-                 all(r.measured["delivered"] == 1 for r in kept)),
-            Goal(f"no queue grows beyond its bound of {CONFIG.max_queue_depth:,}", f"{deepest:,.0f}",
-                 deepest <= CONFIG.max_queue_depth),
-            Goal("nobody is declared dead for it",
-                 f"{sum(run.measured['declared dead'] for run in runs):.0f}",
-                 all(run.measured["declared dead"] == 0 for run in runs)),
-        ],
-        [
-            (f"At {rates[0]:g} events/s an event took {of('median, s', 1000)[0][1]:.3g} ms (median), at {rates[-1]:g}/s "
-            f"{of('median, s', 1000)[-1][1]:.3g} ms; delays of the slowest percent were highest at "
-            f"{max(late, key=lambda point: point[1])[0]:g}/s."),
-            (f"Memberlist's packets would carry at most {most:,.0f} events/s in this pool; {100 * of('delivered')[-1][1]:.2f} % "
-            f"were delivered at {rates[-1]:g}/s."),
-        ],
-    )  # fmt: skip
+        Goal(
+            f"no queue grows beyond its bound of {CONFIG.max_queue_depth:,}",
+            f"{deepest:,.0f}",
+            deepest <= CONFIG.max_queue_depth,
+        ),
+        Goal("nobody is declared dead for it", f"{deaths:.0f}", deaths == 0),
+    ]
+
+
+def _conclusions(runs: Sequence[Run], rates: Sequence[float], nodes: int) -> list[str]:
+    medians = _by_rate(runs, rates, "median, s", 1000)
+    late = _by_rate(runs, rates, "99 %, s", 1000)
+    worst_rate, _ = max(late, key=lambda point: point[1])
+    delivered = mean(select(runs, rate=rates[-1]), "delivered")
+    delays = (
+        f"At {rates[0]:g} events/s an event took {medians[0][1]:.3g} ms (median), "
+        f"at {rates[-1]:g}/s {medians[-1][1]:.3g} ms; "
+        f"delays of the slowest percent were highest at {worst_rate:g}/s."
+    )
+    throughput = (
+        f"Memberlist's packets would carry at most {capacity(nodes):,.0f} events/s in this pool; "
+        f"{100 * delivered:.2f} % were delivered at {rates[-1]:g}/s."
+    )
+    return [delays, throughput]
 
 
 SCENARIO = Scenario(
@@ -152,31 +209,35 @@ SCENARIO = Scenario(
     title="Event storm and queue depth",
     question="How many user events per second does a pool carry, and what becomes of its queues?",
     setup=(
-        f"A settled pool, profile `lan`; {FIRING} members fire events of {PAYLOAD} bytes payload at an even "
-        f"rate. Queues are looked at every {1000 * SAMPLE:g} ms; {DRAIN:g} s are left to deliver the rest."
+        f"A settled pool, profile `lan`; {FIRING} members fire events of {PAYLOAD} bytes payload "
+        f"at an even rate. Queues are looked at every {1000 * SAMPLE:g} ms; {DRAIN:g} s are left "
+        "to deliver the rest."
     ),
     explanation=(
-        "The dashed wall is what memberlist's packets carry when they are full of events: three per tick besides the "
-        "probes. Beyond it memberlist's queue grows until receivers find the oldest events too old for their "
-        "ring of 512. Here a backlog raises the rate of packets up to 32 times. "
-        "The first copies of an event leave at once; but each of those is a packet, and a token bucket keeps "
-        "their rate to memberlist's. When tokens run short fewer copies leave at once, so that every event's first "
-        "ones can. Tokens saved in quiet times let a few packets more than memberlist's most pass in a short run. "
-        "A long queue is not a late event: a broadcast is queued until its last copy is sent, and the "
-        "last quarter of copies waits for ticks on purpose. "
-        "At the highest rates Serf's ring bounds everything: a member more than 512 Lamport times behind misses "
-        "events, by protocol. Here nobody waits; a `Cluster` paces its events so that the ring is never overrun."
+        "The dashed wall is what memberlist's packets carry when they are full of events: three "
+        "per tick besides the probes. Beyond it memberlist's queue grows until receivers find the "
+        "oldest events too old for their ring of 512. Here a backlog raises the rate of packets up "
+        "to 32 times. The first copies of an event leave at once; but each of those is a packet, "
+        "and a token bucket keeps their rate to memberlist's. When tokens run short fewer copies "
+        "leave at once, so that every event's first ones can. Tokens saved in quiet times let a "
+        "few packets more than memberlist's most pass in a short run. A long queue is not a late "
+        "event: a broadcast is queued until its last copy is sent, and the last quarter of copies "
+        "waits for ticks on purpose. At the highest rates Serf's ring bounds everything: a member "
+        "more than 512 Lamport times behind misses events, by protocol. Here nobody waits; a "
+        "`Cluster` paces its events so that the ring is never overrun."
     ),
     sizes={
         Size.TINY: Plan(grid(nodes=[8], rate=[20, 100], seconds=[1])),
-        Size.QUICK: Plan([
-            *grid(nodes=[30], rate=[1000, 500, 200], seconds=[4]),
-            *grid(nodes=[30], rate=[100, 50, 20, 5, 2], seconds=[15]),
-        ]),
+        Size.QUICK: Plan(
+            [
+                *grid(nodes=[30], rate=[1000, 500, 200], seconds=[4]),
+                *grid(nodes=[30], rate=[100, 50, 20, 5, 2], seconds=[15]),
+            ]
+        ),
         Size.FULL: Plan(
             grid(nodes=[30], rate=[2000, 1000, 500, 200, 100, 50, 20, 5, 2], seconds=[20]), 5
         ),
     },
     run=run,
     read=read,
-)  # fmt: skip
+)

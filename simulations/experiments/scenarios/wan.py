@@ -26,7 +26,7 @@ from simulations.world.network import Weather
 from simulations.world.world import World
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
 
     from simulations.reports.scenario import Case, Measured, Run
     from simulations.world.host import Host
@@ -181,52 +181,92 @@ def read(runs: Sequence[Run]) -> Findings:
             for kind, y in theory.items()
         ),
     ]
+    plot = Lines(
+        "times",
+        "How soon a dead server is announced as failed in its LAN and in the WAN, "
+        "by the latency of the link",
+        "latency between the datacenters, milliseconds one way",
+        "seconds until all have announced it",
+        curves,
+        log_x=True,
+    )
+    return Findings(
+        _table(runs, latencies), [plot], _goals(runs, nodes), [_conclusion(runs, theory)]
+    )
+
+
+def _table(runs: Sequence[Run], latencies: Sequence[float]) -> Table:
+    names = (
+        "server failed in its LAN, s",
+        "server failed in the WAN, s",
+        "announced across the cut, %",
+        "announced within a datacenter",
+        "WAN healed, s",
+    )
+    rows: list[Sequence[str | float]] = [
+        (f"{1000 * d:g}", *(mean(select(runs, latency=d), name) for name in names))
+        for d in latencies
+    ]
+    return Table(("link, ms one way", *names), rows)
+
+
+def _goals(runs: Sequence[Run], nodes: int) -> list[Goal]:
     within = sum(run.measured["announced within a datacenter"] for run in runs)
     false = sum(run.measured["false positives"] for run in runs)
     peace = sum(run.case["peace"] for run in runs) * (2 * nodes + WAN_SIZE) / 3600
     abroad = sum(run.measured["heard in the other datacenter"] for run in runs)
     healed = max(run.measured["WAN healed, s"] for run in runs)
-    names = ("server failed in its LAN, s", "server failed in the WAN, s",
-             "announced across the cut, %", "announced within a datacenter", "WAN healed, s")  # fmt: skip
-    return Findings(
-        Table(
-            ("link, ms one way", *names),
-            [(f"{1000 * d:g}", *(mean(select(runs, latency=d), name) for name in names)) for d in latencies],
+    return [
+        Goal(
+            "in peace nobody is announced failed",
+            f"{false:.0f} in {peace:.3g} node hours",
+            false == 0,
         ),
-        [
-            Lines("times", "How soon a dead server is announced as failed in its LAN and in the WAN, by the latency of the link",
-                  "latency between the datacenters, milliseconds one way", "seconds until all have announced it", curves, log_x=True),
-        ],
-        [
-            Goal("in peace nobody is announced failed", f"{false:.0f} in {peace:.3g} node hours", false == 0),
-            Goal("events stay in their datacenter", f"{abroad:.0f} deliveries abroad", abroad == 0),
-            Goal("a cut link makes nobody failed within a datacenter", f"{within:.0f} announcements", within == 0),
-            Goal("the WAN is whole again within 75 s after the cut", f"{healed:.1f} s at most", healed <= 75),
-        ],
-        [
-            (f"A dead server was announced by all of its LAN after {mean(runs, names[0]):.1f} s on average (theory "
-            f"{theory['LAN']:.1f} s) and by all of the WAN after {mean(runs, names[1]):.1f} s (theory {theory['WAN']:.1f} s)."),
-        ],
-    )  # fmt: skip
+        Goal("events stay in their datacenter", f"{abroad:.0f} deliveries abroad", abroad == 0),
+        Goal(
+            "a cut link makes nobody failed within a datacenter",
+            f"{within:.0f} announcements",
+            within == 0,
+        ),
+        Goal(
+            "the WAN is whole again within 75 s after the cut",
+            f"{healed:.1f} s at most",
+            healed <= 75,
+        ),
+    ]
+
+
+def _conclusion(runs: Sequence[Run], theory: Mapping[str, float]) -> str:
+    in_lan = mean(runs, "server failed in its LAN, s")
+    in_wan = mean(runs, "server failed in the WAN, s")
+    return (
+        f"A dead server was announced by all of its LAN after {in_lan:.1f} s on average "
+        f"(theory {theory['LAN']:.1f} s) and by all of the WAN after {in_wan:.1f} s "
+        f"(theory {theory['WAN']:.1f} s)."
+    )
 
 
 SCENARIO = Scenario(
     name="wan",
     title="Two datacenters",
-    question="What do a slow link between datacenters, and its loss, do to the pools on both sides?",
+    question=(
+        "What do a slow link between datacenters, and its loss, do to the pools on both sides?"
+    ),
     setup=(
-        f"Two LAN pools, profile `lan`; {SERVERS} servers of each are in a third pool, profile `wan`. {100 * LOSS:g} % of all "
-        f"packets are lost. After an idle period an event is fired, a server's machine goes silent, "
-        f"and then the link is cut for {CUT:g} s."
+        f"Two LAN pools, profile `lan`; {SERVERS} servers of each are in a third pool, profile "
+        f"`wan`. {100 * LOSS:g} % of all packets are lost. After an idle period an event is fired, "
+        f"a server's machine goes silent, and then the link is cut for {CUT:g} s."
     ),
     explanation=(
-        "The WAN pool probes every 5 s and gives suspects 30 s, so it is expected to take longer than a LAN to "
-        "announce a server; the server's own datacenter learns of the failure first. "
-        "The theory adds the expected first ping of that pool size in step, one period, and the shortest suspicion. "
+        "The WAN pool probes every 5 s and gives suspects 30 s, so it is expected to take longer "
+        "than a LAN to announce a server; the server's own datacenter learns of the failure first. "
+        "The theory adds the expected first ping of that pool size in step, one period, and the "
+        "shortest suspicion. "
         "Members probe at phases of their own, which is faster, but in a pool of six a "
-        "suspicion is shortest only when all four others have accused too. For the same reason the two or three "
-        "servers on one side of a cut may take up to 180 s, the longest suspicion, to announce the other side. "
-        "The latency itself should hardly matter as long as a round trip fits into the probe timeout of 3 s. "
+        "suspicion is shortest only when all four others have accused too. For the same reason the "
+        "two or three servers on one side of a cut may take up to 180 s, the longest suspicion, to "
+        "announce the other side. The latency itself should hardly matter as long as a round trip "
+        "fits into the probe timeout of 3 s. "
         "After a cut the WAN pool is mended by a reconnect, as a partition of one pool is."
     ),
     sizes={
@@ -236,4 +276,4 @@ SCENARIO = Scenario(
     },
     run=run,
     read=read,
-)  # fmt: skip
+)

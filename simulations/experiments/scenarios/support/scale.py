@@ -95,22 +95,28 @@ def _converge(
     on_progress("one event")
     clock = firing.node.event_clock.time
     _until(
-        world, figures, "one event everywhere",
+        world,
+        figures,
+        "one event everywhere",
         lambda: world.fire(firing, "deploy", b"v2"),
         lambda host: host.node.event_clock.time > clock,
-    )  # fmt: skip
+    )
     on_progress("one kill")
     _until(
-        world, figures, "one dead member failed everywhere",
+        world,
+        figures,
+        "one dead member failed everywhere",
         lambda: world.kill(dying),
         lambda host: _status(host, dying.name) is MemberStatus.FAILED,
-    )  # fmt: skip
+    )
     on_progress("one leave")
     _until(
-        world, figures, "one leaving member left everywhere",
+        world,
+        figures,
+        "one leaving member left everywhere",
         lambda: world.leave(leaving),
         lambda host: _status(host, leaving.name) is MemberStatus.LEFT,
-    )  # fmt: skip
+    )
 
 
 def _until(

@@ -9,9 +9,13 @@ from __future__ import annotations
 from math import ceil, e, log, log2
 
 __all__ = [
-    "FIRST_DETECTION_PERIODS", "earliest_of", "first_ping_periods", "probe_failure", "push_pull_bytes",
+    "FIRST_DETECTION_PERIODS",
+    "earliest_of",
+    "first_ping_periods",
+    "probe_failure",
+    "push_pull_bytes",
     "rumor_rounds",
-]  # fmt: skip
+]
 
 FIRST_DETECTION_PERIODS = e / (e - 1)
 """SWIM, section 3.1: expected periods until some member first pings one that has crashed."""

@@ -44,7 +44,7 @@ checks of gossip-agent itself:
 
 exit status: 0 when all went well, 1 when an invariant broke or a goal was missed,
 2 for bad usage, 130 when interrupted. COMMAND --help shows more of each.
-"""
+"""  # noqa: E501, RUF100 - a table
 INTERRUPTED = 130
 """Exit status after Ctrl-C, as shells give it."""
 
@@ -54,10 +54,11 @@ def command_line(
 ) -> argparse.ArgumentParser:
     """Build the parser. Calling ``options.do(options)`` runs the chosen subcommand."""
     parser = argparse.ArgumentParser(
-        prog=program, epilog=EXAMPLES,
+        prog=program,
+        epilog=EXAMPLES,
         description="Agents on this machine, and experiments in virtual time and on processes.",
         formatter_class=argparse.RawDescriptionHelpFormatter,
-    )  # fmt: skip
+    )
     subparsers = parser.add_subparsers(dest="command", required=True, metavar="COMMAND")
     for name in modules:
         import_module(f"simulations.commands.{name}").add_to(subparsers)

@@ -164,9 +164,14 @@ def plan_of(seed: int, minutes: float) -> tuple[Plan, str]:
         steps += _seed_name_changes(random.Random(f"seed name {seed}"), seconds)
     encrypted = profile == "keys" or rng.random() < 0.3
     plan = Plan(
-        name=f"seed {seed}", nodes=nodes, seconds=seconds, settings=settings,
-        encrypted=encrypted, allow_no_effect=True, steps=tuple(steps),
-    )  # fmt: skip
+        name=f"seed {seed}",
+        nodes=nodes,
+        seconds=seconds,
+        settings=settings,
+        encrypted=encrypted,
+        allow_no_effect=True,
+        steps=tuple(steps),
+    )
     return with_bursts(with_moves(plan, seed), seed), profile
 
 

@@ -88,9 +88,13 @@ class Faults:
     def start_node(self, name: str) -> Host:
         """Start a node of the plan's pool."""
         host = self.world.add(
-            name, pool=self.pool, keyring=self._keyring(), disk=Disk(),
-            plain=name in self._plain, **self.plan.settings,
-        )  # fmt: skip
+            name,
+            pool=self.pool,
+            keyring=self._keyring(),
+            disk=Disk(),
+            plain=name in self._plain,
+            **self.plan.settings,
+        )
         self._started(host)
         return host
 
@@ -240,9 +244,13 @@ class Faults:
         for host in self._chosen(step.nodes):
             ip = self.world.new_address() if step.new_address else None
             new = self.world.restart(
-                host, ip=ip, with_memory=step.with_memory, keyring=self._keyring(),
-                plain=host.plain, **self.plan.settings,
-            )  # fmt: skip
+                host,
+                ip=ip,
+                with_memory=step.with_memory,
+                keyring=self._keyring(),
+                plain=host.plain,
+                **self.plan.settings,
+            )
             self._started(new)
             remembered = step.with_memory and any(new.resumed or ())
             self.world.covered["restarts_with_memory" if remembered else "restarts_without"] += 1

@@ -98,8 +98,14 @@ class Poisoner:
     def _place(self) -> tuple[bytes, int]:
         rng = self._rng
         own = self._host.node.membership.own.info
-        places = ((own.addr, own.port), (bytes(4), 0), (b"\x7f\0\0\1", 1), (b"", 7946),
-                  (b"\xff" * 4, 65535), (rng.randbytes(16), 7946))  # fmt: skip
+        places = (
+            (own.addr, own.port),
+            (bytes(4), 0),
+            (b"\x7f\0\0\1", 1),
+            (b"", 7946),
+            (b"\xff" * 4, 65535),
+            (rng.randbytes(16), 7946),
+        )
         return rng.choice(places)
 
     def _vsn(self) -> bytes:

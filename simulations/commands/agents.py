@@ -70,9 +70,12 @@ meanwhile, in another terminal:
 def add_to(commands: Subparsers) -> None:
     """Add the subcommand."""
     command = add_command(
-        commands, "agents", "run a local demo cluster until Ctrl-C",
-        "Start agents on this machine, join them and follow what happens, until Ctrl-C.", EXAMPLES,
-    )  # fmt: skip
+        commands,
+        "agents",
+        "run a local demo cluster until Ctrl-C",
+        "Start agents on this machine, join them and follow what happens, until Ctrl-C.",
+        EXAMPLES,
+    )
     command.add_argument(
         "-n",
         type=between(1, MAX_AGENTS, int),

@@ -65,7 +65,9 @@ def add_to(commands: Subparsers) -> None:
     )
 
     command = add_command(
-        commands, "campaign", "many pools under faults",
+        commands,
+        "campaign",
+        "many pools under faults",
         "Run many pools, each under faults drawn from its seed, while every invariant is checked.",
         """examples:
   python -m simulations campaign                             60 seeds of five virtual minutes: some minutes
@@ -79,25 +81,30 @@ exit status: 1 when an invariant broke, or when some kind of fault never happene
 long enough for all of them, which the default one is. A shorter one says what it did not cover.
 """,
         parents=[json_option(), jobs_option(), minutes],
-    )  # fmt: skip
+    )
     command.add_argument("--seeds", type=positive, default=60, help="number of seeds (60)")
     command.add_argument("--first", type=int, default=0, help="the first seed (0)")
     command.add_argument("--replay", type=int, metavar="SEED", help="run this seed only")
     command.add_argument(
-        "--out", type=Path, default=Path("reports/campaign"), metavar="DIR",
+        "--out",
+        type=Path,
+        default=Path("reports/campaign"),
+        metavar="DIR",
         help=f"the directory for {SMALLEST} (reports/campaign)",
-    )  # fmt: skip
+    )
     command.set_defaults(do=campaign)
 
     command = add_command(
-        commands, "plan", "the plan of a seed, as JSON",
+        commands,
+        "plan",
+        "the plan of a seed, as JSON",
         "Print the faults that a campaign draws from a seed, as a plan to be changed and run.",
         """examples:
   python -m simulations plan 17 --minutes 5 > faults.json
   python -m simulations run faults.json --seed 17            the same as campaign --replay 17 --minutes 5
 """,
         parents=[minutes],
-    )  # fmt: skip
+    )
     command.add_argument("seed", type=int, metavar="SEED", help="a campaign seed")
     command.set_defaults(do=show_plan)
 
@@ -251,8 +258,8 @@ def _not_covered(missing: Sequence[str], *, enough: bool) -> Iterable[str]:
         yield "FAILED: in a campaign of this length each of these has to happen, and did not:"
     else:
         yield (
-            f"Too short to cover everything, which takes {COMPLETE_MINUTES:g} virtual minutes in all (60 seeds of "
-            "five). In these pools it never happened that:"
+            f"Too short to cover everything, which takes {COMPLETE_MINUTES:g} virtual minutes "
+            "in all (60 seeds of five). In these pools it never happened that:"
         )
     for name in missing:
         yield f"  {COVERAGE[name]}"

@@ -216,11 +216,14 @@ class Search(Generic[Run]):
         if self._is_shrunk:
             summary += ["", f"The failure before shrinking: {link(f'{FIRST}/report.html')}"]
         data = {
-            "seeds": self._done, "drawn": self._drawn, "happened": dict(self._happened),
-            "faults": [str(fault) for fault in self._faults], "again": self.again,
+            "seeds": self._done,
+            "drawn": self._drawn,
+            "happened": dict(self._happened),
+            "faults": [str(fault) for fault in self._faults],
+            "again": self.again,
             "smallest": SMALLEST if self._is_shrunk else None,
             "first": FIRST if self._is_shrunk else None,
-        }  # fmt: skip
+        }
         if self._search:
             failures, runs = self._search.repeats
             data["repeats"] = {"failed": failures, "runs": runs}

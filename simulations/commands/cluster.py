@@ -57,7 +57,9 @@ __all__ = ["add_to", "guarded", "junit_option", "plan_arguments", "run_on_proces
 def add_to(commands: Subparsers) -> None:
     """Add the subcommands."""
     command = add_command(
-        commands, "cluster", "a plan on real agents, as processes",
+        commands,
+        "cluster",
+        "a plan on real agents, as processes",
         "Run a plan on real agents, measured through their HTTP API, and end everything that was started.",
         f"""examples:
   python -m simulations cluster                              kill-and-pause on ten agents: a good minute
@@ -74,7 +76,7 @@ exit status: 1 when an expectation is unmet, a program ends by itself with an er
 or has no effect, a view is wrong in the end or an event is missing.
 """,
         parents=[json_option(), junit_option()],
-    )  # fmt: skip
+    )
     plan_arguments(command, "kill-and-pause")
     command.add_argument("--seed", type=int, help="decides random:N and chaos (a random one)")
     command.add_argument(
@@ -91,7 +93,9 @@ or has no effect, a view is wrong in the end or an event is missing.
     command.set_defaults(do=cluster)
 
     command = add_command(
-        commands, "compare", "one plan on real agents and in virtual time",
+        commands,
+        "compare",
+        "one plan on real agents and in virtual time",
         "Run a plan on real agents once and in virtual time many times, and put the figures side by side.",
         """examples:
   python -m simulations compare                              three minutes; root or user namespaces
@@ -100,7 +104,7 @@ or has no effect, a view is wrong in the end or an event is missing.
 exit status: 1 when medians are too far apart, an expectation is unmet or a step did not work.
 """,
         parents=[json_option()],
-    )  # fmt: skip
+    )
     plan_arguments(command, "events-and-kills")
     command.add_argument("--seeds", type=positive, default=20, help="runs in virtual time (20)")
     _add_common(command, "reports/compare")

@@ -26,7 +26,9 @@ OUTCOMES = ("ok", "false", "refused", "unsent", "unknown")
 def add_to(commands: Subparsers) -> None:
     """Add the subcommand."""
     command = add_command(
-        commands, "consistency", "check three servers on etcd under faults",
+        commands,
+        "consistency",
+        "check three servers on etcd under faults",
         "Check keys, locks and blocking queries while servers and etcd members fail.",
         """examples:
   python -m simulations consistency --seed 7 --duration 1h
@@ -36,7 +38,7 @@ A run takes about 20 seconds longer than its --duration.
 
 exit status: 1 after a violation. The history and the logs are then kept.
 """,
-    )  # fmt: skip
+    )
     command.add_argument("--seed", type=int, default=1, help="chooses the faults (1)")
     command.add_argument("--duration", type=duration, default="60s", help="such as 5m or 1h (60s)")
     command.add_argument("--stale", action="store_true", help="read with ?stale")

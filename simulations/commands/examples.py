@@ -29,10 +29,13 @@ EXAMPLES = """examples:
 def add_to(commands: Subparsers) -> None:
     """Add the subcommand."""
     command = add_command(
-        commands, "examples", "copy the manual's example plans and programs",
+        commands,
+        "examples",
+        "copy the manual's example plans and programs",
         "Copy the plans and programs of docs/examples into a new directory, and list them.",
-        EXAMPLES, parents=[json_option()],
-    )  # fmt: skip
+        EXAMPLES,
+        parents=[json_option()],
+    )
     command.add_argument(
         "directory",
         nargs="?",

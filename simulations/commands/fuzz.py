@@ -30,7 +30,9 @@ __all__ = ["add_to"]
 def add_to(commands: Subparsers) -> None:
     """Add the subcommand."""
     command = add_command(
-        commands, "fuzz", "fuzz the network and disk decoders",
+        commands,
+        "fuzz",
+        "fuzz the network and disk decoders",
         "Feed malformed input to every entry point for network and disk data.",
         """examples:
   python -m simulations fuzz                                 50,000 inputs for each entry: a minute
@@ -39,7 +41,7 @@ def add_to(commands: Subparsers) -> None:
 exit status: 1 when an input raised, took too long or made memory grow.
 """,
         parents=[json_option(), jobs_option()],
-    )  # fmt: skip
+    )
     command.add_argument("--inputs", type=positive, default=50_000, help="per entry (50000)")
     command.add_argument("--entry", choices=entries.NAMES, help="fuzz only this entry point")
     command.add_argument("--seed", type=int, default=1, help="random seed (1)")

@@ -45,7 +45,9 @@ NEEDS_NUMPY = "gossip simulate model: needs NumPy: pip install 'gossip-agent[sim
 def add_to(commands: Subparsers) -> None:
     """Add the subcommand."""
     command = add_command(
-        commands, "model", "what to expect of a million members",
+        commands,
+        "model",
+        "what to expect of a million members",
         "Compute how news spreads and how deaths are detected in pools too large to simulate node by node.",
         """examples:
   python -m simulations model                                100,000 members: half a minute
@@ -58,7 +60,7 @@ Time grows with the members and with the seeds, and on a slow network it shrinks
 exit status: 1 when --validate finds them too far apart.
 """,
         parents=[json_option()],
-    )  # fmt: skip
+    )
     command.add_argument(
         "--members", type=between(8, 10_000_000, int), default=100_000, help="pool size (100000)"
     )
@@ -74,9 +76,10 @@ exit status: 1 when --validate finds them too far apart.
         "--out", type=Path, metavar="DIR", help="write report.md, report.json and plots"
     )
     command.add_argument(
-        "--validate", action="store_true",
+        "--validate",
+        action="store_true",
         help=f"compare with the exact simulator instead, at {', '.join(map(str, VALIDATED))} members",
-    )  # fmt: skip
+    )
     command.set_defaults(do=model)
 
 
@@ -110,9 +113,13 @@ def _plan(pool: Pool, options: argparse.Namespace) -> int:
     expected = plan(pool, seeds, on_progress=Steps().on_progress)
     figures = expected.figures
     data = {
-        "members": pool.members, "latency_seconds": pool.latency, "loss": pool.loss,
-        "seeds": list(seeds), "figures": figures, "took_seconds": time.monotonic() - started,
-    }  # fmt: skip
+        "members": pool.members,
+        "latency_seconds": pool.latency,
+        "loss": pool.loss,
+        "seeds": list(seeds),
+        "figures": figures,
+        "took_seconds": time.monotonic() - started,
+    }
     drawn = plots(pool, expected, len(seeds))
     _finish("What to expect of a pool", list(_table(pool, figures)), drawn, data, options)
     return 0
@@ -162,9 +169,11 @@ def _validate(pool: Pool, options: argparse.Namespace) -> int:
         rows += compare_spread("event at ticks", ticks, seeds, on_progress=on_progress)
         rows += compare_detection("death", ours, seeds, on_progress=on_progress)
     data = {
-        "latency_seconds": pool.latency, "loss": pool.loss, "seeds": seeds,
+        "latency_seconds": pool.latency,
+        "loss": pool.loss,
+        "seeds": seeds,
         "rows": [asdict(row) | {"holds": row.holds} for row in rows],
-    }  # fmt: skip
+    }
     lines = list(_agreements(rows, seeds))
     _finish("The model beside the exact simulator", lines, [], data, options)
     return 0 if all(row.holds for row in rows) else 1

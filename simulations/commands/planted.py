@@ -25,7 +25,9 @@ __all__ = ["add_to"]
 def add_to(commands: Subparsers) -> None:
     """Add the subcommand."""
     command = add_command(
-        commands, "planted", "test the checkers with planted bugs",
+        commands,
+        "planted",
+        "test the checkers with planted bugs",
         "Plant bugs in the core and the agent, one at a time, and verify that the right checker finds each.",
         """examples:
   python -m simulations planted                              each bug and its violation, in a few minutes
@@ -33,7 +35,7 @@ def add_to(commands: Subparsers) -> None:
 exit status: 1 when a bug was overlooked.
 """,
         parents=[json_option()],
-    )  # fmt: skip
+    )
     command.add_argument("--seeds", type=positive, default=MAX_SEEDS, help="tried per bug (200)")
     command.set_defaults(do=planted)
 

@@ -33,7 +33,9 @@ DAY = 24 * 3600
 def add_to(commands: Subparsers) -> None:
     """Add the subcommand."""
     command = add_command(
-        commands, "replay", "run an agent's record again",
+        commands,
+        "replay",
+        "run an agent's record again",
         "Feed a record to the core again, verify its output and list the status changes.",
         """examples:
   python -m simulations replay incident.rec --explain web-3
@@ -46,16 +48,20 @@ exit status: 1 when a record of this release differs although no setting was cha
 2 when the file is refused.
 """,
         parents=[json_option()],
-    )  # fmt: skip
+    )
     add = command.add_argument
     add("file", type=Path, help="written by 'gossip record save'")
     add("--until", type=_moment, default=inf, help="HH:MM:SS in UTC, or seconds from the start")
     add("--explain", metavar="NODE", help="show only this member, with the reason for each change")
     add("--steps", action="store_true", help="list the recorded steps instead of running them")
     add(
-        "--set", type=_setting, action="append", default=[], metavar="NAME=VALUE",
+        "--set",
+        type=_setting,
+        action="append",
+        default=[],
+        metavar="NAME=VALUE",
         help=f"change a setting: {', '.join(SETTINGS)}",
-    )  # fmt: skip
+    )
     command.set_defaults(do=replay)
 
 

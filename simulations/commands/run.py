@@ -52,7 +52,9 @@ FOLDER = Path("reports/run")
 def add_to(commands: Subparsers) -> None:
     """Add the subcommand."""
     command = add_command(
-        commands, "run", "a plan from a file, in virtual time",
+        commands,
+        "run",
+        "a plan from a file, in virtual time",
         "Run a plan in virtual time, report its steps and expectations, and check every invariant.",
         f"""examples:
   python -m simulations run partition-and-heal               one of simulations/plans: some seconds
@@ -67,7 +69,7 @@ to smallest.toml in the report's directory, by default {FOLDER}.
 exit status: 1 when an expectation is unmet, a step has no effect or an invariant broke.
 """,
         parents=[json_option(), jobs_option(), junit_option()],
-    )  # fmt: skip
+    )
     plan_arguments(command)
     command.add_argument("--seed", type=int, default=1, help="the first seed (1)")
     command.add_argument("--seeds", type=positive, default=1, help="number of seeds (1)")

@@ -26,14 +26,16 @@ __all__ = ["add_to"]
 def add_to(commands: Subparsers) -> None:
     """Add the subcommand."""
     command = add_command(
-        commands, "scale", "speed and memory of a large pool",
+        commands,
+        "scale",
+        "speed and memory of a large pool",
         "Measure how fast a large pool is simulated on one core, and how much memory it takes.",
         """examples:
   python -m simulations scale                                1,000 nodes: half a minute
   python -m simulations scale --nodes 10000                  an event, a kill and a leave among 10,000: two minutes
-""",
+""",  # noqa: E501, RUF100 - a table
         parents=[json_option()],
-    )  # fmt: skip
+    )
     command.add_argument(
         "--nodes", type=between(3, MAX_NODES, int), default=1000, help="pool size (1000)"
     )

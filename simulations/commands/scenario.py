@@ -36,7 +36,9 @@ FOLDER = Path("reports/scenarios")
 def add_to(commands: Subparsers) -> None:
     """Add both subcommands."""
     command = add_command(
-        commands, "scenario", "experiments: measured curves beside theory, with a report",
+        commands,
+        "scenario",
+        "experiments: measured curves beside theory, with a report",
         "Run experiments in virtual time, and write what was measured beside what theory says.",
         """examples:
   python -m simulations scenario spread --tiny               seconds
@@ -46,11 +48,14 @@ def add_to(commands: Subparsers) -> None:
 exit status: 1 when a goal was missed.
 """,
         parents=[json_option(), jobs_option()],
-    )  # fmt: skip
+    )
     command.add_argument(
-        "names", nargs="+", metavar="NAME", choices=[*SCENARIOS, "all"],
+        "names",
+        nargs="+",
+        metavar="NAME",
+        choices=[*SCENARIOS, "all"],
         help=f"{', '.join(SCENARIOS)}, or all",
-    )  # fmt: skip
+    )
     size = command.add_mutually_exclusive_group()
     for choice, text in (
         (Size.TINY, "a trial run that takes seconds"),
@@ -67,13 +72,16 @@ exit status: 1 when a goal was missed.
     command.set_defaults(do=scenario, size=Size.QUICK)
 
     command = add_command(
-        commands, "scenarios", "list the experiments", "List the experiments and their questions.",
+        commands,
+        "scenarios",
+        "list the experiments",
+        "List the experiments and their questions.",
         """examples:
   python -m simulations scenarios
   python -m simulations scenarios --json                     with the number of runs of each size
 """,
         parents=[json_option()],
-    )  # fmt: skip
+    )
     command.set_defaults(do=scenarios)
 
 

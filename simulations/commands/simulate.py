@@ -43,8 +43,11 @@ OPENING = (
 def add_to(commands: Subparsers) -> None:
     """Add the subcommand."""
     command = add_command(
-        commands, "simulate", f"{', '.join(SCENARIOS)} and a plan on processes, in one report",
-        f"Run {' and '.join(SCENARIOS)} in virtual time and a plan on real agents; one report shows them all.",
+        commands,
+        "simulate",
+        f"{', '.join(SCENARIOS)} and a plan on processes, in one report",
+        f"Run {' and '.join(SCENARIOS)} in virtual time and a plan on real agents; "
+        "one report shows them all.",
         """examples:
   python -m simulations simulate                             about six minutes
   python -m simulations simulate --tiny --nodes 5            about one, most of it on processes
@@ -55,7 +58,7 @@ The report is saved after each part, so an interrupted run keeps its results.
 exit status: 1 when a goal was missed, or processes did not agree in the end.
 """,
         parents=[json_option(), jobs_option()],
-    )  # fmt: skip
+    )
     command.add_argument("--nodes", type=positive, default=20, help="agents as processes (20)")
     command.add_argument("--plan", default="kill-and-pause", help="as for cluster (kill-and-pause)")
     command.add_argument("--seed", type=positive, default=1, help="the first seed (1)")

@@ -179,9 +179,13 @@ def add_command(
 ) -> argparse.ArgumentParser:
     """Add a subcommand parser whose epilog is printed verbatim."""
     return commands.add_parser(
-        name, help=summary, description=description, epilog=epilog, parents=list(parents),
+        name,
+        help=summary,
+        description=description,
+        epilog=epilog,
+        parents=list(parents),
         formatter_class=argparse.RawDescriptionHelpFormatter,
-    )  # fmt: skip
+    )
 
 
 positive = between(1, inf, int)

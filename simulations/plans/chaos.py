@@ -211,8 +211,12 @@ def _place(
     if lengths and seconds == room and lengths.random() < EARLY_SHARE:
         seconds = max(round(room * lengths.uniform(0.3, 0.8), 1), _TICK)
     step = replace(
-        step, nodes=",".join(sorted(chosen)), to=",".join(sorted(to)) if step.to else "",
-        seconds=0.0 if kind == "kill" else seconds, with_memory=kind == "restart",
-        machine=False, udp_only=False,
-    )  # fmt: skip
+        step,
+        nodes=",".join(sorted(chosen)),
+        to=",".join(sorted(to)) if step.to else "",
+        seconds=0.0 if kind == "kill" else seconds,
+        with_memory=kind == "restart",
+        machine=False,
+        udp_only=False,
+    )
     return DrawnFault(step, seconds)

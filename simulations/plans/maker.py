@@ -48,9 +48,13 @@ class Maker:
     def cut(rng: random.Random, at: float, nodes: int, _r: bool) -> Step:  # noqa: FBT001
         some, others = Maker.some(rng, nodes), Maker.some(rng, nodes)
         return Step(
-            at=at, do="cut", nodes=some, to=rng.choice(("all", others)),
-            udp_only=rng.random() < 0.3, seconds=rng.uniform(1, 60),
-        )  # fmt: skip
+            at=at,
+            do="cut",
+            nodes=some,
+            to=rng.choice(("all", others)),
+            udp_only=rng.random() < 0.3,
+            seconds=rng.uniform(1, 60),
+        )
 
     @staticmethod
     def partition(rng: random.Random, at: float, nodes: int, _r: bool) -> Step:  # noqa: FBT001

@@ -443,14 +443,19 @@ class Plan:
     def to_dict(self) -> dict[str, Any]:
         """Return the plan in the form that `parse` accepts, omitting defaults."""
         plan = {
-            "name": self.name, "nodes": self.nodes, "seconds": self.seconds,
-            "settings": dict(self.settings), "encrypted": self.encrypted, "plain": self.plain,
-            "servers": self.servers, "allow_no_effect": self.allow_no_effect,
+            "name": self.name,
+            "nodes": self.nodes,
+            "seconds": self.seconds,
+            "settings": dict(self.settings),
+            "encrypted": self.encrypted,
+            "plain": self.plain,
+            "servers": self.servers,
+            "allow_no_effect": self.allow_no_effect,
             "programs": [program.to_dict() for program in self.programs],
             "steps": [step.to_dict() for step in self.steps],
             "chaos": self.chaos.to_dict() if self.chaos else {},
             "workload": self.workload.to_dict() if self.workload else {},
-        }  # fmt: skip
+        }
         if self.network != "auto":
             plan["network"] = self.network
         if self.datacenters:

@@ -132,7 +132,10 @@ def _check_command(_process: object, command: object = None, *_: object) -> None
     for simulation in simulations:
         for machine in list(getattr(simulation, "machines", {}).values()):
             if machine.ip in words:
-                message = f'{machine.ip} is simulated, so a child process cannot reach it. Use kind="processes"'
+                message = (
+                    f"{machine.ip} is simulated, so a child process cannot reach it. "
+                    'Use kind="processes"'
+                )
                 raise OSError(errno.EOPNOTSUPP, message)
 
 

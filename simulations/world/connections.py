@@ -77,9 +77,14 @@ class Connection:
             world.covered["segments_cut"] += 1
             target.arrived_until = max(target.arrived_until, world.now + pause)
             world.at(
-                world.now + pause, self._try, source, target, arrive, args,
+                world.now + pause,
+                self._try,
+                source,
+                target,
+                arrive,
+                args,
                 min(2 * pause, LAST_RETRY),
-            )  # fmt: skip
+            )
             return
         delay = world.network.segment_delay(source.host, target.host)
         at = max(world.now + delay, target.arrived_until + EPSILON)

@@ -239,9 +239,13 @@ class World:
         if disk is not None and not with_memory:
             disk = type(disk)()
         new = self.add(
-            host.name, ip=ip or host.address[0], port=host.address[1], pool=host.pool,
-            disk=disk, **options,
-        )  # fmt: skip
+            host.name,
+            ip=ip or host.address[0],
+            port=host.address[1],
+            pool=host.pool,
+            disk=disk,
+            **options,
+        )
         new.skew = host.skew
         new.keep_events = host.keep_events
         return new

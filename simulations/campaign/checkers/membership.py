@@ -64,8 +64,9 @@ class IncarnationMonotonic(Checker):
         who = f"{change.observer.name} has {change.subject}"
         self.violated(
             f"{who} go back from incarnation {before.incarnation} to {after.incarnation}",
-            change.observer.name, change.subject,
-        )  # fmt: skip
+            change.observer.name,
+            change.subject,
+        )
 
 
 class OnlyOwnerIncrements(Checker):
@@ -88,8 +89,9 @@ class OnlyOwnerIncrements(Checker):
             self.violated(
                 f"{change.observer.name} holds {name}@{incarnation}, "
                 f"which never went beyond {self._highest[name]}",
-                change.observer.name, name,
-            )  # fmt: skip
+                change.observer.name,
+                name,
+            )
 
 
 class NoResurrection(Checker):
@@ -105,8 +107,9 @@ class NoResurrection(Checker):
             self.violated(
                 f"{change.observer.name} has {change.subject} return from "
                 f"{before.status.name.lower()}@{before.incarnation} at {after.incarnation}",
-                change.observer.name, change.subject,
-            )  # fmt: skip
+                change.observer.name,
+                change.subject,
+            )
 
 
 class LegalTransitions(Checker):
@@ -173,8 +176,9 @@ class OneMetaPerIncarnation(Checker):
         elif after.info not in said.values():
             self.violated(
                 f"{change.observer.name} holds {name}@{after.incarnation} with unannounced data",
-                change.observer.name, name,
-            )  # fmt: skip
+                change.observer.name,
+                name,
+            )
 
 
 class SelfAlive(Checker):
@@ -234,5 +238,6 @@ class NoForeignMember(Checker):
             self.violated(
                 f"{change.observer.name} of {change.observer.pool!r} has {other.name} "
                 f"of {other.pool!r}",
-                change.observer.name, other.name,
-            )  # fmt: skip
+                change.observer.name,
+                other.name,
+            )

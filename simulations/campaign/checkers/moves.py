@@ -26,5 +26,6 @@ class LiveHolderStays(Checker):
         if before.info.address != after.info.address and before.status <= Status.SUSPECT:
             self.violated(
                 f"{observer} moves {change.subject} while it is {before.status.name.lower()}",
-                observer, change.subject,
-            )  # fmt: skip
+                observer,
+                change.subject,
+            )

@@ -166,7 +166,8 @@ class LeaveIsFinal(Checker):
             case MemberFailed(member) if (host, member.name) in self._left:
                 self.violated(
                     f"{host.name} announces {member.name} as failed, which left",
-                    host.name, member.name,
-                )  # fmt: skip
+                    host.name,
+                    member.name,
+                )
             case _:
                 pass

@@ -54,5 +54,6 @@ class NoVerdictOnTheLiving(Checker):
         if silence < grace - timeout:
             self.violated(
                 f"{judge.name} declares {change.subject} dead after {silence:.2f} s of silence",
-                judge.name, change.subject,
-            )  # fmt: skip
+                judge.name,
+                change.subject,
+            )

@@ -56,7 +56,8 @@ def live_table(
     Times count from the start of the plan, so rows printed during startup have none.
     """
     say(
-        f"{printable(plan.name)}: starting {plan.nodes} agents, then {len(plan.steps)} steps in {plan.seconds:g} s"
+        f"{printable(plan.name)}: starting {plan.nodes} agents, "
+        f"then {len(plan.steps)} steps in {plan.seconds:g} s"
         + ("" if seed is None else f", seed {seed}")
     )
     head = f"{'second':>7} {'running':>8} {'paused':>7} {'views right':>12} {'events':>7} {'seen':>6}  step"

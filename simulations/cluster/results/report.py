@@ -44,7 +44,7 @@ __all__ = [
     "step_table",
     "untouched",
     "verdict",
-]  # fmt: skip
+]
 
 _FIGURES: Final = {
     "events": ("Events fired", ""),
@@ -59,14 +59,23 @@ _FIGURES: Final = {
     "kill noticed by a node, worst s": ("Time until a node noticed a kill (slowest)", "s"),
     "kill noticed by all, s": ("Time until all nodes noticed a kill (median)", "s"),
     "detections missing": ("Times that a running node never noticed a kill", ""),
-    "running members said failed": ("Times that a running node was called failed, as in a partition", ""),
-    "views right after a start, s": ("Time until all nodes agreed after a node's start (median)", "s"),
-    "views right after a cut, s": ("Time until all nodes agreed after a partition ended (median)", "s"),
+    "running members said failed": (
+        "Times that a running node was called failed, as in a partition",
+        "",
+    ),
+    "views right after a start, s": (
+        "Time until all nodes agreed after a node's start (median)",
+        "s",
+    ),
+    "views right after a cut, s": (
+        "Time until all nodes agreed after a partition ended (median)",
+        "s",
+    ),
     "seconds to start and join": ("Time to start the cluster, before the plan", "s"),
     ONE_WAY: ("Latency between two idle agents, one way", "s"),
     "CPU of an agent, %": ("CPU used by one agent (mean)", "% of a core"),
     "CPU of observing, %": ("CPU used by this command", "% of a core"),
-}  # fmt: skip
+}
 """The label and the unit of each figure, in the order of the table."""
 MEANINGS: Final = {name: label for name, (label, _) in _FIGURES.items()}
 """The report label of each figure."""
@@ -459,7 +468,10 @@ def _markdown(table: Table) -> list[str]:
 
 def _comparison_lines(comparison: Comparison, again: str) -> Iterator[str]:
     runs = len(comparison.virtual)
-    yield f"# {markdown(comparison.plan.name)}: {comparison.plan.nodes} agents, and {comparison.plan.nodes} simulated nodes"
+    yield (
+        f"# {markdown(comparison.plan.name)}: {comparison.plan.nodes} agents, "
+        f"and {comparison.plan.nodes} simulated nodes"
+    )
     yield ""
     yield f"**{verdict(comparison)}**"
     yield ""

@@ -94,11 +94,15 @@ class _Kind:
 
 
 EVENTS = _Kind(
-    "events", "how soon the other nodes showed a user event", "the event was fired", "event", _events
-)  # fmt: skip
+    "events",
+    "how soon the other nodes showed a user event",
+    "the event was fired",
+    "event",
+    _events,
+)
 KILLS = _Kind(
     "detection", "how soon the others showed a killed node as failed", "the kill", "kill", _kills
-)  # fmt: skip
+)
 
 
 def _counted(kind: _Kind, known: Iterable[_Notices]) -> str:

@@ -110,10 +110,14 @@ class FuzzedNode:
         rng = Random(1)
         self.now = 1000.0
         self.node = Node(
-            Config.lan("me", label=self._label), OURS, PORT, rng=rng,
-            new_nonce=lambda: rng.randbytes(12), now=self.now,
+            Config.lan("me", label=self._label),
+            OURS,
+            PORT,
+            rng=rng,
+            new_nonce=lambda: rng.randbytes(12),
+            now=self.now,
             keyring=Keyring([KEY]) if self._encrypted else None,
-        )  # fmt: skip
+        )
         for name, addr in (("ann", FIRST), ("bob", SECOND)):
             alive = Alive(1, name, addr, PORT, META, VSN)
             self.node.membership.handle_alive(alive, None, self.now)

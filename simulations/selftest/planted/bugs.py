@@ -70,7 +70,7 @@ from simulations.selftest.planted.experiments import (
     TROUBLE,
     rejecting_firewall,
     two_pools,
-)  # fmt: skip
+)
 from simulations.selftest.planted.hunt import Planted
 from simulations.selftest.planted.mistakes import (
     always_new,
@@ -111,7 +111,7 @@ from simulations.selftest.planted.mistakes import (
     stands_still,
     stores_any_event,
     suspect_raises,
-)  # fmt: skip
+)
 from simulations.world.handlers import Handlers
 
 __all__ = ["PLANTED"]

@@ -45,7 +45,7 @@ __all__ = [
     "TROUBLE",
     "rejecting_firewall",
     "two_pools",
-]  # fmt: skip
+]
 
 TROUBLE = Plan(
     nodes=5,
@@ -64,51 +64,59 @@ CALM = Plan(nodes=4, seconds=10)
 FIVE = Plan(nodes=5, seconds=10)
 """The smallest pool in which the calm phase follows a failure through restarts."""
 FAILED_BEFORE = Plan(
-    nodes=3, seconds=40,
+    nodes=3,
+    seconds=40,
     steps=(Step(at=10, do="kill", nodes="last:1"), Step(at=35, do="join", nodes="late")),
-)  # fmt: skip
+)
 MOVING = Plan(nodes=4, seconds=10, settings={"tags": NODE_ID})
 """The calm phase moves a member of a pool that has node IDs."""
 KEPT = {"gossip_to_the_dead_time": 3600.0}
 """Keep dead records, because reaping them would hide that a member cannot return."""
 SLANDERED = Plan(
-    nodes=5, seconds=40,
+    nodes=5,
+    seconds=40,
     steps=(
         Step(at=8, do="leave", nodes="last:1"),
         Step(at=12, do="poison", nodes="first:1", seconds=28),
     ),
-)  # fmt: skip
+)
 SLOWLY = Plan(
-    nodes=3, seconds=30, settings={"eager": False, "max_queue_depth": 4},
-    steps=(
-        Step(at=10, do="force_leave", nodes="last:1", to="first:1"),
-    ),
-)  # fmt: skip
+    nodes=3,
+    seconds=30,
+    settings={"eager": False, "max_queue_depth": 4},
+    steps=(Step(at=10, do="force_leave", nodes="last:1", to="first:1"),),
+)
 PARTED = Plan(
-    nodes=5, seconds=60, settings=KEPT,
+    nodes=5,
+    seconds=60,
+    settings=KEPT,
     steps=(
         Step(at=10, do="partition", nodes="first:2", to="last:3", seconds=25),
         Step(at=12, do="leave", nodes="last:1"),
     ),
-)  # fmt: skip
+)
 REUSED = Plan(
-    nodes=4, seconds=90,
+    nodes=4,
+    seconds=90,
     steps=(
         Step(at=10, do="reuse_address", nodes="last:1"),
         Step(at=10.1, do="fire", nodes="first:1"),
     ),
-)  # fmt: skip
+)
 LEAVES = Plan(nodes=5, seconds=30, steps=(Step(at=10, do="leave", nodes="random:2"),))
 EVENTS = Plan(
-    nodes=5, seconds=40,
+    nodes=5,
+    seconds=40,
     steps=tuple(
         Step(at=8 + at, do="fire", nodes="random:2", payload=f"{at}", count=2) for at in range(20)
     ),
-)  # fmt: skip
+)
 MIXED = replace(EVENTS, plain=2)
 LOSSY = replace(EVENTS, steps=(Step(at=7, do="loss", rate=0.6), *EVENTS.steps))
 STRIPPED = Plan(
-    nodes=3, seconds=50, plain=1,
+    nodes=3,
+    seconds=50,
+    plain=1,
     steps=(
         Step(at=8, do="kill", nodes="node-001"),
         Step(at=9, do="fire", nodes="node-000", count=3),
@@ -116,105 +124,125 @@ STRIPPED = Plan(
         Step(at=20, do="restart", nodes="node-001", with_memory=True),
         Step(at=40, do="restart", nodes="node-000", with_memory=True),
     ),
-)  # fmt: skip
+)
 """A member gets events without their stamps, and later meets their sender."""
 RIVALS = Plan(
-    nodes=4, seconds=20,
+    nodes=4,
+    seconds=20,
     steps=(
         Step(at=8, do="partition", nodes="first:2", to="last:2", seconds=4),
         Step(at=9, do="fire", nodes="first:1", payload="one", count=3),
         Step(at=9, do="fire", nodes="last:1", payload="other", count=3),
     ),
-)  # fmt: skip
+)
 """Both sides of a partition fire different events at the same Lamport times."""
 FORGETFUL = Plan(
-    nodes=3, seconds=20,
+    nodes=3,
+    seconds=20,
     steps=(
         Step(at=8, do="fire", nodes="node-002", payload="before", count=3),
         Step(at=12, do="restart", nodes="node-002"),
         Step(at=12, do="fire", nodes="node-002", payload="after", count=5),
     ),
-)  # fmt: skip
+)
 OVERTAKEN = Plan(
-    nodes=3, seconds=30, settings={"event_buffer": 8},
+    nodes=3,
+    seconds=30,
+    settings={"event_buffer": 8},
     steps=(
         Step(at=8, do="kill", nodes="node-002"),
         Step(at=9, do="fire", nodes="node-000", count=3),
         Step(at=12, do="fire", nodes="node-001", count=8),
         Step(at=25, do="restart", nodes="node-002", with_memory=True),
     ),
-)  # fmt: skip
+)
 """All events of one sender leave the ring while a member is down."""
 EXPIRED = replace(OVERTAKEN, settings={"event_buffer": 8, "event_retention": 5.0})
 CONFIRMED = Plan(
-    nodes=5, seconds=20,
+    nodes=5,
+    seconds=20,
     steps=(
         Step(at=8, do="deliver", nodes="first:1", name="deploy", count=40, handled=True, within=5),
         Step(at=14, do="kill", nodes="last:1"),
         Step(at=14, do="deliver", nodes="first:1", size=600, within=1),
     ),
-)  # fmt: skip
+)
 """Receipts with handlers, then those of a large event after a member's death."""
 LATE = Plan(
-    nodes=3, seconds=20,
+    nodes=3,
+    seconds=20,
     steps=(Step(at=8, do="fire", nodes="first:1", count=3), Step(at=15, do="join", nodes="late")),
-)  # fmt: skip
+)
 CRASHES = Plan(
-    nodes=4, seconds=60,
+    nodes=4,
+    seconds=60,
     steps=(
         Step(at=10, do="fire", nodes="all", payload="x", count=3),
         Step(at=15, do="restart", nodes="last:1", with_memory=True),
         Step(at=30, do="restart", nodes="last:1", with_memory=True),
     ),
-)  # fmt: skip
+)
 STRANGERS = Plan(
-    nodes=3, seconds=20, encrypted=True,
+    nodes=3,
+    seconds=20,
+    encrypted=True,
     steps=tuple(Step(at=10 + at, do="plaintext", nodes="all", count=5) for at in range(5)),
-)  # fmt: skip
+)
 OPEN_STRANGERS = Plan(
-    nodes=3, seconds=20,
+    nodes=3,
+    seconds=20,
     steps=tuple(Step(at=10 + at, do="plaintext", nodes="all", count=5) for at in range(5)),
-)  # fmt: skip
+)
 POISONED = Plan(
-    nodes=4, seconds=40,
+    nodes=4,
+    seconds=40,
     steps=(Step(at=10, do="poison", nodes="random:1", seconds=30),),
-)  # fmt: skip
+)
 RESTART = Plan(
-    nodes=4, seconds=60, settings=KEPT,
+    nodes=4,
+    seconds=60,
+    settings=KEPT,
     steps=(
         Step(at=10, do="kill", nodes="last:1"),
         Step(at=40, do="restart", nodes="dead:1"),
     ),
-)  # fmt: skip
+)
 REAPED = Plan(
-    nodes=4, seconds=60,
+    nodes=4,
+    seconds=60,
     settings={"reconnect_timeout": 20.0, "tombstone_timeout": 20.0},
     steps=(Step(at=10, do="leave", nodes="last:1"),),
-)  # fmt: skip
+)
 SEED_NAME_LATE = Plan(
-    nodes=3, seconds=30,
+    nodes=3,
+    seconds=30,
     steps=(Step(at=5, do="seed_name"), Step(at=6, do="join", nodes="late")),
-)  # fmt: skip
+)
 """The name gives a new node only itself."""
 SEED_NAME_SPLIT = Plan(
-    nodes=3, seconds=30,
+    nodes=3,
+    seconds=30,
     steps=(
         Step(at=5, do="seed_name"),
         Step(at=6, do="join", nodes="late-1,late-2"),
         Step(at=7, do="join", nodes="late-1", to="late-2"),
     ),
-)  # fmt: skip
+)
 """Two new nodes form a pool of their own."""
 FLOOD = Plan(
-    nodes=3, seconds=30, settings={"max_queue_depth": 32},
+    nodes=3,
+    seconds=30,
+    settings={"max_queue_depth": 32},
     steps=(Step(at=10, do="fire", nodes="first:1", payload="x", count=200),),
-)  # fmt: skip
+)
 
 
 PAUSED = Plan(
-    nodes=5, seconds=15, settings={"suspicion_mult": 8},
+    nodes=5,
+    seconds=15,
+    settings={"suspicion_mult": 8},
     steps=(Step(at=10, do="pause", nodes="last:1", seconds=4),),
-)  # fmt: skip
+)
 """Unless refuted, the suspicion of the paused node expires during the calm phase."""
 RETAGGED = Plan(
     nodes=4, seconds=10, steps=(Step(at=5, do="tags", nodes="first:1", tags={"v": "2"}),)

@@ -22,7 +22,7 @@ from simulations.selftest.deployments.moves.steps import (
     Step,
     Stop,
     Wipe,
-)  # fmt: skip
+)
 from simulations.selftest.deployments.moves.story import Story, play
 from simulations.selftest.planted import Planted
 from simulations.selftest.planted.experiments import CALM
@@ -43,8 +43,13 @@ def _bug(name: str, rule: str, plant: Callable[[ExitStack], None], *steps: Step)
 
 
 _REBUILD_SEED = (
-    Fire("p1", "job", 3), Deploy("p1", "v1"), PowerCut("p0"), Wipe("p0"), Isolate(("p0",)), Start("p0"),
-)  # fmt: skip
+    Fire("p1", "job", 3),
+    Deploy("p1", "v1"),
+    PowerCut("p0"),
+    Wipe("p0"),
+    Isolate(("p0",)),
+    Start("p0"),
+)
 
 MOVE_BUGS = (
     _bug(

@@ -49,12 +49,21 @@ def with_bursts(plan: Plan, seed: int) -> Plan:
 
 def _with_receipts(rng: Random, steps: list[Step], seconds: float) -> list[Step]:
     """Draw events with receipts, shortly before or after other steps."""
-    return [
-        Step(
-            at=min(max(step.at + rng.uniform(-1, 3), 0), seconds), do="deliver",
-            nodes=rng.choice(("first:1", "random:1")), name=HANDLED_EVENT, payload=f"{number}",
-            count=rng.choice((1, 1, 3)), size=rng.choice(SIZES), handled=rng.random() < 0.5,
-            within=rng.choice((1.0, 10.0, 30.0)),
-        )
-        for number, step in enumerate(rng.sample(steps, min(len(steps), WITH_RECEIPTS)))
-    ]  # fmt: skip
+    chosen = rng.sample(steps, min(len(steps), WITH_RECEIPTS))
+    return [_delivery_near(rng, step, number, seconds) for number, step in enumerate(chosen)]
+
+
+def _delivery_near(rng: Random, step: Step, number: int, seconds: float) -> Step:
+    """Draw one step that collects receipts, close to `step` and within the plan's `seconds`."""
+    at = step.at + rng.uniform(-1, 3)
+    return Step(
+        at=min(max(at, 0), seconds),
+        do="deliver",
+        nodes=rng.choice(("first:1", "random:1")),
+        name=HANDLED_EVENT,
+        payload=f"{number}",
+        count=rng.choice((1, 1, 3)),
+        size=rng.choice(SIZES),
+        handled=rng.random() < 0.5,
+        within=rng.choice((1.0, 10.0, 30.0)),
+    )

@@ -77,17 +77,30 @@ class Poisoner:
         rng = self._rng
         ltime, name = rng.choice(TIMES), self._name()
         addr, port = self._place()
+
+        def query() -> Query:
+            return Query(
+                ltime=ltime,
+                id=rng.getrandbits(32),
+                addr=addr,
+                port=port,
+                source_node=name,
+                filters=[rng.randbytes(8)],
+                flags=rng.randrange(4),
+                relay_factor=rng.randrange(256),
+                timeout_ns=10**9,
+                name="_serf_conflict",
+                payload=name.encode(),
+            )
+
         makers = (
             lambda: LeaveIntent(ltime, name, prune=rng.random() < 0.3),
             lambda: JoinIntent(ltime, name),
             lambda: UserEvent(ltime, "x" * rng.randrange(40), rng.randbytes(20), coalesce=True),
-            lambda: Query(
-                ltime, rng.getrandbits(32), addr, port, name, [rng.randbytes(8)],
-                rng.randrange(4), rng.randrange(256), 10**9, "_serf_conflict", name.encode(),
-            ),
+            query,
             lambda: QueryResponse(ltime, rng.getrandbits(32), name, 0, b""),
             lambda: Relay(addr, port, name, rng.randbytes(8)),
-        )  # fmt: skip
+        )
         return rng.choice(makers)()
 
     def _name(self) -> str:

@@ -393,11 +393,19 @@ def check_step(step: Step, where: str, seconds: float) -> None:
             raise PlanError(f"{where}.{f.name} does not apply to {step.do}")
     if step.at > seconds:
         raise NoEffectError(f"{where}.at {step.at} is after the plan's end at {seconds:g} s")
-    for key, least, most in (
-        ("at", 0, seconds), ("seconds", 0, MAX_SECONDS), ("rate", 0, 1.0), ("delay", 0, 3600.0),
-        ("jitter", 0, 3600.0), ("count", 1, 100_000), ("within", 0, MAX_SECONDS),
-        ("throughout", 0, MAX_SECONDS), ("size", 0, LARGE_MAX), ("timeout", 0.001, MAX_SECONDS),
-    ):  # fmt: skip
+    ranges = (
+        ("at", 0, seconds),
+        ("seconds", 0, MAX_SECONDS),
+        ("rate", 0, 1.0),
+        ("delay", 0, 3600.0),
+        ("jitter", 0, 3600.0),
+        ("count", 1, 100_000),
+        ("within", 0, MAX_SECONDS),
+        ("throughout", 0, MAX_SECONDS),
+        ("size", 0, LARGE_MAX),
+        ("timeout", 0.001, MAX_SECONDS),
+    )
+    for key, least, most in ranges:
         check_range(getattr(step, key), least, most, f"{where}.{key}")
     for key in SELECTORS:
         check_selector(getattr(step, key), f"{where}.{key}")

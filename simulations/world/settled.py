@@ -87,9 +87,8 @@ def _matches_roster(roster: Roster, node: Any) -> bool:
     if position is None or node.state != NodeState.ALIVE or node.incarnation != 1:
         return False
     info = roster.infos[position]
-    return (node.addr, node.port, node.meta, node.vsn) == (
-        info.addr, info.port, info.meta, info.vsn,
-    )  # fmt: skip
+    expected = (info.addr, info.port, info.meta, info.vsn)
+    return (node.addr, node.port, node.meta, node.vsn) == expected
 
 
 class States:

@@ -1,5 +1,6 @@
-"""What the history of a set proves. `simulations.selftest.consistency` checks its inserts with this too.
+"""What the history of a set proves.
 
+`simulations.selftest.consistency` checks its inserts with this too.
 Each read costs time in proportion to what it printed, however many writes it lacks.
 """
 

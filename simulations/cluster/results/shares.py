@@ -120,16 +120,13 @@ def _shares(kind: _Kind, where: str, curves: Mapping[str, _Notices], note: str) 
     longest = max(time for notices in curves.values() for time in notices.times)
     unit, factor = unit_of([longest])
     end = 1.05 * longest * factor
-    return Lines(
-        kind.name, f"{where}: {kind.title}",
-        f"{'milliseconds' if unit == 'ms' else 'seconds'} since {kind.since}",
-        "share of the other nodes, %",
-        [
-            Curve(label, _staircase(notices, factor, end), marks=False, steps=True)
-            for label, notices in curves.items()
-        ],
-        note=note,
-    )  # fmt: skip
+    title = f"{where}: {kind.title}"
+    x_label = f"{'milliseconds' if unit == 'ms' else 'seconds'} since {kind.since}"
+    staircases = [
+        Curve(label, _staircase(notices, factor, end), marks=False, steps=True)
+        for label, notices in curves.items()
+    ]
+    return Lines(kind.name, title, x_label, "share of the other nodes, %", staircases, note=note)
 
 
 def _staircase(notices: _Notices, factor: float, end: float) -> list[tuple[float, float]]:

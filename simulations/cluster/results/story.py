@@ -131,11 +131,17 @@ def lanes(record: Record, title: str, planned: Sequence[Step] = ()) -> Lanes:
     else:
         shown = [*members, *shown]
         timed = steps(record, planned)
+    labelled = [replace(lane, name=shortened(lane.name, LABEL)) for lane in shown]
     return Lanes(
-        "views", title, "seconds since the start of the plan",
-        [replace(lane, name=shortened(lane.name, LABEL)) for lane in shown], STATES,
-        "its process did not run, or was paused", note, timed,
-    )  # fmt: skip
+        "views",
+        title,
+        "seconds since the start of the plan",
+        labelled,
+        STATES,
+        "its process did not run, or was paused",
+        note,
+        timed,
+    )
 
 
 def _members(record: Record) -> tuple[list[Lane], str]:

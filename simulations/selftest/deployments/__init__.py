@@ -2,7 +2,8 @@
 
     what happens    `draw` and `troubles` make a `story` from a seed, out of the steps of `people`
                     and `machines`
-    where           a `stage`: the fleet of `simulations.selftest.incidents`, its `software`, and `commands`
+    where           a `stage`: the fleet of `simulations.selftest.incidents`, its `software`,
+                    and `commands`
     the truth       `history` and `versions`
     the judges      `rules`, with the models in `turns`, `verdict`, `expected`, `retention` and `debts`
     their tests     `planted` for the judges, `mutants` for the drawing

@@ -163,7 +163,10 @@ class Heal(Step):
 
 @dataclass(frozen=True)
 class Incident(AtAgent):
-    """A fault of `simulations.selftest.incidents`. Its rules require that no other fault came before."""
+    """A fault of `simulations.selftest.incidents`.
+
+    Its rules require that no other fault came before.
+    """
 
     kind: str
     seconds: float

@@ -1,7 +1,8 @@
 """Realistic one-line bugs, each with a seed of CI whose drawn story catches it.
 
 The bugs of `planted` have stories written for them, so they test the rules. These test the drawing.
-After a change to `draw` or `troubles`, ``python -m simulations.selftest.deployments.mutants`` finds new seeds.
+After a change to `draw` or `troubles`, ``python -m simulations.selftest.deployments.mutants``
+finds new seeds.
 """
 
 from __future__ import annotations

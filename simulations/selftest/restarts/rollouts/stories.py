@@ -1,4 +1,7 @@
-"""The rounds that need no real signal, as stories of `simulations.selftest.deployments` in virtual time."""
+"""The rounds that need no real signal, as stories in virtual time.
+
+They are stories of `simulations.selftest.deployments`.
+"""
 
 from __future__ import annotations
 

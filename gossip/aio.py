@@ -1,8 +1,8 @@
 """Cluster: a member of a gossip pool for asyncio applications.
 
 A cluster owns a `gossip.serf.node.Node` (the protocol logic), a `gossip.driver.Driver` (the network
-I/O) and the files of snapshot, event log and keyring. Application calls go to the node and wake the driver. The
-node's output goes to subscribers and waiting callers.
+I/O) and the files of snapshot, event log and keyring. Application calls go to the node and wake the
+driver. The node's output goes to subscribers and waiting callers.
 """
 
 from __future__ import annotations

@@ -44,7 +44,7 @@ checks of gossip-agent itself:
 
 exit status: 0 when all went well, 1 when an invariant broke or a goal was missed,
 2 for bad usage, 130 when interrupted. COMMAND --help shows more of each.
-"""  # noqa: E501, RUF100 - a table
+"""  # noqa: E501 - a table
 INTERRUPTED = 130
 """Exit status after Ctrl-C, as shells give it."""
 

@@ -76,7 +76,8 @@ def _rollout_line(rollout: dict[str, Any]) -> tuple[str, str, str, str]:
 COMMAND = Command(
     "history",
     "[options]",
-    "Lists failures, missing members, partitions, flapping, lost datacenters and missing leaders as one agent saw "
+    "Lists failures, missing members, partitions, flapping, lost datacenters and missing leaders "
+    "as one agent saw "
     "them, with joins, leaves, rollouts and the times that it did not see. An agent with a data directory "
     "keeps 30 days. Times are local, and UTC in JSON, which also has reasons and next steps.",
     flags=(

@@ -48,7 +48,9 @@ def _server_health(client: Client) -> dict[str, str]:
     }
     newest = max((one["LastIndex"] for one in health["Servers"]), default=0)
     for one in health["Servers"]:
-        state = f"{'leader' if one['Leader'] else 'follower'}, {newest - one['LastIndex']} writes behind, last contact {one['LastContact']}"
+        role = "leader" if one["Leader"] else "follower"
+        behind = newest - one["LastIndex"]
+        state = f"{role}, {behind} writes behind, last contact {one['LastContact']}"
         lines[f"server {one['Name']}"] = one.get("Problem") or (
             state if one["LastIndex"] else f"unavailable, {one['SerfStatus']} in gossip"
         )

@@ -183,7 +183,8 @@ class Limits:
 
     http_max_conns_per_client: int = setting(
         200,
-        "Concurrent HTTP connections per client address, and as many again for blocking queries. 0 means no limit.",
+        "Concurrent HTTP connections per client address, and as many again for blocking queries. "
+        "0 means no limit.",
     )
     kv_max_value_size: int = setting(512 * 1024, "Largest KV entry in bytes, capped at 1 MiB.")
     txn_max_req_len: int = setting(512 * 1024, "Largest transaction in bytes, capped at 1 MiB.")

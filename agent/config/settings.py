@@ -362,7 +362,8 @@ class AgentSettings:
     )
     http_tokens: tuple[HttpToken, ...] | None = setting(
         None,
-        "[Tokens that need no server](security.md#tokens-without-a-server), each with `name`, `secret_file` and"
+        "[Tokens that need no server](security.md#tokens-without-a-server), each with `name`,"
+        " `secret_file` and"
         " `rules`. If this is set, even to an empty list, clients on other machines need one.",
         secret=True,
         reloadable=True,

@@ -163,7 +163,8 @@ class SharedServer:
         was, self._is_in_minority = self._is_in_minority, 2 * alive < len(members)
         if self._is_in_minority and not was:
             log.warning(
-                "cannot lead until gossip shows half of the servers alive; check retry_join alive=%d servers=%d",
+                "cannot lead until gossip shows half of the servers alive; check retry_join "
+                "alive=%d servers=%d",
                 alive,
                 len(members),
             )
@@ -174,4 +175,5 @@ def _unmigrated(config: AgentConfig) -> str:
     path = config.catalog_path
     if path is None or not path.exists():
         return ""
-    return f"etcd is empty, but {path} exists: run `gossip store copy -datacenter={config.datacenter} {path} {config.store}`, or move the file away"
+    copy = f"gossip store copy -datacenter={config.datacenter} {path} {config.store}"
+    return f"etcd is empty, but {path} exists: run `{copy}`, or move the file away"

@@ -39,8 +39,10 @@ class News:
 
 
 _LOG = re.compile(
-    rb"(?:(?<!wan: )serf: EventMember|(?<!agent\.wan): Member)(?P<change>Join|Leave|Left|Failed)(?:ed)?(?::| member=) ?(?P<member>[^\s/=]+)"
-    rb"|(?:Received event: user-event: |new event: event_name=|(?:agent|user_events): event name=)(?P<event>\S+)"
+    rb"(?:(?<!wan: )serf: EventMember|(?<!agent\.wan): Member)"
+    rb"(?P<change>Join|Leave|Left|Failed)(?:ed)?(?::| member=) ?(?P<member>[^\s/=]+)"
+    rb"|(?:Received event: user-event: |new event: event_name=|(?:agent|user_events): event name=)"
+    rb"(?P<event>\S+)"
     rb"|memberlist: Suspect (?P<suspect>\S+) has failed"
 )
 _VIEW = {Kind.JOINED, Kind.LEFT, Kind.FAILED}

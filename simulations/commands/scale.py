@@ -33,7 +33,7 @@ def add_to(commands: Subparsers) -> None:
         """examples:
   python -m simulations scale                                1,000 nodes: half a minute
   python -m simulations scale --nodes 10000                  an event, a kill and a leave among 10,000: two minutes
-""",  # noqa: E501, RUF100 - a table
+""",  # noqa: E501 - a table
         parents=[json_option()],
     )
     command.add_argument(

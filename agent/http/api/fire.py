@@ -79,7 +79,8 @@ async def fire(call: Call) -> Reply:
 
     ``?receipts`` or ``?receipts=handled`` adds each member's state, within ``?wait=``; ``?progress``
     sends counts meanwhile. ``?id=`` makes a retry safe, ``?dc=*`` fires in all datacenters, and
-    ``?large`` permits a payload of 1 MiB. ``?retain`` [keeps the event](rollouts.md#retained-events) for later members.
+    ``?large`` permits a payload of 1 MiB. ``?retain``
+    [keeps the event](rollouts.md#retained-events) for later members.
     ``?request-id=`` is like ``?id=``, but does not choose the format: a Serf event ignores it.
     ``?dry-run`` and ``?batch`` are refused, and other unknown parameters are named in ``Warning``.
     """

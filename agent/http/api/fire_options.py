@@ -64,21 +64,32 @@ def prepare_fire(call: Call) -> None:
     node, service, tag = map(call.get, FILTERS)
     check_event(UserEvent("", call.rest, b"", node, service, tag))
     options = fire_options(call)
-    is_here = call.get("dc") in {"", call.agent.config.datacenter} and not call.hops
-    for is_wrong, cause in (
-        (options.serf and (node or service or _selects_members(call)), "A Serf event reaches every member: it cannot have filters"),
-        (options.serf and call.has("id"), "A Serf event has no ID: ?id cannot be combined with ?serf"),
-        (options.serf and options.everywhere, "A Serf event has no ID: ?dc=* cannot be combined with ?serf"),
-        (options.coalesce and call.has("coalesce") and not options.serf, "Only Serf events are coalesced: add ?serf"),
-        (len(set(call.all("dc"))) > 1, "An event goes to one datacenter, or with ?dc=* to all: give ?dc once"),
-        (options.retain and options.large, "A retained event has the size of an ordinary one: leave out ?large"),
-        (options.progress and not options.receipts, "?progress needs ?receipts"),
-        (options.progress and not is_here, "?progress works only in this agent's datacenter"),
-    ):  # fmt: skip
-        if is_wrong:
-            raise HttpError(400, cause)
+    if conflict := _conflict(call, options, has_filter=bool(node or service)):
+        raise HttpError(400, conflict)
     if options.receipts and not call.has("coalesce"):
         _rewrite(call, {"coalesce": "false"})
+
+
+def _conflict(call: Call, options: FireOptions, *, has_filter: bool) -> str:
+    """Return why the parameters cannot be combined, or an empty string."""
+    if options.serf and (has_filter or _selects_members(call)):
+        return "A Serf event reaches every member: it cannot have filters"
+    if options.serf and call.has("id"):
+        return "A Serf event has no ID: ?id cannot be combined with ?serf"
+    if options.serf and options.everywhere:
+        return "A Serf event has no ID: ?dc=* cannot be combined with ?serf"
+    if options.coalesce and call.has("coalesce") and not options.serf:
+        return "Only Serf events are coalesced: add ?serf"
+    if len(set(call.all("dc"))) > 1:
+        return "An event goes to one datacenter, or with ?dc=* to all: give ?dc once"
+    if options.retain and options.large:
+        return "A retained event has the size of an ordinary one: leave out ?large"
+    if options.progress and not options.receipts:
+        return "?progress needs ?receipts"
+    is_here = call.get("dc") in {"", call.agent.config.datacenter} and not call.hops
+    if options.progress and not is_here:
+        return "?progress works only in this agent's datacenter"
+    return ""
 
 
 def selector_of(call: Call) -> Selector | None:

@@ -3,10 +3,10 @@
 An identical registration changes no index. Agents repeat theirs every minute, and each new index
 would wake blocking queries.
 
-Node names are case-insensitive, and the node ID tells whether two registrations are about the same node. As in
-Consul, a node with another ID gets a name only if the serfHealth check of its holder is critical, or if the
-holder has no such check because no agent runs on it. Otherwise two agents called ``web1`` and ``WEB1`` would
-overwrite each other's address and delete each other's services.
+Node names are case-insensitive, and the node ID tells whether two registrations are about the same
+node. As in Consul, a node with another ID gets a name only if the serfHealth check of its holder is
+critical, or if the holder has no such check because no agent runs on it. Otherwise two agents
+called ``web1`` and ``WEB1`` would overwrite each other's address and delete each other's services.
 """
 
 from __future__ import annotations

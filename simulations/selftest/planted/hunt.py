@@ -45,10 +45,7 @@ def hunt(bug: Planted, *, seeds: int = MAX_SEEDS) -> tuple[int, str]:
     """
     for seed in range(1, seeds + 1):
         with planted(bug):
-            if bug.run is not None:
-                violations = bug.run(seed)
-            else:
-                violations = run_plan(bug.plan, seed).violations
+            violations = bug.run(seed) if bug.run else run_plan(bug.plan, seed).violations
         for violation in violations:
             if violation.split()[0] == bug.caught_by:
                 return seed, violation

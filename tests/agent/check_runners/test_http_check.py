@@ -155,9 +155,8 @@ async def test_a_silent_server_is_critical_after_the_timeout() -> None:
         )
 
 
-async def test_an_unreachable_server_is_critical() -> None:
-    async with site() as web:
-        url = web.url
+async def test_an_unreachable_server_is_critical(ports) -> None:
+    url = f"http://127.0.0.1:{ports.take()}/"
     assert await ask(url) == (
         Status.CRITICAL,
         f'Get "{url}": dial tcp {url[7:-1]}: connect: connection refused',

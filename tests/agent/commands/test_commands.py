@@ -133,9 +133,9 @@ def test_leave_fails_when_the_connection_breaks_and_the_agent_is_still_there(
     assert "closed the connection" in err
 
 
-def test_leave_succeeds_when_the_agent_is_gone_before_its_answer(gossip: Any) -> None:
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        port = listener.getsockname()[1]
+def test_leave_succeeds_when_the_agent_is_gone_before_its_answer(gossip: Any, ports: Any) -> None:
+    port = ports.take()  # stays closed afterwards
+    with socket.create_server(("127.0.0.1", port)) as listener:
 
         def vanish() -> None:
             connection, _ = listener.accept()

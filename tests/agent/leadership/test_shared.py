@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-import socket
 from contextlib import AsyncExitStack
 
 import pytest
@@ -67,14 +66,10 @@ async def test_writes_meet_at_the_leader_and_reads_stay_local(start):
 @pytest.mark.system
 async def test_two_servers_write_by_themselves_while_the_leader_is_unreachable(start):
     a, b, c = await start()
-    port = a.server_port
     await a.listener.close()
-    with socket.socket() as reserved:  # a free port could go to another socket, which would answer
-        reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        reserved.bind(("127.0.0.1", port))
-        for key in range(10):
-            answers = await asyncio.gather(*(one.put(f"/v1/kv/{key}?cas=0") for one in (b, c)))
-            assert sorted(answer.json for answer in answers) == [False, True]
+    for key in range(10):
+        answers = await asyncio.gather(*(one.put(f"/v1/kv/{key}?cas=0") for one in (b, c)))
+        assert sorted(answer.json for answer in answers) == [False, True]
 
 
 @pytest.mark.system

@@ -13,7 +13,7 @@ from tests.support.loops import pytest_generate_tests  # noqa: F401
 from tests.support.prerequisites import can_give_files_away
 from tests.support.signals import children_receive_signals  # noqa: F401
 
-pytest_plugins = ["tests.support.tiers"]
+pytest_plugins = ["tests.support.tiers", "tests.support.costs"]
 
 REQUIRED = os.environ.get("INTEROP") == "required"
 GARBAGE = 10_000

@@ -111,7 +111,7 @@ before_long 90 grep -q 'Open in prod: web-3' posted
 @pytest.mark.timeout(LIMIT + 20)
 async def test_a_fleet_lives_on_one_command(tmp_path, tmp_path_factory):
     release = os.environ.get("GOSSIP_0_6_0_BIN", "151019d0")
-    old = require_release(release, tmp_path_factory.mktemp("release"))
+    old = require_release(release, tmp_path_factory)
     if "/" in release:  # the last word is then the subcommand, and otherwise the package
         old = old[:-1]
 

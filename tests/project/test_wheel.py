@@ -1,6 +1,5 @@
 """Our wheel, installed beside projects whose packages have the names of ours."""
 
-import fcntl
 import os
 import shutil
 import subprocess
@@ -10,6 +9,7 @@ import pytest
 from agent.version import VERSION
 from tests import ROOT
 from tests.support.installed import Environment, build
+from tests.support.shared import once
 
 pytestmark = pytest.mark.slow
 
@@ -95,16 +95,9 @@ def build_our_wheel(folder):
 
 @pytest.fixture(scope="session")
 def wheel(tmp_path_factory):
-    """Built once for all workers."""
-    shared = tmp_path_factory.getbasetemp()
-    if "PYTEST_XDIST_WORKER" in os.environ:
-        shared = shared.parent
-    path = shared / f"gossip_agent-{VERSION}-py3-none-any.whl"
-    with (shared / "wheel.lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        if not path.exists():
-            build_our_wheel(tmp_path_factory.mktemp("wheel")).rename(path)
-    return path
+    return once(
+        tmp_path_factory, "wheel", lambda: build_our_wheel(tmp_path_factory.mktemp("wheel"))
+    )
 
 
 @pytest.fixture

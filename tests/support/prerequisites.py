@@ -15,6 +15,7 @@ import subprocess
 import sys
 import tempfile
 from typing import TYPE_CHECKING, NoReturn
+from urllib.parse import quote
 
 import pytest
 
@@ -24,6 +25,7 @@ from simulations.local.power_disk import check_power_disks
 from simulations.peers import PeerMissingError, find_peer
 from simulations.peers.release import release_command
 from tests import ROOT
+from tests.support.shared import once
 from tests.support.tiers import system_only
 
 if TYPE_CHECKING:
@@ -88,20 +90,26 @@ def require_npm_package(name: str) -> Path:
     return folder
 
 
-def require_release(release: str, folder: Path) -> tuple[str, ...]:
+def require_release(release: str, tmp_path_factory: pytest.TempPathFactory) -> tuple[str, ...]:
     """Return the command of an earlier release's agent. A commit needs git and the history.
 
     It runs without uvloop. There, releases up to 0.3.0 close a handler's pipes twice, which on a
     busy machine sometimes hits another handler's file.
     """
     system_only("an earlier release")
-    try:
+
+    def unpack() -> tuple[str, ...]:
+        folder = tmp_path_factory.mktemp("release")
         command = release_command(release, folder, ROOT)
+        (hidden := folder / "hidden").mkdir()
+        (hidden / "uvloop.py").write_text("raise ImportError")
+        return ("env", f"PYTHONPATH={hidden}", *command)
+
+    try:
+        # All workers use one copy, so its modules are compiled only once.
+        return once(tmp_path_factory, f"release-{quote(release, safe='')}", unpack)
     except PeerMissingError as error:
         missing(str(error))
-    (hidden := folder / "hidden").mkdir()
-    (hidden / "uvloop.py").write_text("raise ImportError")
-    return ("env", f"PYTHONPATH={hidden}", *command)
 
 
 def require_ipv6() -> None:

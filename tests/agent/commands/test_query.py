@@ -60,7 +60,7 @@ async def test_a_pool_with_the_previous_release(tmp_path, tmp_path_factory, goss
         join = f"-join=127.0.0.1:{new.gossip[1]}"
         old = LocalAgent(
             "old",
-            require_release("a24b55a", tmp_path_factory.mktemp("release")),
+            require_release("a24b55a", tmp_path_factory),
             http_port=ports.take(),
             gossip_port=ports.take(),
             folder=tmp_path / "old",

@@ -21,6 +21,7 @@ from simulations.selftest.planted import PLANTED, Planted, hunt
 from simulations.world.network import Weather
 from simulations.world.world import World
 from tests import ROOT
+from tests.support.shared import once
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -32,18 +33,31 @@ ABSENT = {
     80: {"forced_during_absence", "left_and_returned_after_failure", "failures_ended_elsewhere"}
 }
 """Faults that one batch of seeds lacks, by its first seed. The other batches must have them."""
+BATCHES = {first: range(first, first + 20) for first in (0, 80, 160)}
+
+
+@pytest.fixture
+def result_of(tmp_path_factory):
+    """Run a seed, unless any worker has done that."""
+    return lambda seed: once(tmp_path_factory, f"pool-{seed}", lambda: run_seed(seed, MINUTES))
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(900)  # a minute of work, possibly on a busy machine
-@pytest.mark.parametrize("first", [0, 80, 160])
-def test_g01_twenty_pools_keep_every_invariant_and_recover_from_faults(
-    first: int,
-) -> None:
-    results = [run_seed(seed, MINUTES) for seed in range(first, first + 20)]
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("seed", [seed for seeds in BATCHES.values() for seed in seeds])
+def test_g01_a_pool_keeps_every_invariant_and_recovers_from_faults(seed, result_of):
+    result = result_of(seed)
 
-    failures = ["\n".join([r.replay, *r.violations[:3], *r.trace]) for r in results if r.violations]
-    assert not failures, "\n\n".join(failures)
+    assert not result.violations, "\n".join([result.replay, *result.violations[:3], *result.trace])
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(900)  # alone, it runs all its seeds
+@pytest.mark.parametrize("first", BATCHES)
+def test_g01_twenty_pools_meet_every_fault(first, result_of):
+    # Backwards, to meet a worker that is still going through the test above.
+    results = [result_of(seed) for seed in reversed(BATCHES[first])]
+
     assert set(uncovered(results)) <= RARE | ABSENT.get(first, set()), "a fault never happened"
     assert any({"E2", "L1", "L3", "L4", "L5", "L7", "L8", "L9"} <= r.times.keys() for r in results)
 

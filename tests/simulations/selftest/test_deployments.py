@@ -3,6 +3,7 @@
 import os
 import subprocess
 import sys
+from collections import Counter
 
 import pytest
 
@@ -13,24 +14,49 @@ from simulations.selftest.deployments.machines import Join
 from simulations.selftest.deployments.mutants import MUTANTS
 from simulations.selftest.deployments.people import Deploy, Maintain
 from simulations.selftest.deployments.planted import BUGS
+from simulations.selftest.deployments.situations import SITUATIONS, situations_of
 from simulations.selftest.deployments.story import Story, play
 from simulations.selftest.planted.hunt import hunt, planted
+from tests.support.shared import once
+
+SEEDS = range(1, CI_SEEDS + 1)
+
+
+@pytest.fixture
+def outcome_of(tmp_path_factory):
+    """Play a seed, unless any worker has done that. Return its violations and its situations."""
+
+    def played(seed):
+        stage = play(draw(seed))
+        return stage.violations, situations_of(stage)
+
+    return lambda seed: once(tmp_path_factory, f"deployments-{seed}", lambda: played(seed))
 
 
 @pytest.mark.sampled
-@pytest.mark.parametrize("seed", [1, 12, 32])
-def test_no_rule_is_broken_in_a_random_story(seed):
-    assert play(draw(seed)).violations == []
+@pytest.mark.parametrize("seed", SEEDS)
+def test_no_rule_is_broken_in_a_random_story(seed, outcome_of):
+    violations, _ = outcome_of(seed)
+
+    assert violations == []
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(600)
-def test_a_short_search_exercises_every_situation(capsys):
-    status = main([f"-seeds={CI_SEEDS}"])
+@pytest.mark.timeout(600)  # alone, it plays all seeds
+def test_the_stories_exercise_every_situation(outcome_of):
+    # Backwards, to meet a worker that is still going through the test above.
+    met = sum((outcome_of(seed)[1] for seed in reversed(SEEDS)), Counter())
 
-    report = capsys.readouterr().out
-    assert status == 0, report
-    assert "never" not in report
+    assert [situation for situation in SITUATIONS if not met[situation]] == []
+
+
+@pytest.mark.slow
+def test_a_search_sums_up_its_situations(capsys):
+    status = main(["-seeds=1"])
+
+    *counts, verdict = capsys.readouterr().out.splitlines()
+    assert (status, verdict) == (0, "1 of 1 seeds are right")
+    assert [line.rsplit(maxsplit=1)[0] for line in counts] == list(SITUATIONS)
 
 
 @pytest.mark.slow
@@ -45,7 +71,7 @@ def test_a_story_breaks_its_rule_only_with_the_planted_bug(bug):
 @pytest.mark.slow
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)
 def test_a_drawn_story_of_ci_catches_a_mutant(mutant):
-    assert 1 <= mutant.seed <= CI_SEEDS  # so the short search shows that it passes without the bug
+    assert 1 <= mutant.seed <= CI_SEEDS  # so the random stories show that it passes without the bug
     assert mutant.violations(mutant.seed), "run python -m simulations.selftest.deployments.mutants"
 
 

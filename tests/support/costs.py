@@ -1,0 +1,81 @@
+"""With ``--costs``, a run ends with the time of its tests by folder, and the machine's idle share.
+
+Wall time includes waiting for a core. CPU time includes the child processes that a test waited for.
+A process that serves several tests, such as the browser, counts for the test at whose end it stops.
+"""
+
+import os
+import time
+from collections import defaultdict
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+DEPTH = 3
+"""Parts of a folder's path that tell it apart, as in tests/agent/http."""
+_BEGAN = pytest.StashKey[float]()
+
+
+def _cpu_seconds():
+    return sum(os.times()[:4])  # user and system, of this process and of its children
+
+
+def _machine_ticks():
+    """Return the ticks of all cores since the boot: those that were idle, and all."""
+    ticks = [int(word) for word in Path("/proc/stat").read_text().split()[1:9]]
+    idle, waiting_for_disk = ticks[3:5]
+    return idle + waiting_for_disk, sum(ticks)
+
+
+@dataclass
+class _Cost:
+    tests: int = 0
+    wall: float = 0.0
+    cpu: float = 0.0
+
+
+class _Costs:
+    """Workers attach the CPU time to a test's last report. The main process adds the reports up."""
+
+    def __init__(self):
+        self._folders = defaultdict(_Cost)
+        self._began = time.monotonic()
+        self._ticks = _machine_ticks()
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_runtest_setup(self, item):
+        item.stash[_BEGAN] = _cpu_seconds()
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_runtest_makereport(self, item):
+        report = yield
+        if report.when == "teardown" and _BEGAN in item.stash:
+            report.cpu_seconds = _cpu_seconds() - item.stash[_BEGAN]
+        return report
+
+    def pytest_runtest_logreport(self, report):
+        folder = Path(report.nodeid.partition("::")[0]).parent
+        cost = self._folders["/".join(folder.parts[:DEPTH]) or "."]
+        cost.tests += report.when == "teardown"
+        cost.wall += report.duration
+        cost.cpu += getattr(report, "cpu_seconds", 0.0)
+
+    def pytest_terminal_summary(self, terminalreporter):
+        write = terminalreporter.write_line
+        terminalreporter.section("costs by folder")
+        write(f"{'tests':>6} {'wall, s':>8} {'CPU, s':>8}")
+        for folder, cost in sorted(self._folders.items(), key=lambda row: -row[1].cpu):
+            write(f"{cost.tests:6} {cost.wall:8.0f} {cost.cpu:8.0f}  {folder}")
+        idle, total = (now - then for now, then in zip(_machine_ticks(), self._ticks, strict=True))
+        seconds = time.monotonic() - self._began
+        write(f"The machine was idle for {idle / max(total, 1):.0%} of these {seconds:.0f} s.")
+
+
+def pytest_addoption(parser):
+    parser.addoption("--costs", action="store_true", help="print wall and CPU time by folder")
+
+
+def pytest_configure(config):
+    if config.getoption("costs"):
+        config.pluginmanager.register(_Costs())

@@ -15,7 +15,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import errno
-import gc
 import logging
 import os
 import signal
@@ -37,6 +36,7 @@ from agent.logs.outlet import Outlet
 from agent.monitoring.monitor import Monitor
 from agent.process.file_limit import FileWatch, raise_file_limit
 from agent.process.first_use import pin_release
+from agent.process.garbage import collect_less_often
 from agent.process.output import drain_at_exit, drain_output, queue_output
 from agent.process.workers import end_workers
 from agent.version import PRODUCT, VERSION
@@ -63,12 +63,6 @@ Each pool needs at most 8: the broadcast timeout plus the propagation delay.
 """
 THREADS_END_WITHIN = 1.0
 """Total seconds to wait for idle threads to exit."""
-YOUNG_OBJECTS = 10_000
-"""New objects between garbage collections.
-
-With Python's 700, the objects of requests that are still open survive several collections, and are
-scanned in each.
-"""
 
 
 def run(
@@ -90,7 +84,7 @@ def run(
     for outlet in outlets:
         handler.report_drops(outlet)
     raise_file_limit()
-    gc.set_threshold(YOUNG_OBJECTS)
+    collect_less_often()
     try:
         if config.log_file:
             from agent.logs.file import LogFile  # noqa: PLC0415 - rarely needed

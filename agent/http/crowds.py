@@ -8,6 +8,7 @@ import sys
 from collections import deque
 from typing import TYPE_CHECKING
 
+from agent.process.garbage import PYTHONS_THRESHOLDS
 from gossip.system.waiters import WAKES_PER_TURN
 
 if TYPE_CHECKING:
@@ -27,6 +28,8 @@ class _FullCollections:
     Python starts one when enough objects have grown old, even if they were freed since. Those of
     every blocking query do, and scanning 10,000 watchers stops the loop for half a second. So a
     crowd allows one only when memory has grown by a quarter, and by more than the watchers explain.
+
+    A crowd's turns of the loop are long already, so it also gets Python's small young collections.
     """
 
     def __init__(self) -> None:
@@ -53,7 +56,7 @@ class _FullCollections:
         if info["generation"] == 2:
             self._blocks = blocks
         has_grown = blocks > 1.25 * self._blocks + BLOCKS_PER_WATCHER * self._watchers
-        gc.set_threshold(*usual[:2], usual[2] if has_grown else 2**31 - 1)
+        gc.set_threshold(*PYTHONS_THRESHOLDS[:2], usual[2] if has_grown else 2**31 - 1)
 
 
 FULL_COLLECTIONS = _FullCollections()

@@ -227,7 +227,7 @@ def test_every_module_that_a_release_could_run_is_found_under_that_name(unpacked
 
 
 def test_a_released_search_runs_in_worker_processes(unpacked):
-    flags = ("-seeds=2", "-jobs=2", "-size=3", "-faults=1")
+    flags = ("-seeds=2", "-jobs=2", "-size=5", "-faults=1")
 
     shown = unpacked.run("python", "-m", "simulations.incidents", *flags)
 

@@ -13,12 +13,18 @@ permissions:
 
 jobs:
   test:
+    name: ${{ matrix.part }}
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [quick, simulations, outside, rest] # together, all that .ci/run does
     runs-on: ubuntu-latest
     timeout-minutes: ${{ github.event_name == 'schedule' && 300 || 60 }}
     container:
       image: debian:12
       # Tests make network and mount namespaces. --init reaps the orphans of killed agents.
-      options: --privileged --init
+      # With room in /dev/shm, .ci/run keeps the tests' files there.
+      options: --privileged --init --tmpfs /dev/shm:exec,size=8g
     env:
       EFFORT: ${{ github.event_name == 'schedule' && 'T2' || 'T1' }}
       # The longer runs of T2 exceed the timeout of a test.
@@ -36,6 +42,7 @@ jobs:
           fetch-depth: 0 # tests unpack an earlier release
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: mamba-org/setup-micromamba@v2
+        if: matrix.part == 'quick'
         with:
           init-shell: none
-      - run: .ci/run
+      - run: .ci/run ${{ matrix.part }}

@@ -53,6 +53,19 @@ def test_makes_a_namespace(): ctypes.CDLL(None).unshare
 @pytest.mark.system
 def test_marked(): ctypes.CDLL(None).unshare
 """
+COMPUTES = """
+import subprocess, sys
+
+BURN = "import time\\nwhile time.process_time() < 0.4: pass"
+
+def test_one(): subprocess.run([sys.executable, "-c", BURN])
+def test_two(): subprocess.run([sys.executable, "-c", BURN])
+"""
+WAITS = """
+import threading
+
+def test_waits(): threading.Event().wait(0.6)
+"""
 
 
 def lines_of(tests, folder, *options):
@@ -78,6 +91,21 @@ def test_a_tier_runs_its_tests_and_counts_the_others(options, passed, last, tmp_
 
     assert lines[-2].startswith(f"{passed} passed")
     assert lines[-1] == last
+
+
+@pytest.mark.slow
+def test_the_costs_of_all_workers_are_summed_by_folder(tmp_path):
+    (tmp_path / "waits").mkdir()
+    (tmp_path / "waits/test_waits.py").write_text(WAITS)
+
+    lines = lines_of(COMPUTES, tmp_path, "--costs", "-p", "xdist.plugin", "-n", "2")
+
+    start = next(at for at, line in enumerate(lines) if "costs by folder" in line)
+    computes, waits = (line.split() for line in lines[start + 2 : start + 4])
+    assert (computes[0], computes[3], waits[0], waits[3]) == ("2", ".", "1", "waits")
+    assert int(computes[2]) >= 1
+    assert (int(waits[1]) >= 1, waits[2]) == (True, "0")
+    assert lines[start + 4].startswith("The machine was idle for ")
 
 
 @pytest.mark.slow

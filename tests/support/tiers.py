@@ -80,6 +80,9 @@ def pytest_configure(config):
     config.addinivalue_line("markers", "slow: takes over 0.15 s of CPU, or waits for seconds")
     config.addinivalue_line("markers", "sampled: only its first case is in the quick tier")
     config.addinivalue_line("markers", "quick: stays in the quick tier, whatever it costs")
+    config.addinivalue_line(
+        "markers", "gathers: uses the results of other tests, so it is not first"
+    )
     sys.addaudithook(_audit)
 
 
@@ -89,6 +92,8 @@ def _timeout(item):
 
 
 def _is_long(item):
+    if item.get_closest_marker("gathers"):  # it is long only if it runs before the others
+        return False
     return _timeout(item) or item.get_closest_marker("quick")
 
 

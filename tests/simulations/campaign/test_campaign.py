@@ -52,6 +52,7 @@ def test_g01_a_pool_keeps_every_invariant_and_recovers_from_faults(seed, result_
 
 
 @pytest.mark.slow
+@pytest.mark.gathers
 @pytest.mark.timeout(900)  # alone, it runs all its seeds
 @pytest.mark.parametrize("first", BATCHES)
 def test_g01_twenty_pools_meet_every_fault(first, result_of):

@@ -42,6 +42,7 @@ def test_no_rule_is_broken_in_a_random_story(seed, outcome_of):
 
 
 @pytest.mark.slow
+@pytest.mark.gathers
 @pytest.mark.timeout(600)  # alone, it plays all seeds
 def test_the_stories_exercise_every_situation(outcome_of):
     # Backwards, to meet a worker that is still going through the test above.

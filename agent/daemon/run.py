@@ -36,7 +36,7 @@ from agent.logs.outlet import Outlet
 from agent.monitoring.monitor import Monitor
 from agent.process.file_limit import FileWatch, raise_file_limit
 from agent.process.first_use import pin_release
-from agent.process.garbage import collect_less_often
+from agent.process.garbage import COLLECTOR
 from agent.process.output import drain_at_exit, drain_output, queue_output
 from agent.process.workers import end_workers
 from agent.version import PRODUCT, VERSION
@@ -84,7 +84,7 @@ def run(
     for outlet in outlets:
         handler.report_drops(outlet)
     raise_file_limit()
-    collect_less_often()
+    COLLECTOR.collect_less_often()
     try:
         if config.log_file:
             from agent.logs.file import LogFile  # noqa: PLC0415 - rarely needed

@@ -8,7 +8,7 @@ import sys
 from collections import deque
 from typing import TYPE_CHECKING
 
-from agent.process.garbage import PYTHONS_THRESHOLDS
+from agent.process.garbage import COLLECTOR
 from gossip.system.waiters import WAKES_PER_TURN
 
 if TYPE_CHECKING:
@@ -28,8 +28,6 @@ class _FullCollections:
     Python starts one when enough objects have grown old, even if they were freed since. Those of
     every blocking query do, and scanning 10,000 watchers stops the loop for half a second. So a
     crowd allows one only when memory has grown by a quarter, and by more than the watchers explain.
-
-    A crowd's turns of the loop are long already, so it also gets Python's small young collections.
     """
 
     def __init__(self) -> None:
@@ -41,6 +39,7 @@ class _FullCollections:
         """Note that watchers came or went."""
         self._watchers += change
         if self._usual is None and self._watchers >= CROWD:
+            COLLECTOR.collect_as_usual()  # a crowd's turns of the loop are long enough already
             self._usual = gc.get_threshold()
             gc.callbacks.append(self._collected)
             self._collected("stop", {"generation": 2})
@@ -56,7 +55,7 @@ class _FullCollections:
         if info["generation"] == 2:
             self._blocks = blocks
         has_grown = blocks > 1.25 * self._blocks + BLOCKS_PER_WATCHER * self._watchers
-        gc.set_threshold(*PYTHONS_THRESHOLDS[:2], usual[2] if has_grown else 2**31 - 1)
+        gc.set_threshold(*usual[:2], usual[2] if has_grown else 2**31 - 1)
 
 
 FULL_COLLECTIONS = _FullCollections()

@@ -11,6 +11,7 @@ import logging
 import time
 from abc import ABC, abstractmethod
 from dataclasses import replace
+from math import inf
 from typing import TYPE_CHECKING, Any
 
 from aiohttp.web_protocol import RequestHandler
@@ -22,6 +23,7 @@ from agent.http.gate import Gate, GateLimits
 from agent.http.sending import TEXT, WholeAnswer
 from agent.net.listeners import listen_tcp, serve
 from agent.process.file_limit import port_share
+from agent.process.garbage import COLLECTOR
 from gossip.system.sockets import stop_listening
 from gossip.wire.address import plain_ip
 
@@ -44,6 +46,8 @@ SHUTDOWN_TIMEOUT = 1.0
 """Seconds that pending responses get to finish when the listener closes."""
 MAX_LINE = 13 * 1024
 """Bytes of a request line. The longest key fits even when every byte is percent-encoded."""
+LARGE_BODY = 16 * 1024
+"""Bytes of a request's body above which it must not wait long for a garbage collection."""
 ACCEPTED = "accepted"
 """The `get_extra_info` key for the raw transport under TLS. The gate tracks raw transports."""
 
@@ -127,6 +131,9 @@ class Listener(ABC):
             raise ConnectionResetError("the client has gone")
         started = time.perf_counter()
         connection.request_begins()
+        if request.body_exists and (request.content_length or inf) > LARGE_BODY:
+            # A request that fails leaves a cycle of references, which holds its body.
+            COLLECTOR.collect_as_usual()
         last = True
         task = asyncio.current_task()
         self.gate.serving[task] = connection

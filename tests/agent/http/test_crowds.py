@@ -13,7 +13,6 @@ from agent.http.access import OPEN
 from agent.http.endpoint import Methods, Reply, Route
 from agent.http.gate import Connection
 from agent.http.routing import Router
-from agent.process.garbage import PYTHONS_THRESHOLDS
 from gossip.errors import GossipError
 from gossip.system.waiters import Waiters
 from tests.support.agents import eventually, running
@@ -137,7 +136,7 @@ async def test_a_crowd_puts_off_full_collections_until_memory_grows(monkeypatch)
         blocks = sys.getallocatedblocks()
         monkeypatch.setattr(sys, "getallocatedblocks", lambda: 2 * blocks)
         gc.collect(1)
-        assert gc.get_threshold() == (*PYTHONS_THRESHOLDS[:2], usual[2])
+        assert gc.get_threshold() == usual
         gc.collect()
         assert gc.get_threshold()[2] > 1_000_000
     assert gc.get_threshold() == usual

@@ -1,4 +1,4 @@
-"""Real Serf, Consul, etcd and earlier releases of ours, for tests, experiments and benchmarks.
+"""Real Serf, Consul, etcd and earlier releases of ours, for plans, tests and benchmarks.
 
 It must not know the clusters that they take part in.
 """

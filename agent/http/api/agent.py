@@ -131,8 +131,9 @@ async def join(call: Call) -> Reply:
 async def force_leave(call: Call) -> Reply:
     """Mark a failed node as left. ``?prune`` removes it from the member list.
 
-    The header ``X-Node-Found`` tells whether any member knows the name. An unknown name is 200, or
-    500 with ``strict_http_methods``.
+    ``?wan`` is for a server in the WAN pool, named as in ``web-1.dc2``. The header ``X-Node-Found``
+    tells whether any member of that pool knows the name. An unknown name is 200, or 500 with
+    ``strict_http_methods``.
     """
     found = await call.agent.force_leave(call.rest, prune=call.has("prune"), wan=call.has("wan"))
     if not found and call.agent.config.strict_http_methods:

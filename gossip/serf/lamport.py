@@ -55,5 +55,6 @@ class LamportClock:
         """Advance past a received time. Return False, with no change, if it is implausible."""
         if seen - self.time > self._max_jump or seen > HIGHEST_TIME:
             return False
-        self.time = max(self.time, seen + 1)
+        if seen >= self.time:
+            self.time = seen + 1
         return True

@@ -334,8 +334,10 @@ class Snapshot:
         """Member, event and query time to write: the last that was seen, not the next."""
         if self._clocks:
             member_clock, _, query_clock = self._clocks
-            self.clock = max(self.clock, member_clock.time - 1)
-            self.query_clock = max(self.query_clock, query_clock.time - 1)
+            if member_clock.time > self.clock:  # not `max`: a driver asks after every input
+                self.clock = member_clock.time - 1
+            if query_clock.time > self.query_clock:
+                self.query_clock = query_clock.time - 1
         return self.clock, self.event_clock, self.query_clock
 
     def _clock_lines(self, written: tuple[int, int, int]) -> list[bytes]:

@@ -235,8 +235,12 @@ class Dissemination:
         return messages
 
     def _fewest_transmits(self) -> int | None:
-        counts = [queue.fewest_transmits() for queue in self.queues if queue.length]
-        return min((count for count in counts if count is not None), default=None)
+        fewest = None
+        for queue in self.queues:
+            count = queue.fewest_transmits() if queue.length else None
+            if count is not None and (fewest is None or count < fewest):
+                fewest = count
+        return fewest
 
     def _rate(self) -> float:
         backlog = sum(queue.pending_bytes() for queue in self.queues if queue.length) / self._room

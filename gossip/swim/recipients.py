@@ -14,6 +14,7 @@ memberlist has no defence. Here there are two:
 
 from __future__ import annotations
 
+from functools import lru_cache
 from math import inf
 from typing import TYPE_CHECKING
 
@@ -80,6 +81,7 @@ class Recipients:
         return parts
 
 
+@lru_cache(maxsize=1024)  # nearly every gossip packet begins with one
 def addressed_to(name: str) -> bytes:
     """Return the message that names the recipient of the rest of a packet."""
     return Nack(0, name).encode()

@@ -63,11 +63,7 @@ class StateSync:
                 whole ring of 512 with nil for empty ones.
         """
         entries: list[dict[str, object] | None] = [
-            {
-                "Events": [self._event(ltime, index, *one) for index, one in enumerate(events)],
-                "LTime": ltime,
-            }
-            for ltime, events in self.events
+            {"Events": self._events(ltime, events), "LTime": ltime} for ltime, events in self.events
         ]
         if slots:
             ring: list[dict[str, object] | None] = [None] * slots
@@ -88,11 +84,16 @@ class StateSync:
             fields["G"] = {"Digest": self.digest, **failures, "From": self.sender, **retained}
         return b"\x02" + pack_large(fields)
 
-    def _event(self, ltime: int, index: int, event_name: str, payload: bytes) -> dict[str, object]:
-        fields: dict[str, object] = {"Name": event_name, "Payload": payload or None}
-        if found := self.stamps.get((ltime, index)):
-            fields["G"] = [*write_stamp(found[0]), *found[1:]]
-        return fields
+    def _events(self, ltime: int, events: list[tuple[str, bytes]]) -> list[dict[str, object]]:
+        """Return the maps of one slot's events."""
+        maps = []
+        for index, (event_name, payload) in enumerate(events):
+            fields: dict[str, object] = {"Name": event_name, "Payload": payload or None}
+            if found := self.stamps.get((ltime, index)):
+                stamp, age, coalesce = found
+                fields["G"] = [*write_stamp(stamp), age, coalesce]
+            maps.append(fields)
+        return maps
 
 
 def decode_state(body: bytes) -> StateSync:

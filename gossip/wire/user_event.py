@@ -109,7 +109,10 @@ def stamped(
 def write_stamp(stamp: Stamp) -> list[object]:
     """Return a stamp's value on the wire."""
     series, seq, fired_at, origin = stamp
-    return [series, seq, min(max(round(fired_at * 1000), 0), MILLISECONDS_MAX), origin]
+    milliseconds = round(fired_at * 1000)
+    if not 0 <= milliseconds <= MILLISECONDS_MAX:  # cheaper than clamping each stamp of a ring
+        milliseconds = min(max(milliseconds, 0), MILLISECONDS_MAX)
+    return [series, seq, milliseconds, origin]
 
 
 def read_stamp(value: object) -> Stamp | None:

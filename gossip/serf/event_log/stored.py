@@ -100,7 +100,8 @@ class StoredLog:
     def must_be_rewritten(self, size: int, retention: float, now: float) -> bool:
         """Whether a file of `size` bytes is mostly expired, or has kept expired entries too long."""
         entries = self.log.entries
-        if size > 2 * (entries.size + BYTES_PER_SERIES * len(self.log.runs)) + SLACK:
+        excess = size - SLACK
+        if excess > 0 and excess > 2 * (entries.size + BYTES_PER_SERIES * len(self.log.runs)):
             return True
         if entries.appended - len(entries.retained) == self._expired:
             return False

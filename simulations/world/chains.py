@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, TypeAlias
 from gossip.errors import WireError
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Mapping, Sequence
 
     from simulations.world.host import Host
 
@@ -23,15 +23,22 @@ Depths: TypeAlias = "Mapping[bytes, int]"
 NOTHING: Depths = {}
 
 
-def depths_of(host: Host, data: bytes, now: float) -> dict[bytes, int]:
-    """Return the depth of each message in a packet that `host` sends, counting this packet."""
+def depths_of(
+    host: Host, data: bytes, now: float, messages: Sequence[bytes] | None = None
+) -> dict[bytes, int]:
+    """Return the depth of each message in a packet that `host` sends, counting this packet.
+
+    The packet is decoded unless the caller knows its `messages`.
+    """
+    if messages is None:
+        messages = _messages(host, data)
     heard_at, heard = host.heard
     reading = heard if heard_at == now else NOTHING
     if not reading:
-        return dict.fromkeys(_messages(host, data), 1)
+        return dict.fromkeys(messages, 1)
     made_now = 1 + max(reading.values())
     depths = {}
-    for message in _messages(host, data):
+    for message in messages:
         if depth := reading.get(message):
             depths[message] = depth + 1
         else:

@@ -111,6 +111,8 @@ class Network:
 
     def reaches(self, source: Host, target: Host) -> bool:
         """Whether streams pass in this direction."""
+        if not self._cuts:  # the usual case, twice for every segment
+            return True
         return not any(cuts(source, target) for cuts in self._cuts.values())
 
     # Packets

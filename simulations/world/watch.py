@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from math import inf
+from operator import attrgetter
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 from gossip.serf.lamport import LamportClock
@@ -16,7 +17,7 @@ from gossip.swim.membership import Membership
 from simulations.world.chains import NOTHING, depths_of
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable, Iterable, Sequence
 
     from gossip.events import Event, MemberStatus
     from gossip.serf.members import SerfMember
@@ -27,7 +28,7 @@ if TYPE_CHECKING:
     from simulations.world.host import Host
     from simulations.world.world import World
 
-__all__ = ["Checker", "Transition", "View", "Violation", "Watch", "call_before"]
+__all__ = ["Checker", "Transition", "View", "Violation", "Watch", "any_starts_with", "call_before"]
 
 MAX_VIOLATIONS = 100
 """The limit on violations kept per run."""
@@ -153,6 +154,8 @@ class Watch:
         """The checker that counts deliveries at the end, if there is one."""
         self.latest: Any = None
         """The checker that compares the handlers' last runs at the end, if there is one."""
+        self.queued: dict[bytes, Sequence[bytes]] = {}
+        """The messages of the packets queued since the last drain, which spares decoding them."""
         self._classes = [c for c in checkers if honest or not c.honest]
         self._audit_every = audit_every
         self._by_hook: dict[str, list[Any]] = {}
@@ -215,13 +218,14 @@ class Watch:
 
     def drained(self, host: Host) -> None:
         """A node finished processing an input."""
+        self.queued.clear()
         for hook in self._by_hook["drained"]:
             hook(host)
 
     def packet_sent(self, host: Host, data: bytes, address: Address) -> Depths:
         """Report an outgoing packet and return its messages' chain depths."""
-        depths = depths_of(host, data, self.world.now)
-        depth = max(depths.values(), default=1)
+        depths = depths_of(host, data, self.world.now, self.queued.get(data))
+        depth = max(depths.values()) if depths else 1
         for hook in self._by_hook["packet_sent"]:
             hook(host, data, address, depth)
         return depths
@@ -275,7 +279,17 @@ def call_before(part: object, method: str, hook: Callable[..., object]) -> None:
     setattr(part, method, watched)
 
 
+def any_starts_with(messages: Iterable[bytes], prefix: bytes) -> bool:
+    """Return whether one of a packet's messages starts with `prefix`."""
+    for message in messages:  # noqa: SIM110 - a generator is twice as slow, for every packet
+        if message.startswith(prefix):
+            return True
+    return False
+
+
 _Fields: TypeAlias = "tuple[Status, int, NodeInfo] | None"
+
+_fields_of = attrgetter("status", "incarnation", "info")
 
 
 def _fields(record: Record | None) -> _Fields:
@@ -325,14 +339,22 @@ class _WatchedMembership(Membership):
         super().raise_incarnation(incarnation)
         self._report(self.own.info.name, before, "comeback")
 
+    def send_packet(self, parts: Sequence[bytes], address: Address, *, crc: bool = False) -> None:
+        before = len(self._packets)
+        super().send_packet(parts, address, crc=crc)
+        if len(self._packets) == before + 1:  # the codec has not split the messages
+            packet, _ = self._packets[-1]
+            self.watch.queued[packet] = parts
+
     def next_to_probe(self, now: float) -> Record | None:
         rows = len(self.table)
         gone = rows > self.table.alive  # only then can anybody be reaped
-        names = {record.info.name: _fields(record) for record in self.table} if gone else {}
+        views = list(map(_fields_of, self.table)) if gone else []
         record = super().next_to_probe(now)
         # A probe starts a new chain, even if a late ack delayed it until now.
         self.host.heard = (-inf, NOTHING)
         if len(self.table) != rows:
+            names = {info.name: (status, incarnation, info) for status, incarnation, info in views}
             for name, before in names.items():
                 self._report(name, before, "reaped")
         return record

@@ -48,6 +48,8 @@ __all__ = ["Asked", "NotReachedError", "World"]
 START = 1000.0
 MAX_BACKLOG = 256
 """Packets that a kernel keeps for a process that does not read; further ones are lost."""
+_ENDED = (Lifecycle.LEFT, Lifecycle.LOST_NAME)
+"""Looked up once: every input checks them, and enum members are slow to find in Python 3.11."""
 
 
 class NotReachedError(AssertionError):
@@ -349,7 +351,7 @@ class World:
 
     def inject(self, host: Host, data: bytes, source: Address = ("192.0.2.9", 7946)) -> None:
         """Deliver a packet that no node sent, now."""
-        self._feed(host, self._read, host, data, source, NOTHING)
+        self._feed(host, self._read, (host, data, source, NOTHING))
 
     # Time
 
@@ -416,7 +418,7 @@ class World:
             return
         if host.slowness:
             host.busy_until = self.now + host.slowness
-        self._feed(host, action, *args)
+        self._feed(host, action, args)
 
     def drain(self, host: Host) -> None:
         """Process a node's output and schedule its next timeout."""
@@ -439,8 +441,7 @@ class World:
             host.disk.history.note_contact(node)
             host.disk.schedule_write(self, host.skew)
             host.disk.write_events(node, EPOCH + self.now)
-        lifecycle = node.lifecycle
-        if lifecycle is Lifecycle.LEFT or lifecycle is Lifecycle.LOST_NAME:
+        if node.lifecycle in _ENDED:
             self.kill(host)
             return
         due = node.next_timeout()
@@ -484,7 +485,7 @@ class World:
                     host.node.respond(event, answer, self.time_of(host))
                 self.drain(host)
 
-    def _feed(self, host: Host, action: Callable[..., object], *args: Any) -> bool:
+    def _feed(self, host: Host, action: Callable[..., object], args: tuple[Any, ...]) -> bool:
         """Run `action` and drain the host. Return whether the host is still running."""
         try:
             action(*args)
@@ -510,7 +511,7 @@ class World:
             host.node.handle_timeout(self.now + host.skew)
             self.drain(host)
         else:
-            self._feed(host, self._timeout, host)
+            self._feed(host, self._timeout, (host,))
 
     def _timeout(self, host: Host) -> None:
         host.node.handle_timeout(self.now + host.skew)
@@ -532,7 +533,7 @@ class World:
             action, args = host.backlog.popleft()
             if host.slowness:
                 host.busy_until = self.now + host.slowness
-            if not self._feed(host, action, *args):
+            if not self._feed(host, action, args):
                 return
 
     # Packets
@@ -567,7 +568,7 @@ class World:
             target.node.receive_packet(data, source.address, self.now + target.skew)
             self.drain(target)
         else:
-            self._feed(target, self._read, target, data, source.address, depths)
+            self._feed(target, self._read, (target, data, source.address, depths))
 
     def _read(self, host: Host, data: bytes, source: Address, depths: Depths) -> None:
         host.heard = (self.now, depths)

@@ -17,7 +17,7 @@ from gossip.serf.tags import is_capable
 from gossip.swim.exchange import RequestExchange
 from gossip.wire.messages import MessageType
 from gossip.wire.serf import SerfType
-from simulations.world.watch import Checker, call_before
+from simulations.world.watch import Checker, any_starts_with, call_before
 
 if TYPE_CHECKING:
     from gossip.serf.event_log.entries import Entry
@@ -121,7 +121,7 @@ class EventLimits(Checker):
                 self._check_marked(host, there)
 
         def sending(record: Record, messages: list[bytes], *_: object, **__: object) -> None:
-            if any(message.startswith(TYPE_64) for message in messages):
+            if any_starts_with(messages, TYPE_64):
                 self._check_marked(host, [record])
 
         call_before(membership, "dial", dialing)

@@ -109,7 +109,8 @@ class NoPlaintextLeak(Checker):
     def packet_read(self, host: Host, data: bytes, source: Address) -> None:
         keys = host.node.membership.packet_codec.keyring
         self._plain = host if keys and not self._is_sealed(host, data) else None
-        self._checked_before = host.node.membership.stats["verdicts_checked"]
+        if self._plain is not None:
+            self._checked_before = _verdicts_checked(host)
 
     def changed(self, change: Transition) -> None:
         if change.observer is self._plain and change.cause in {"alive", "suspect", "dead"}:
@@ -117,8 +118,7 @@ class NoPlaintextLeak(Checker):
 
     def drained(self, host: Host) -> None:
         # A verdict that is being checked has been accepted, although no view has changed yet.
-        checked = host.node.membership.stats["verdicts_checked"]
-        if host is self._plain and checked > self._checked_before:
+        if host is self._plain and _verdicts_checked(host) > self._checked_before:
             self.violated(f"{host.name} believes plain text", host.name)
         self._plain = None
 
@@ -126,3 +126,7 @@ class NoPlaintextLeak(Checker):
     def _is_sealed(host: Host, data: bytes) -> bool:
         header = len(host.node.membership.packet_codec.label_header)
         return data[header : header + 1] in ENVELOPES
+
+
+def _verdicts_checked(host: Host) -> int:
+    return host.node.membership.stats["verdicts_checked"]

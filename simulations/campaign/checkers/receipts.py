@@ -14,7 +14,7 @@ from gossip.wire.pull import PullKind
 from gossip.wire.receipt import ReceiptState
 from gossip.wire.serf import SerfType
 from simulations.world.handlers import stderr_of
-from simulations.world.watch import Checker, call_before
+from simulations.world.watch import Checker, any_starts_with, call_before
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -118,7 +118,7 @@ class ReceiptLimits(Checker):
         asked_at: deque[float] = deque(maxlen=2 * QUESTIONS + 1)
 
         def sending(_record: object, messages: list[bytes], *_: object, **__: object) -> None:
-            if any(message.startswith(QUESTION) for message in messages):
+            if any_starts_with(messages, QUESTION):
                 asked_at.append(host.node.local_time)
                 if len(asked_at) == asked_at.maxlen and asked_at[-1] < asked_at[0] + INTERVAL:
                     self.violated(f"{host.name} asks for receipts too fast", host.name)
@@ -163,5 +163,9 @@ class LargeEventsArePulled(Checker):
         call_before(node.user_events, "merge", merging)
 
     def _check(self, host: Host, where: str, pieces: Iterable[bytes]) -> None:
-        if self._large and any(payload in piece for piece in pieces for payload in self._large):
+        if not self._large:
+            return
+        shortest = min(map(len, self._large))
+        long_pieces = [piece for piece in pieces if len(piece) >= shortest]
+        if any(payload in piece for piece in long_pieces for payload in self._large):
             self.violated(f"{host.name} has a large event in {where}", host.name)

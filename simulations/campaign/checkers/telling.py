@@ -87,9 +87,7 @@ class IndexMonotonic(Checker):
         self._previous: dict[Host, tuple[int, object]] = {}
 
     def audit(self, host: Host) -> None:
-        shown = tuple(
-            (m.info.name, m.info.address, m.info.meta, m.status) for m in host.node.members
-        )
+        shown = [(m.info.name, m.info.address, m.info.meta, m.status) for m in host.node.members]
         version = host.node.members.version
         previous = self._previous.get(host)
         if previous is not None and (
@@ -131,11 +129,8 @@ class EventsMatchTable(Checker):
                 pass
 
     def audit(self, host: Host) -> None:
-        alive = {MemberStatus.ALIVE, MemberStatus.LEAVING}
-        table = {
-            m.info.name: MemberStatus.ALIVE if m.status in alive else m.status
-            for m in host.node.members
-        }
+        alive, leaving = MemberStatus.ALIVE, MemberStatus.LEAVING
+        table = {m.info.name: alive if m.status == leaving else m.status for m in host.node.members}
         if table != self._folded[host]:
             odd = sorted({n for n, _ in set(table.items()) ^ set(self._folded[host].items())})
             self.violated(

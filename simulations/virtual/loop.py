@@ -65,6 +65,7 @@ class _Call:
         self.args = args
         self.context = context
         self.handle: asyncio.Handle | None = None
+        """Set while the call is scheduled or deferred."""
         self.life: int | None = None
         """The life of the machine that a timer is limited to."""
 
@@ -74,14 +75,17 @@ class _Selector(selectors.DefaultSelector):
 
     skip: Callable[[float | None], None]
     threads: Threads | None = None
+    expects_signals = False
 
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
+        real = len(self.get_map()) > 1  # besides the loop's own socket, which wakes it up
+        if timeout == 0 and not (real or self.expects_signals):
+            return []  # the loop is awake and has nothing to read, so spare the system call
         if self.threads is not None and timeout != 0 and self.threads.any_busy():
             self._wait_for(self.threads, timeout)
         ready = super().select(0)
         if ready or (timeout is not None and timeout <= 0):
             return ready
-        real = len(self.get_map()) > 1  # besides the loop's own socket, which wakes it up
         if timeout is None and real:
             return super().select(None)
         self.skip(timeout)
@@ -130,6 +134,13 @@ class VirtualLoop(SocketMethods):
         """Close the loop. Real sockets may use its addresses again."""
         super().close()
         lower_fence(self)
+
+    def add_signal_handler(  # type: ignore[override]  # typeshed spells out the arguments
+        self, sig: int, callback: Callable[..., object], *args: Any
+    ) -> None:
+        """Handle a real signal. It arrives on the loop's own socket, which must then be polled."""
+        super().add_signal_handler(sig, callback, *args)
+        self._skipping_selector.expects_signals = True
 
     # Time
 
@@ -268,10 +279,15 @@ class VirtualLoop(SocketMethods):
 
     def _run_on_machine(self, call: _Call) -> None:
         machine = _machine.get()
-        assert call.handle is not None  # noqa: S101 - set when it was booked
-        if call.handle.cancelled() or (machine and call.life not in {None, machine.life}):
+        handle = call.handle
+        assert handle is not None  # noqa: S101 - set when it was booked
+        # The handle refers to the call. That cycle would keep each callback with its task and
+        # arguments until a garbage collection, and make collections frequent.
+        call.handle = None
+        if handle.cancelled() or (machine and call.life not in {None, machine.life}):
             return
         if machine is not None and machine.paused:
+            call.handle = handle  # it may still be cancelled
             machine.parked.append(call)
         else:
             call.callback(*call.args)

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import signal
 import socket
 import time
+import weakref
 from contextvars import Context, ContextVar
 from random import Random
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -129,6 +131,36 @@ def test_resume_runs_deferred_callbacks_except_cancelled_ones() -> None:
         return did
 
     assert run(work) == [("slept", 4.0), "not cancelled"]
+
+
+def test_a_callback_is_freed_once_it_has_run() -> None:
+    async def work(loop: VirtualLoop) -> list[str]:
+        freed: list[str] = []
+
+        def callback() -> None:
+            pass
+
+        weakref.finalize(callback, freed.append, "freed")
+        with loop.on_machine(loop.machine_called("web")):
+            loop.call_soon(callback)
+            loop.call_later(1, callback)
+        del callback
+        await asyncio.sleep(2)
+        return list(freed)
+
+    assert run(work) == ["freed"]
+
+
+def test_a_busy_loop_handles_a_signal() -> None:
+    async def work(loop: VirtualLoop) -> bool:
+        handled = asyncio.Event()
+        loop.add_signal_handler(signal.SIGUSR1, handled.set)
+        signal.raise_signal(signal.SIGUSR1)
+        for _ in range(5):
+            await asyncio.sleep(0)
+        return handled.is_set()
+
+    assert run(work)
 
 
 def test_executors_work_at_once_and_pass_errors_on() -> None:

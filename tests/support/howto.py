@@ -3,8 +3,6 @@
 A host is a network namespace with one of the how-to's addresses, its own loopback and an empty
 /var/lib. The comment ``# on 10.0.0.2`` switches hosts. An agent starts in the background, and the
 next command waits until it answers and has joined its seeds.
-
-    python -m tests.support.howto SCRIPT    run a bash script in the namespace that links the hosts
 """
 
 from __future__ import annotations
@@ -16,7 +14,6 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from simulations.local.namespace import isolate
 from simulations.local.process import Process
 from tests import ROOT
 from tests.support.prerequisites import require_namespaces, require_program
@@ -36,6 +33,15 @@ _READ = re.compile(
     r"|(cat|grep|tail) "
 )
 """Commands that change nothing, so that they may be repeated until news has spread."""
+_RUN_SCRIPT = """
+import os, sys
+from simulations.local.namespace import isolate
+if not isolate():
+    sys.exit("this system allows no network namespaces")
+os.environ["PYTHON"] = sys.executable
+os.execvp("bash", ["bash", sys.argv[1]])
+"""
+"""Runs a bash script in the namespace that links the hosts. Importing this module would load pytest."""
 
 PRELUDE = """
 set -eu -o pipefail
@@ -69,12 +75,14 @@ serf() { here serf "$@"; }
 consul() { here consul "$@"; }
 # For a program in the background. After exec, the script's exit ends the program itself.
 python() { exec nsenter -t ${namespace[$host]} -n -m --wd="$PWD" -- "$PYTHON" "$@"; }
-# before_long SECONDS COMMAND: retry the command until it succeeds
+# before_long SECONDS COMMAND: retry the command until it succeeds.
+# Most commands start Python, so the pause grows from 0.05 s to 0.4 s.
 before_long() {
-  local deadline=$((SECONDS + $1)); shift
+  local deadline=$((SECONDS + $1)) pause=50; shift
   until "$@"; do
     if [ $SECONDS -gt $deadline ]; then echo "$last"; echo "!! never succeeded: $*"; exit 1; fi
-    sleep 0.05
+    sleep ${pause}e-3
+    if [ $pause -lt 400 ]; then pause=$((2 * pause)); fi
   done
 }
 # listens IP PORT: succeed if the port is open. Polling with a real client would cost far more CPU.
@@ -119,7 +127,7 @@ async def follow(
     file.write_text(script(commands, shows))
     process = Process(
         "the how-to",
-        [sys.executable, "-m", "tests.support.howto", str(file)],
+        [sys.executable, "-c", _RUN_SCRIPT, str(file)],
         log=folder / "output",
         environment={
             "PYTHONPATH": str(ROOT),
@@ -186,15 +194,3 @@ def _agent(line: str) -> list[str]:
         leader = shlex.quote(f"curl -g http://{address}/v1/status/leader")
         lines.append(f"before_long 60 shows '\"[^\"]' {leader} >/dev/null")
     return lines
-
-
-def main() -> None:
-    """Enter a new namespace and exec bash."""
-    if not isolate():
-        sys.exit("this system allows no network namespaces")
-    os.environ["PYTHON"] = sys.executable
-    os.execvp("bash", ["bash", sys.argv[1]])  # noqa: S606 - it becomes the shell of the how-to
-
-
-if __name__ == "__main__":
-    main()

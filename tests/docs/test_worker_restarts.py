@@ -4,9 +4,10 @@ import asyncio
 import os
 import re
 import signal
+import socket
 import sys
 from collections import Counter
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from itertools import count
 
 import pytest
@@ -44,16 +45,19 @@ class Server:
         return self.log.read_text()
 
     async def status(self, key):
-        reader, writer = await asyncio.open_connection("127.0.0.1", self.port)
-        try:
-            writer.write(b"GET /items/%d HTTP/1.0\r\n\r\n" % key)
-            return (await reader.read())[9:12].decode() or "hung up"
-        except ConnectionResetError:
-            return "hung up"
-        finally:
-            writer.close()
-            with suppress(OSError):
-                await writer.wait_closed()
+        """Send one request. A plain socket needs much less CPU time than asyncio's streams."""
+        loop = asyncio.get_running_loop()
+        response = b""
+        with socket.socket() as connection:
+            connection.settimeout(0)
+            await loop.sock_connect(connection, ("127.0.0.1", self.port))
+            try:
+                await loop.sock_sendall(connection, b"GET /items/%d HTTP/1.0\r\n\r\n" % key)
+                while data := await loop.sock_recv(connection, 4096):
+                    response += data
+            except ConnectionResetError:
+                return "hung up"
+        return response[9:12].decode() or "hung up"
 
     async def until(self, condition):
         await eventually(condition, within=300, what=self.process.tail, every=0.1)

@@ -13,6 +13,7 @@ import pytest
 
 from tests.support.pages import ROOT
 from tests.support.prerequisites import require, require_machines
+from tests.support.processes import SIMULATE_WITHOUT_PLOTS
 
 pytestmark = pytest.mark.system
 
@@ -26,7 +27,7 @@ def examples(tmp_path, monkeypatch):
 
 def run_plan(folder, *options):
     """Return the exit status, the output and the texts of the failures in the JUnit file."""
-    command = [sys.executable, "-m", "simulations", "cluster", "--plan=plan.toml", "--junit=r.xml"]
+    command = [*SIMULATE_WITHOUT_PLOTS, "cluster", "--plan=plan.toml", "--junit=r.xml"]
     done = subprocess.run(
         [*command, *options], cwd=folder, capture_output=True, text=True, timeout=240, check=False
     )

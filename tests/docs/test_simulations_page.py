@@ -11,6 +11,7 @@ from simulations.__main__ import main
 from simulations.plans.plan import ACTIONS
 from tests.support.pages import blocks, commands, page, section
 from tests.support.prerequisites import require_machines, require_program, require_tun
+from tests.support.processes import SIMULATE_WITHOUT_PLOTS
 
 
 @pytest.mark.system
@@ -72,7 +73,7 @@ def test_the_example_program_fails_until_it_falls_back(tmp_path, fall_back, stat
     (tmp_path / "app.toml").write_text(plan)
 
     done = subprocess.run(
-        [sys.executable, "-m", "simulations", "cluster", "--plan", "app.toml"],
+        [*SIMULATE_WITHOUT_PLOTS, "cluster", "--plan", "app.toml"],
         cwd=tmp_path, capture_output=True, text=True, timeout=150, check=False,
     )  # fmt: skip
 

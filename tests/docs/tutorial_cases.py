@@ -17,6 +17,7 @@ import pytest
 from simulations.local.process import Process
 from simulations.local.wait import eventually
 from tests.support.pages import blocks, page, section
+from tests.support.processes import has_in_order
 
 pytestmark = pytest.mark.timeout(200)
 
@@ -42,7 +43,7 @@ def shows(output, shown):
         return " ".join(VARIES.sub("N", text).split())
 
     parts = re.split(r"\n|\.\.\.", CAUSE.sub("...", shown))
-    return re.search(".*".join(re.escape(plain(part)) for part in parts), plain(output))
+    return has_in_order(plain(output), map(plain, parts))
 
 
 async def type_in(commands):

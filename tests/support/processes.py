@@ -3,11 +3,41 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from tests.support.agents import eventually
 
-__all__ = ["is_alive", "output_of", "pid_in"]
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+__all__ = ["SIMULATE_WITHOUT_PLOTS", "has_in_order", "is_alive", "output_of", "pid_in"]
+
+_WITHOUT_MATPLOTLIB = """
+import runpy, sys
+sys.modules["matplotlib"] = None
+runpy.run_module("simulations", run_name="__main__", alter_sys=True)
+"""
+SIMULATE_WITHOUT_PLOTS = (sys.executable, "-c", _WITHOUT_MATPLOTLIB)
+"""``python -m simulations`` as it runs without the extra ``sim``, for tests that read no plot.
+
+Drawing the plots costs more CPU time than all the rest of a short plan.
+"""
+
+
+def has_in_order(output: str, parts: Iterable[str]) -> bool:
+    """Whether the parts occur in this order, with any text between them.
+
+    A regular expression that joins them with ``.*`` can backtrack for many seconds.
+    """
+    end = 0
+    for part in parts:
+        start = output.find(part, end)
+        if start < 0:
+            return False
+        end = start + len(part)
+    return True
 
 
 def is_alive(pid: int) -> bool:

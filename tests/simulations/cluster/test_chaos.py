@@ -3,7 +3,6 @@
 import json
 import shlex
 import subprocess
-import sys
 
 import pytest
 
@@ -19,6 +18,7 @@ from simulations.plans.plan import Plan, Step
 from simulations.plans.shrink import Shortening
 from simulations.reports import plots
 from tests.support.pages import blocks, section
+from tests.support.processes import SIMULATE_WITHOUT_PLOTS
 
 FIRE = {"at": 1, "do": "fire", "nodes": "node-000", "name": "deploy"}
 KEPT = {"at": 19, "do": "expect", "nodes": "all", "event": "deploy", "label": "kept"}
@@ -246,7 +246,7 @@ def test_a_program_that_keeps_a_stale_pid_file_is_shortened_to_one_restart(tmp_p
     )  # fmt: skip
 
     def simulate(*arguments):
-        command = [sys.executable, "-m", "simulations", *arguments]
+        command = [*SIMULATE_WITHOUT_PLOTS, *arguments]
         return subprocess.run(command, capture_output=True, text=True, timeout=150, check=False)
 
     found = simulate("cluster", path, "--seed", "45", "--shrink", "--jobs", "2")

@@ -16,6 +16,7 @@ from simulations.plans.plan import Plan, PlanError
 from tests import ROOT
 from tests.simulations.cluster.test_programs import expect, sh
 from tests.support.prerequisites import require, require_machines, require_power_disks
+from tests.support.processes import SIMULATE_WITHOUT_PLOTS
 
 A, B = "node-000", "node-001"
 CUT = {"at": 0, "do": "kill", "nodes": B, "power": True}
@@ -30,7 +31,7 @@ IS_ESTABLISHED = "grep -Eq ':0202 (.* )?01 ' /proc/net/tcp"
 
 def simulate(plan, folder, **environment):
     require_machines()
-    command = [sys.executable, "-m", "simulations", "cluster", str(plan), f"--out={folder}/out"]
+    command = [*SIMULATE_WITHOUT_PLOTS, "cluster", str(plan), f"--out={folder}/out"]
     return subprocess.run(
         command,
         env=os.environ | environment,

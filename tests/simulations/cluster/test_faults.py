@@ -10,6 +10,7 @@ import pytest
 
 from tests import ROOT
 from tests.support.prerequisites import require_machines, require_namespaces, require_tun
+from tests.support.processes import SIMULATE_WITHOUT_PLOTS
 
 pytestmark = [pytest.mark.system, pytest.mark.slow]
 
@@ -58,7 +59,7 @@ def cluster(folder, seconds, *steps, prefix=(), **fields):
     require_machines()
     plan = {"nodes": 2, "seconds": seconds, "steps": steps, **fields}
     (folder / "plan.json").write_text(json.dumps(plan))
-    command = [*prefix, sys.executable, "-m", "simulations", "cluster"]
+    command = [*prefix, *SIMULATE_WITHOUT_PLOTS, "cluster"]
     command += ["--plan", folder / "plan.json", "--out", folder / "out"]
     done = subprocess.run(
         command, cwd=ROOT, capture_output=True, text=True, timeout=240, check=False

@@ -10,6 +10,7 @@ import pytest
 
 from tests.simulations.cluster.test_chaos import saved
 from tests.support.prerequisites import require_machines
+from tests.support.processes import SIMULATE_WITHOUT_PLOTS
 
 SCRIPT = """
 import asyncio, socket, threading
@@ -111,7 +112,7 @@ def test_an_isolated_node_has_its_own_host_name_and_low_ports(tmp_path) -> None:
         steps=[{"at": 0, "do": "run", "nodes": "all", "command": command}],
     )
 
-    run = [sys.executable, "-m", "simulations", "cluster", tmp_path / plan, f"--out={tmp_path}"]
+    run = [*SIMULATE_WITHOUT_PLOTS, "cluster", tmp_path / plan, f"--out={tmp_path}"]
     done = subprocess.run(run, capture_output=True, text=True, timeout=120, check=False)
 
     assert done.returncode == 0, done.stdout + done.stderr

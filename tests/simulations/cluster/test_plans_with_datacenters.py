@@ -2,12 +2,12 @@
 
 import json
 import subprocess
-import sys
 
 import pytest
 
 from tests import ROOT
 from tests.support.prerequisites import require_machines, require_tun
+from tests.support.processes import SIMULATE_WITHOUT_PLOTS
 
 FAST = {"probe_interval": 0.5, "probe_timeout": 0.25, "suspicion_mult": 2}
 WITHIN = 30
@@ -19,7 +19,7 @@ def run(folder, plan):
         path = folder / "plan.json"
         path.write_text(json.dumps({"settings": FAST, **plan}))
         plan = str(path)
-    command = [sys.executable, "-m", "simulations", "cluster", plan, "--json", "--out", str(folder)]
+    command = [*SIMULATE_WITHOUT_PLOTS, "cluster", plan, "--json", "--out", str(folder)]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     assert done.stdout, done.stderr
     return done.returncode, json.loads(done.stdout), (folder / "report.md").read_text()

@@ -2,7 +2,6 @@
 
 import json
 import subprocess
-import sys
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -13,6 +12,7 @@ from tests import ROOT
 from tests.simulations.injectors import fixtures, plans
 from tests.simulations.injectors.cases import CASES, REFUSED, cases_of
 from tests.support.prerequisites import require_machines, require_socket_filters, require_tun
+from tests.support.processes import SIMULATE_WITHOUT_PLOTS
 
 IN_PLANS = cases_of("plans")
 ON_PROCESSES = cases_of("fixture on processes")
@@ -95,16 +95,7 @@ def test_plans_on_processes(tmp_path_factory):
 def test_plan_on_processes_fails_if_a_fault_does_nothing(name, tmp_path):
     require_machines()
     plan = plan_file(tmp_path, REFUSED[name])
-    command = [
-        sys.executable,
-        "-m",
-        "simulations",
-        "cluster",
-        "--plan",
-        plan,
-        "--out",
-        tmp_path / "out",
-    ]
+    command = [*SIMULATE_WITHOUT_PLOTS, "cluster", "--plan", plan, "--out", tmp_path / "out"]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     assert done.returncode in {1, 2}
     assert "steps[0]" in done.stdout + done.stderr

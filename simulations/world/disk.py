@@ -46,7 +46,6 @@ class Disk:
         self._whole = True
         self._image_size = 0
         self._booked = False
-        self._skew: float | None = None  # the host's, as last given to the snapshot
 
     def open(self) -> Snapshot:
         """Load the snapshot left by the previous process."""
@@ -55,7 +54,6 @@ class Disk:
         self.history.read(self.data, self._snapshot)
         self._whole = True
         self._booked = False
-        self._skew = None
         return self._snapshot
 
     def open_events(self, log: EventLog | None, now: float, wall: float) -> None:
@@ -87,8 +85,7 @@ class Disk:
     def schedule_write(self, world: World, skew: float | None = None) -> None:
         """Schedule a write if the snapshot has unsaved changes. `skew` is that of the host."""
         snapshot = self._snapshot
-        if snapshot is not None and skew is not None and skew != self._skew:
-            self._skew = skew
+        if snapshot is not None and skew is not None:
             snapshot.set_epoch(EPOCH - skew)
         self._whole |= self.history.unsaved
         if snapshot is not None and not self._booked and (self._whole or snapshot.unsaved):

@@ -2,6 +2,7 @@
 
 import gc
 import os
+import shutil
 
 import pytest
 from hypothesis import HealthCheck, settings
@@ -31,6 +32,18 @@ def ports():
     """Ports reserved for the test. One that the system chose may be gone before a restart."""
     with Ports() as leased:
         yield leased
+
+
+@pytest.fixture(autouse=True)
+def etcd_logs_are_removed(request):
+    """Each etcd reserves 128 MB for its log, and pytest keeps all folders. CI has them in memory."""
+    may_run_etcd = request.node.get_closest_marker("system") and "tmp_path" in request.fixturenames
+    folder = request.getfixturevalue("tmp_path") if may_run_etcd else None
+    yield
+    if folder is not None:
+        for path, _, _ in os.walk(folder):
+            if path.endswith("/member/wal"):
+                shutil.rmtree(path, ignore_errors=True)
 
 
 @pytest.fixture(scope="session", autouse=True)

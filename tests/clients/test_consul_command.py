@@ -31,7 +31,7 @@ NEW = encode_key(b"b" * 32)
 OTHER_BY_NATURE = [
     (rf",({FORWARD_TAG}=1|{LEAD_TAG}=[0-9.]+)", ""),
     (r"build=[^,]*", "build"),
-    (r"(alive|leaving|left|failed)( +\w+ +)(1\.8\.7|0\.7\.0)", r"\1\2build"),
+    (r"(alive|leaving|left|failed)( +\w+ +)(1\.8\.7|0\.8\.0)", r"\1\2build"),
     (r"127\.0\.0\.1:\d+|port=\d+", "port"),
 ]
 """Versions, ports, and the tags by which our servers know each other and their leader."""

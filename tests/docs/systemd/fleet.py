@@ -10,6 +10,7 @@ import shutil
 
 import pytest
 
+from agent.config.parse import parse
 from tests import ROOT
 from tests.docs.systemd.machines import CHECKOUT, MAIN_PID, RUNNING, booted_machines, host
 from tests.support.howto import receiver
@@ -33,6 +34,9 @@ NAMES = "".join(f"10.0.0.{number} pool.example.com\n" for number in (1, 2, 3))
 NAMES += "10.0.0.1 deploy.example.com\n"
 TRACES = "find /etc /var/lib -name '*gossip*'; grep gossip /etc/passwd /etc/group || true"
 STATE = f"{MAIN_PID}; find /etc -path '*gossip*' -type f -printf '%p %C@\\n'"
+RESTARTS = "systemctl show --value --property=NRestarts web"
+LONG_START_LIMIT = "etc/systemd/system/web.service.d/limit.conf"
+UNIT_CHECK = "etc/gossip-agent/check-web.service.hcl"
 CHAT = "journalctl -u chat"
 
 
@@ -65,8 +69,8 @@ def on_hosts(hosts):
     return "cd /root\n" + EVERYWHERE.split("\n", 1)[1].replace("web-1 web-2 web-3", hosts)
 
 
-def job(version):
-    return "cd /root\n" + JOB.replace("30s", "2s").replace("v2", version)
+def job(version, healthy="2s", wait="5m"):
+    return "cd /root\n" + JOB.replace("30s", healthy).replace("5m", wait).replace("v2", version)
 
 
 def alive(count):
@@ -102,16 +106,47 @@ def test_ci_rolls_out_a_version(machines):
     assert [machine.run(RUNNING) for machine in web] == 3 * ["v2\n"]
 
 
-def test_a_crashing_version_stops_at_the_first_machine(machines):
+@pytest.mark.parametrize(
+    ("version", "check", "evidence"),
+    [
+        ("late-crash", "web.service", f"test $({RESTARTS}) -gt 2"),
+        ("crash", "web.service", "journalctl -u web | grep 'repeated too quickly'"),
+        ("error", "http-127.0.0.1-8080", f"systemctl is-active web; test $({RESTARTS}) = 0"),
+    ],
+    ids=["dies after 3 s", "dies at once", "answers 500"],
+)
+def test_a_bad_version_stops_at_the_first_machine_and_is_rolled_back(
+    machines, version, check, evidence
+):
     one, two, three, _, ci = machines
+    # A slow machine would never make 5 starts in the default 10 s. This limit surely holds.
+    if version == "crash":
+        (one.root / LONG_START_LIMIT).parent.mkdir()
+        (one.root / LONG_START_LIMIT).write_text("[Unit]\nStartLimitIntervalSec=300\n")
+        one.run("systemctl daemon-reload")
 
-    output = ci.run(job("crash").replace("5m", "20s"), status=2)
+    output = ci.run(job(version, healthy="8s", wait="25s"), status=2)
 
-    assert re.search(r"web-1 unhealthy.*web\.service", output)
-    assert one.run("systemctl is-active web", status=3) == "failed\n"
+    assert re.search(rf"web-1 unhealthy.*{check}", output)
     assert [machine.run(RUNNING) for machine in (two, three)] == 2 * ["v2\n"]
+    one.run(evidence)
+
     ci.run(job("v2"))
-    assert one.run(RUNNING) == "v2\n"
+
+    assert one.run(f"{RUNNING}; {RESTARTS}") == "v2\n0\n"
+    one.run(f"rm -f /{LONG_START_LIMIT}; systemctl daemon-reload")
+
+
+def test_only_a_restart_by_systemd_is_critical_and_it_passes(machines):
+    two = machines[1]
+    check = shlex.join(parse([f"-config-file={two.root}/{UNIT_CHECK}", "-dev"]).checks[0].args)
+    two.run(f"systemctl restart web; {check}")
+
+    two.run("systemctl kill --signal=KILL web")
+
+    two.until(f"{check} | grep 'restarts by systemd: 1'")
+    two.run(check, status=2)
+    two.until(check)
 
 
 def test_only_root_can_read_the_key(machines):
@@ -259,12 +294,12 @@ def test_the_upgraded_machine_gets_what_is_new(machines):
     advice = section("reference/agents", "Machines that an older init set up")
     (usermod,) = re.findall(r"`(sudo usermod .*?)`", advice)
     outdated = re.findall(r"delete `(.*?)`", advice)
-    four.run(f"rm {' '.join(outdated)}; systemctl stop gossip-agent; {usermod}")
+    four.run(f"rm -f {' '.join(outdated)}; systemctl stop gossip-agent; {usermod}")
 
     four.run(f"{INIT_OF_0_6_0} -check=web.service -root-only")
 
     four.run("test -d ~gossip-agent; systemctl cat gossip-agent | grep gossip-agent-home")
-    crash = job("crash").replace("5m", "20s").replace("-where=app=web -retain", "-member=web-4")
+    crash = job("crash", wait="20s").replace("-where=app=web -retain", "-member=web-4")
     assert "web-4 unhealthy" in ci.run(crash, status=2)
 
 

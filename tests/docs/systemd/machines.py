@@ -30,14 +30,15 @@ DynamicUser=yes
 RuntimeDirectory=web
 ExecStartPre=grep -qv broken /srv/web/version
 ExecStartPre=cp /srv/web/version /run/web/running
-ExecStart=sh -c 'grep -qv crash /run/web/running && exec sleep infinity'
+ExecStart=gunicorn --preload --bind=127.0.0.1:8080 --chdir=/usr/local/lib application
+Restart=on-failure
 
 [Install]
 WantedBy=multi-user.target
 """
-"""The reader's own service. It shows the version with which it started.
+"""The reader's own service, which runs application.py. It shows the version with which it started.
 
-With the version "broken", `systemctl restart` fails. With "crash" it succeeds, and the program exits.
+With the version "broken", `systemctl restart` fails.
 """
 RUNNING = "cat /run/web/running"
 MAIN_PID = "systemctl show --value --property=MainPID gossip-agent"
@@ -109,6 +110,7 @@ class Machine:
         (etc / "resolv.conf").write_text("")
         (etc / "pip.conf").write_text("[global]\nno-index = true\nfind-links = /wheels\n")
         (etc / "systemd/system/web.service").write_text(WEB_SERVICE)
+        shutil.copy(Path(__file__).with_name("application.py"), self.root / "usr/local/lib")
         _copy_checkout(self.root / CHECKOUT)
         self._supervisor = threading.Thread(target=self._supervise, args=(cache / "wheels",))
         self._supervisor.start()

@@ -12,7 +12,7 @@ for program in debootstrap systemd-nspawn git ip nsenter pgrep unshare; do
 done
 
 # polkitd needs libpam-systemd through a virtual package, which debootstrap does not resolve.
-packages=systemd,systemd-sysv,dbus,libpam-systemd,polkitd,python3-venv,sudo,pipx,openssh-server
+packages=systemd,systemd-sysv,dbus,libpam-systemd,polkitd,python3-venv,sudo,pipx,openssh-server,gunicorn
 if ! grep -qsxF "$packages" "$cache/debian/packages"; then
     rm -rf --one-file-system "$cache/partial"
     mkdir -p "$cache"

@@ -6,14 +6,17 @@ becomes the last argument of the next call.
 
     {{ GetAllInterfaces | include "network" "10.0.0.0/8" | sort "-size" | attr "address" }}
 
+One function is our own: ``GetInterfaceOrSeedNetworkIP``, which ``gossip init -dir`` writes.
+
 Network interfaces are read on first use.
 """
 
 from __future__ import annotations
 
 import re
+import socket
 from functools import cached_property
-from ipaddress import IPv4Network, IPv6Network, ip_interface, ip_network
+from ipaddress import IPv4Network, IPv6Network, ip_address, ip_interface, ip_network
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias
 
@@ -265,9 +268,13 @@ def _functions(machine: _Machine) -> Mapping[str, tuple[tuple[type, ...], Callab
         "GetPublicIP": ((), lambda: _attr("address", public())),
         "GetPrivateIPs": ((), all_private),
         "GetPublicIPs": ((), all_public),
-        "GetInterfaceIP": (
-            (str,),
-            lambda name: _attr("address", _include("flags", "forwardable", of_interface(name))),
+        "GetInterfaceIP": ((str,), lambda name: _first_forwardable(of_interface(name))),
+        "GetInterfaceOrSeedNetworkIP": (
+            (str, str),
+            lambda name, seeds: (
+                _first_forwardable(of_interface(name))
+                or _substitute(name, seeds, private(), machine)
+            ),
         ),
         "GetInterfaceIPs": ((str,), lambda name: _join("address", " ", of_interface(name))),
         "include": ((str, str, list), _include),
@@ -281,6 +288,29 @@ def _functions(machine: _Machine) -> Mapping[str, tuple[tuple[type, ...], Callab
         "join": ((str, str, list), _join),
         "printf": ((str, str), lambda form, value: form.replace("%s", value)),
     }
+
+
+def _first_forwardable(found: Found) -> str:
+    return _attr("address", _include("flags", "forwardable", found))
+
+
+def _substitute(name: str, seeds: str, private: Found, machine: _Machine) -> str:
+    """Return the address that stands in for a missing interface: one on a seed's own network.
+
+    It is never a public one, because the interface may be a VPN that is late at boot.
+    """
+    try:
+        ips = [ip_address(seed) for seed in seeds.split()]
+    except ValueError as error:
+        raise _TemplateError(str(error)) from None
+    beside = [one for one in private if any(ip in one.ip.network for ip in ips)]
+    exists = any(name == known for _, known in socket.if_nameindex())
+    if exists or not beside:
+        raise _TemplateError(
+            f"{name} has no address, and no private network of a seed replaces it; this machine"
+            f" has {machine}. Bring that interface up, or edit this setting"
+        )
+    return _attr("address", beside)
 
 
 def _attr(name: str, found: Found) -> str:

@@ -6,6 +6,7 @@ Nothing is sent to a seed: connecting a UDP socket only asks the routing table.
 from __future__ import annotations
 
 import json
+import re
 import socket
 from contextlib import suppress
 from ipaddress import IPv4Address, IPv6Address, ip_address
@@ -21,6 +22,7 @@ from gossip.wire.address import parse_seed, plain_ip
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
+    from pathlib import Path
 
     from agent.config.schema import AgentConfig
 
@@ -31,7 +33,10 @@ __all__ = [
     "announced",
     "check_leads_elsewhere",
     "is_first",
+    "is_written_in",
     "lasting_form",
+    "older_address_warnings",
+    "portable_form",
 ]
 
 LEADS_HERE = (
@@ -54,12 +59,7 @@ def announced(config: AgentConfig) -> str:
 
 def address_towards_seeds(config: AgentConfig) -> str:
     """Return the address that leads to the seeds; empty if the agent's default does, or none."""
-    seeds = [
-        ip
-        for seed in (*config.retry_join, *config.start_join)
-        for ip in _resolve(seed)
-        if not (ip.is_loopback or ip.is_link_local or ip.is_unspecified)
-    ]
+    seeds = _seed_ips(config)
     # A seed that is this machine counts only if there is no other: the others will call it there.
     targets = [ip for ip in seeds if not is_own(ip)] or list(filter(_is_on_a_network, seeds))
     # IPv4 comes first, because members listen only to it by default.
@@ -79,6 +79,34 @@ def lasting_form(address: str) -> str:
                 if expand(template) == address:
                     return template
     return address
+
+
+def portable_form(address: str, config: AgentConfig) -> str:
+    """Like `lasting_form`, for a folder that may run where the interface is missing."""
+    form = lasting_form(address)
+    if not (match := re.fullmatch(r"\{\{ GetInterfaceIP (.*) \}\}", form)):
+        return form
+    seeds = " ".join(dict.fromkeys(str(ip) for ip in _seed_ips(config) if ip.version == 4))
+    return f'{{{{ GetInterfaceOrSeedNetworkIP {match[1]} "{seeds}" }}}}'
+
+
+def is_written_in(text: str, address: str) -> bool:
+    """Whether the text of a file has the lasting or the portable form of an address."""
+    portable = r'GetInterfaceOrSeedNetworkIP (\S+) \\"[\d. ]*\\"'
+    return json.dumps(lasting_form(address)) in re.sub(portable, r"GetInterfaceIP \1", text)
+
+
+def older_address_warnings(config: AgentConfig, folder: Path) -> Iterator[str]:
+    """Say how to make a folder of 0.7.0 start elsewhere. A repeat never writes that file again."""
+    path = folder / "address.hcl"
+    if not path.is_file():
+        return
+    lasting, portable = lasting_form(config.lan_bind), portable_form(config.lan_bind, config)
+    if lasting != portable and json.dumps(lasting) in path.read_text("utf-8", "replace"):
+        yield (
+            f"{path} is kept, although it stops the agent where its interface is missing, as in a"
+            f" container. To run there, change its value to {json.dumps(portable)}"
+        )
 
 
 def check_leads_elsewhere(seeds: Sequence[str], config: AgentConfig) -> None:
@@ -156,6 +184,15 @@ def _may_be_another(seed: str, config: AgentConfig) -> bool:
         if port != config.ports.serf_lan or not listens_there:
             return True
     return False
+
+
+def _seed_ips(config: AgentConfig) -> list[_Ip]:
+    return [
+        ip
+        for seed in (*config.retry_join, *config.start_join)
+        for ip in _resolve(seed)
+        if not (ip.is_loopback or ip.is_link_local or ip.is_unspecified)
+    ]
 
 
 def _resolve(seed: str) -> list[_Ip]:

@@ -13,7 +13,7 @@ import shlex
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
-from agent.commands.setup.address import lasting_form
+from agent.commands.setup.address import is_written_in
 from agent.commands.setup.files import File
 from agent.commands.setup.hcl_text import to_hcl
 from agent.commands.setup.running import socket_address
@@ -138,7 +138,7 @@ def _is_bind_chosen(config: AgentConfig, folder: Path, planned: Sequence[File]) 
     """Whether init narrowed the default for the seeds. The job may call on another network."""
     path = folder / "address.hcl"
     text = next((file.text for file in planned if file.path == path), _existing(path))
-    return json.dumps(lasting_form(config.lan_bind)) in text and ":" not in config.lan_bind
+    return is_written_in(text, config.lan_bind) and ":" not in config.lan_bind
 
 
 def _allowed_hosts(config: AgentConfig) -> list[str]:

@@ -13,7 +13,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from agent.commands.keygen import new_key
-from agent.commands.setup.address import address_towards_seeds, check_leads_elsewhere, lasting_form
+from agent.commands.setup.address import (
+    address_towards_seeds,
+    check_leads_elsewhere,
+    lasting_form,
+    portable_form,
+)
 from agent.commands.setup.files import File
 from agent.commands.setup.hcl_text import to_hcl
 from agent.commands.support.base import CommandError
@@ -99,18 +104,18 @@ def plan_settings(
     if has_address or not follows_seeds:
         return files, config
     # It comes before agent.hcl, so that the repeat of an interrupted run still writes it.
-    files = [*_address_file(config, folder), *files]
+    files = [*_address_file(config, folder, may_move="dir" in flags.values), *files]
     return files, parse(_sources(others, files))
 
 
-def _address_file(config: AgentConfig, folder: Path) -> list[File]:
+def _address_file(config: AgentConfig, folder: Path, *, may_move: bool) -> list[File]:
     """A file of its own, so that agent.hcl depends only on the flags. Its name sorts earlier."""
     address = address_towards_seeds(config)
     if not address or (folder / "address.hcl").exists():
         return []
     # A server's WAN pool may use the other network.
     key = "serf_lan" if config.server and ":" not in address else "bind_addr"
-    setting = to_hcl({key: lasting_form(address)})
+    setting = to_hcl({key: portable_form(address, config) if may_move else lasting_form(address)})
     text = f"{_HEADER}\n# This machine's address towards its seeds.\n{setting}"
     return [File(folder / "address.hcl", text)]
 

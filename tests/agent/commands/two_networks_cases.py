@@ -8,6 +8,7 @@ from agent.commands.keygen import new_key
 from agent.commands.setup.address import is_first
 from agent.commands.setup.invitation import Invitation
 from agent.config.parse import parse
+from agent.config.schema import AgentConfigError
 from agent.tls.https import names_in
 from tests.support.agents import eventually
 from tests.support.own_network import ip
@@ -76,6 +77,53 @@ def test_the_address_follows_its_interface(init, tmp_path):
 
     assert parse([f"-config-dir={tmp_path}"]).bind_addr == "10.0.0.7"
     assert "announces 10.0.0.7 " in init(*flags).out
+
+
+@pytest.fixture
+def folder_for_a_vpn(init, stdin, tmp_path):
+    """Sets up a folder through an interface that then goes, and returns what reads its address."""
+
+    def set_up(own, seed):
+        ip("link add vpn0 type veth peer name vpn1", f"addr add {own} dev vpn0", "link set vpn0 up")
+        stdin(Invitation("prod", KEY, (f"{seed}:8301",)).encode().encode())
+        assert f"announces {own.split('/')[0]} " in init("-invitation=-").out
+        return lambda: parse([f"-config-dir={tmp_path}"]).bind_addr
+
+    return set_up
+
+
+def test_a_folder_without_its_interface_takes_only_a_seeds_network(folder_for_a_vpn, tmp_path):
+    address = folder_for_a_vpn("10.8.0.2/24", "10.8.0.1")
+    ip("addr add 10.8.0.9/24 dev eth1", "addr flush dev vpn0")
+    with pytest.raises(AgentConfigError, match="vpn0 has no address"):
+        address()
+
+    ip("link delete vpn0")
+    assert address() == "10.8.0.9"
+
+    ip("addr delete 10.8.0.9/24 dev eth1")
+    with pytest.raises(AgentConfigError, match=rf"{tmp_path}/address\.hcl.*edit this setting"):
+        address()
+
+
+def test_a_late_vpn_leads_to_no_public_address(folder_for_a_vpn):
+    address = folder_for_a_vpn("11.0.0.2/24", "11.0.0.1")
+    ip("link delete vpn0", "addr add 11.0.1.2/16 dev eth0")
+
+    with pytest.raises(AgentConfigError, match="vpn0 has no address"):
+        address()
+
+
+def test_a_folder_of_0_7_0_is_told_how_to_run_elsewhere(init, tmp_path):
+    flags = (*POOL, "-retry-join=10.0.0.1", "-ci=deploy")
+    assert "is kept" not in init(*flags).err
+    value = (tmp_path / "address.hcl").read_text().split(" = ")[1]
+    (tmp_path / "address.hcl").write_text(r'bind_addr = "{{ GetInterfaceIP \"eth1\" }}"')
+
+    result = init(*flags)
+
+    assert "none was changed" in result.out
+    assert f"change its value to {value}" in result.err
 
 
 def test_ci_may_still_call_on_the_other_network(init, tmp_path):

@@ -9,7 +9,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from agent.commands.setup import service
-from agent.commands.setup.address import LEADS_HERE, address_warnings, announced, is_first
+from agent.commands.setup.address import (
+    LEADS_HERE,
+    address_warnings,
+    announced,
+    is_first,
+    older_address_warnings,
+)
 from agent.commands.setup.checks import (
     check_same_pool,
     check_start,
@@ -19,7 +25,12 @@ from agent.commands.setup.checks import (
 )
 from agent.commands.setup.ci import ci_files, ci_warnings
 from agent.commands.setup.files import create
-from agent.commands.setup.guards import checked_units, gate_warnings, plan_guards
+from agent.commands.setup.guards import (
+    checked_units,
+    gate_warnings,
+    older_check_warnings,
+    plan_guards,
+)
 from agent.commands.setup.inherited import inherited_warnings, missing_for_pool
 from agent.commands.setup.invitation import read_invitation
 from agent.commands.setup.pool_flags import pool_flags, unrepeated_flags
@@ -156,9 +167,11 @@ def _set_up(context: Context) -> None:
     has_pools_key = "invitation" in flags.values or "encrypt" in flags.values
     for warning in (
         *_warnings(flags, config, installs=installs),
+        *older_check_warnings(flags.list("check"), folder),
         *ci_warnings(files, config),
         *flag_warnings(flags, config),
         *address_warnings(config),
+        *(() if is_service else older_address_warnings(config, folder)),
         *inherited_warnings(files, config, folder, has_key=has_pools_key),
         *(() if is_service else owner_warnings(missing, folder)),
     ):
@@ -336,8 +349,8 @@ COMMAND = Command(
         Flag("may-restart", "Unit that handlers may restart or reload.", value="unit", many=True),
         Flag(
             "check",
-            "Unit that must be active, or URL that must lead to a 2xx or 429. A deployment with "
-            "-healthy stops at a machine where it is not so.",
+            "Unit that must be active and not just restarted by systemd, or URL that must lead to a "
+            "2xx or 429. A deployment with -healthy stops at a machine where it is not so.",
             value="unit|url",
             many=True,
             secret=True,

@@ -24,11 +24,10 @@ http.server.HTTPServer(("127.0.0.1", 8080), Handler).serve_forever()
 
 
 def without_systemd(command):
-    """The guide's command, with a file for the handler and a URL for the unit."""
-    command = re.sub(r"sudo | -may-\S+", "", command)
+    """The guide's command, with a file for the handler and without the unit."""
+    command = re.sub(r"sudo | -may-\S+| -check=web.service", "", command)
     command = command.replace("gossip init", "gossip init -dir=$name -node=$name")
-    command = command.replace("/usr/local/bin/deploy-web", '"cat >$PWD/$name.version"')
-    return command.replace("web.service", "http://127.0.0.1:8080/")
+    return command.replace("/usr/local/bin/deploy-web", '"cat >$PWD/$name.version"')
 
 
 def with_parameters(job):

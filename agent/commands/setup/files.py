@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
     from pathlib import Path
 
-__all__ = ["File", "create", "missing_files"]
+__all__ = ["File", "create", "is_in_place", "missing_files"]
 
 
 class File(NamedTuple):
@@ -37,6 +37,11 @@ def missing_files(files: Sequence[File]) -> list[File]:
         advice = "Nothing was written. Edit such a file yourself, or remove it and run this again."
         raise CommandError("\n".join([*lines, advice]))
     return missing
+
+
+def is_in_place(file: File) -> bool:
+    """Whether the disk has this file with these statements, as from an earlier release."""
+    return file.path.is_file() and not any(_differences(file))
 
 
 def _differences(file: File) -> Iterator[str]:

@@ -10,7 +10,7 @@ from collections import Counter
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
-from agent.commands.setup.files import File
+from agent.commands.setup.files import File, is_in_place
 from agent.commands.setup.hcl_text import to_hcl
 from agent.commands.setup.running import socket_address
 from agent.commands.setup.service import unit_name
@@ -27,13 +27,31 @@ if TYPE_CHECKING:
     from agent.config.schema import AgentConfig
     from agent.flags import ParsedFlags
 
-__all__ = ["checked_units", "gate_warnings", "plan_guards"]
+__all__ = ["checked_units", "gate_warnings", "older_check_warnings", "plan_guards"]
 
 INTERVAL = "5s"
 MAX_NAME = 200
 """Characters of a check's name, which must fit into the name of a file."""
 _IS_ACTIVE = 'systemctl is-active "$1" || exit 2'
 """Any status above 1 is critical. A failing systemctl exits with 1, which is only a warning."""
+_RESTART_COUNTS_FOR = 10
+"""Seconds. They are two intervals, so that no restart falls between two runs of the check."""
+_IS_STEADY = "; ".join(
+    (
+        _IS_ACTIVE,
+        # Only services have this count. A requested restart sets it to 0.
+        'count=$(systemctl show --value -p NRestarts "$1") || exit 2',
+        "case $count in ''|0) exit 0;; esac",
+        # --timestamp=unix would need systemd 251.
+        'since=$(TZ=UTC0 systemctl show --value -p ActiveEnterTimestamp "$1") || exit 2',
+        'age=$(($(date +%s) - $(date +%s -d "$since")))',
+        # The age is negative if the clock was set back since then.
+        f"if [ $age -lt 0 ] || [ $age -gt {_RESTART_COUNTS_FOR} ]; then exit 0; fi",
+        'echo "but systemd restarted it $age s ago (restarts by systemd: $count)"',
+        "exit 2",
+    )
+)
+"""A unit that crashes in a loop is active nearly all the time. 0.7.0 wrote only `_IS_ACTIVE`."""
 _NEITHER = (
     "flag -check: takes a unit, like web.service, or a URL, like http://127.0.0.1:8080/health"
 )
@@ -50,7 +68,9 @@ def plan_guards(
         CommandError: a value cannot be used, or the settings contradict a flag.
     """
     checks = flags.list("check")
-    files = [_unit_check(unit, folder) for unit in checked_units(checks)]
+    files = [
+        _older_check(unit, folder) or _unit_check(unit, folder) for unit in checked_units(checks)
+    ]
     files += _url_checks([text for text in checks if is_url(text)], folder)
     if flags.on("root-only"):
         files.append(_root_only(config, folder))
@@ -84,10 +104,29 @@ def gate_warnings(config: AgentConfig) -> Iterator[str]:
         )
 
 
-def _unit_check(unit: str, folder: Path) -> File:
-    check = {"name": unit, "args": ["/bin/sh", "-c", _IS_ACTIVE, "sh", unit], "interval": INTERVAL}
+def older_check_warnings(checks: Sequence[str], folder: Path) -> Iterator[str]:
+    """Say how to replace the checks of units that 0.7.0 has written."""
+    for unit in checked_units(checks):
+        if kept := _older_check(unit, folder):
+            yield (
+                f"{kept.path} is kept, although it passes a unit that crashes in a loop. For the"
+                " better check, remove it, run this again, and run `gossip reload`"
+            )
+
+
+def _older_check(unit: str, folder: Path) -> File | None:
+    """Return the check that 0.7.0 wrote, if the folder has it."""
+    file = _unit_check(unit, folder, _IS_ACTIVE)
+    return file if is_in_place(file) else None
+
+
+def _unit_check(unit: str, folder: Path, script: str = _IS_STEADY) -> File:
+    check = {"name": unit, "args": ["/bin/sh", "-c", script, "sh", unit], "interval": INTERVAL}
+    comment = "Critical unless the unit is active"
+    if script == _IS_STEADY:
+        comment += f", and for {_RESTART_COUNTS_FOR} s after systemd has restarted it by itself"
     text = (
-        f"# Critical unless the unit is active.\n{to_hcl({'checks': [check]})}\n"
+        f"# {comment}.\n{to_hcl({'checks': [check]})}\n"
         "# Only files may define a check that runs a program. Clients of the HTTP API may not.\n"
         f"{to_hcl({'enable_local_script_checks': True})}"
     )

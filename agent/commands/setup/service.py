@@ -17,11 +17,10 @@ import sys
 import sysconfig
 import textwrap
 import time
-from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from agent.commands.setup.files import File, missing_files
+from agent.commands.setup.files import File, is_in_place
 from agent.commands.support.base import CommandError
 from agent.config.files import config_files
 
@@ -58,9 +57,12 @@ _IN_CHECKOUT = Path(__file__).parents[3] / "docs" / "examples"
 _PRIVATE_TMP = ("/tmp", "/var/tmp")  # noqa: S108 - only compared
 _UNIT_NAME = re.compile(r"\w[\w:.@\\-]*", re.ASCII)
 _UNIT_TYPES = (".service", ".socket", ".target", ".timer", ".path", ".mount", ".automount")
-_VERBS = '/^(reload|(reload-or-)?(try-)?restart)$/.test(action.lookup("verb"))'
-_ONLY_RESTART = 'action.lookup("verb") == "restart"'
-"""What release 0.6.0 wrote in place of `_VERBS`."""
+_VERBS = '/^(reload|(reload-or-)?(try-)?restart|reset-failed)$/.test(action.lookup("verb"))'
+_FORMER_VERBS = (
+    '/^(reload|(reload-or-)?(try-)?restart)$/.test(action.lookup("verb"))',
+    'action.lookup("verb") == "restart"',
+)
+"""What the releases 0.7.0 and 0.6.0 wrote in place of `_VERBS`."""
 _WITHOUT_SERVICE = "-dir=DIR sets up an agent in one folder, without a service"
 
 
@@ -85,9 +87,16 @@ def service_files(may_write: Sequence[str], may_restart: Sequence[str]) -> list[
 def service_warnings(may_restart: Sequence[str]) -> Iterator[str]:
     """Say how to get the rights that an earlier run did not grant."""
     kept = _rules_in_place(may_restart) if may_restart else None
-    if kept and kept != _rules(map(_main_name, may_restart)):
+    if kept and _VERBS not in kept.text:
+        others = "" if _FORMER_VERBS[0] in kept.text else ", reloads or aliases"
         yield (
-            f"{kept.path} is kept, although it does not cover reloads or aliases."
+            f"{kept.path} is kept, although it does not cover `systemctl reset-failed`{others}."
+            " So systemd's start limit can refuse a rollback. For the better rule, remove it and"
+            " run this again"
+        )
+    elif kept and kept != _rules(map(_main_name, may_restart)):
+        yield (
+            f"{kept.path} is kept, although it does not cover aliases."
             " If handlers need these, remove it and run this again"
         )
     if (home := _home()) != HOME and not home.is_dir():
@@ -105,15 +114,13 @@ def _rules(units: Iterable[str], verbs: str = _VERBS) -> File:
 
 
 def _rules_in_place(may_restart: Sequence[str]) -> File | None:
-    """Return the rules with the names as typed, if an earlier run has written them.
+    """Return the rules that an earlier run has written for these units, in any release.
 
-    Release 0.6.0 did, and so does a run before an alias is installed.
+    They have the names as typed if 0.6.0 wrote them, or if an alias was not installed yet.
     """
-    for file in (_rules(may_restart), _rules(may_restart, _ONLY_RESTART)):
-        with suppress(CommandError):  # it differs
-            if not missing_files([file]):
-                return file
-    return None
+    spellings = (may_restart, [_main_name(text) for text in may_restart])
+    files = (_rules(names, verbs) for names in spellings for verbs in (_VERBS, *_FORMER_VERBS))
+    return next(filter(is_in_place, files), None)
 
 
 def _main_name(text: str) -> str:

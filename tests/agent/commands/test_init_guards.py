@@ -31,20 +31,66 @@ def read(folder):
     return parse([f"-config-dir={folder}"])
 
 
-@pytest.mark.parametrize(("status", "result"), [(0, 0), (1, 2), (3, 2)])
-def test_a_unit_that_is_not_active_is_critical(init, folder, tmp_path, status, result):
-    (tmp_path / "systemctl").write_text(f'#!/bin/sh\necho "$@"; exit {status}\n')
+SYSTEMCTL = """#!/bin/sh
+case "$*" in
+is-active*) echo "$2"; exit $STATUS ;;
+*NRestarts*) echo "$COUNT" ;;
+*ActiveEnterTimestamp*) date -d "$AGE seconds ago" '+%a %F %T %Z' ;;
+esac
+"""
+CHECK_OF_0_7_0 = r"""# Critical unless the unit is active.
+checks = [{ name = "web.service", args = ["/bin/sh", "-c", "systemctl is-active \"$1\" || exit 2", "sh", "web.service"], interval = "5s" }]
+
+# Only files may define a check that runs a program. Clients of the HTTP API may not.
+enable_local_script_checks = true
+"""
+
+
+@pytest.mark.parametrize(
+    ("status", "count", "age", "result"),
+    [
+        (0, "0", 0, 0),  # the handler has just restarted it
+        (1, "0", 0, 2),
+        (3, "0", 0, 2),
+        (0, "", 0, 0),  # not a service
+        (0, "7", 0, 2),
+        (0, "7", 12, 0),
+        (0, "7", -3600, 0),  # the clock was set back
+    ],
+)
+def test_a_unit_is_critical_unless_it_is_active_and_steady(
+    init, folder, tmp_path, *, status, count, age, result
+):
+    """tests/docs/systemd/fleet.py runs the check under real systemd."""
+    (tmp_path / "systemctl").write_text(SYSTEMCTL)
     (tmp_path / "systemctl").chmod(0o755)
 
     assert "no check" not in init(*POOL, r"-check=a\x2db", r"-check=a\x2db.service").err
 
     config = read(folder)
     (check,) = config.checks
-    environment = os.environ | {"PATH": str(tmp_path)}
+    unit = {"STATUS": str(status), "COUNT": count, "AGE": str(age)}
+    environment = os.environ | unit | {"PATH": f"{tmp_path}:{os.environ['PATH']}", "TZ": "XYZ-9"}
     done = subprocess.run(check.args, env=environment, capture_output=True, text=True, check=False)
-    assert (done.returncode, done.stdout.split()[0]) == (result, "is-active")
-    assert check.args[-1] == r"a\x2db.service"
+    assert (done.returncode, done.stderr) == (result, "")
+    assert done.stdout.startswith(r"a\x2db.service")
+    assert ("restarts by systemd: 7" in done.stdout) == (status == 0 and result == 2)
     assert (config.enable_local_script_checks, config.enable_script_checks) == (True, False)
+
+
+def test_a_check_of_0_7_0_is_kept_and_its_successor_named(init, folder):
+    path = folder / "check-web.service.hcl"
+    assert "is kept" not in init(*POOL, "-check=web").err
+    path.write_text(CHECK_OF_0_7_0)
+
+    result = init(*POOL, "-check=web")
+
+    assert (result.code, path.read_text()) == (0, CHECK_OF_0_7_0)
+    assert "none was changed" in result.out
+    assert f"{path} is kept" in result.err
+    path.unlink()
+    assert "is kept" not in init(*POOL, "-check=web").err
+    assert "NRestarts" in path.read_text()
 
 
 def test_a_url_stays_secret(init, folder):

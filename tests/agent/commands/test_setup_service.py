@@ -106,6 +106,17 @@ def test_a_machine_of_0_6_0_keeps_its_files_and_learns_how_to_get_more(machine, 
     assert "usermod --home /var/lib/gossip-agent-home gossip-agent" in of_home
 
 
+def test_a_rule_of_0_7_0_is_kept_and_its_successor_named(tmp_path):
+    _, new, _ = service_files([], ["cache"])
+    new.path.write_text(new.text.replace("|reset-failed", ""))
+
+    _, rule, _ = service_files([], ["cache"])
+
+    assert missing_files([rule]) == []
+    (warning,) = service_warnings(["cache"])
+    assert "does not cover `systemctl reset-failed`." in warning
+
+
 def test_a_new_user_gets_a_private_home_that_the_sandbox_opens(machine, tmp_path, monkeypatch):
     assert f"ReadWritePaths=-{service.HOME}\n" in service_files([], [])[-1].text
     monkeypatch.setattr(service, "HOME", tmp_path / "home")

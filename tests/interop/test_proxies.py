@@ -166,6 +166,7 @@ async def test_a_command_fails_if_a_proxy_drops_a_query_that_it_needs(tmp_path):
             "event -where=app=web -batch=1 deploy",
             "event -dc=dc2 deploy",
             "receipts -member=web-1 deploy",
+            "reachability",
         ):
             code, out = await gossip(f"http://{proxy}/pool", *command.split())
             assert code == 1, out
@@ -176,7 +177,7 @@ async def test_a_command_fails_if_a_proxy_drops_a_query_that_it_needs(tmp_path):
 async def test_a_command_works_if_a_proxy_drops_a_query_that_it_does_not_need(tmp_path):
     async with (
         running() as one,
-        handling(one, "user:deploy=true"),
+        handling(one, "user:deploy=true", "query:load=echo 1"),
         dropping_nginx(tmp_path, one.port) as proxy,
     ):
         for command in (
@@ -184,6 +185,7 @@ async def test_a_command_works_if_a_proxy_drops_a_query_that_it_does_not_need(tm
             "event -dc=dc1 -serf=false deploy",
             "event -batch=1 -wait=40s deploy",
             "events",
+            "query load",
         ):
             code, out = await gossip(f"http://{proxy}/pool", *command.split())
             assert code == 0, out

@@ -221,7 +221,7 @@ class Context:
         """
         # This import takes half of the start time, and not all commands need it.
         from agent.commands.support.client import Client, TlsSettings  # noqa: PLC0415
-        from agent.commands.support.service_socket import service_address  # noqa: PLC0415
+        from agent.commands.support.service_socket import default_address  # noqa: PLC0415
 
         tls = TlsSettings(
             always=_env_bool("CONSUL_HTTP_SSL", default=False),
@@ -234,7 +234,10 @@ class Context:
         )
         auth = os.environ.get("CONSUL_HTTP_AUTH", "")
         address, token = self._setting("http-addr", "CONSUL_HTTP_ADDR"), self._token()
-        return Client(address or service_address(has_token=bool(token)), token, tls, auth)
+        remark = ""
+        if not address:
+            address, remark = default_address(has_token=bool(token))
+        return Client(address, token, tls, auth, remark=remark)
 
     def _setting(self, flag: str, variable: str) -> str:
         """Return the flag's value or else the environment variable's, stripped."""

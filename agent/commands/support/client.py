@@ -157,13 +157,20 @@ class Client:
         token: sent as ``X-Consul-Token`` unless empty.
         tls: for addresses with ``https://``.
         auth: ``user:password`` or ``user``, for a proxy's Basic authentication.
+        remark: added to the error if no connection can be made.
 
     Raises:
         ApiError: from the constructor, when address, token or a file for TLS cannot be used.
     """
 
     def __init__(
-        self, address: str = "", token: str = "", tls: TlsSettings | None = None, auth: str = ""
+        self,
+        address: str = "",
+        token: str = "",
+        tls: TlsSettings | None = None,
+        auth: str = "",
+        *,
+        remark: str = "",
     ) -> None:
         if not (token.isascii() and token.isprintable()):
             raise ApiError("the token has characters that a header cannot carry")
@@ -171,6 +178,7 @@ class Client:
         if auth:
             pair = (auth if ":" in auth else f"{auth}:").encode("utf-8", "surrogateescape")
             self.headers["Authorization"] = f"Basic {b64encode(pair).decode()}"
+        self._remark = remark
         tls = tls or TlsSettings()
         scheme, self._host, self._port, path = _parse_address(address.strip() or DEFAULT_ADDRESS)
         self._path = path if scheme == "unix" else ""
@@ -283,7 +291,7 @@ class Client:
         timeout: float | None,
     ) -> http.client.HTTPResponse:
         headers = self.headers
-        if query and (needed := needed_parameters(query)):
+        if query and (needed := needed_parameters(query, path)):
             headers = headers | {QUERY_HEADER: needed}
         self._open(connection)
         connection.sock.settimeout(timeout)
@@ -322,6 +330,8 @@ class Client:
             reason = "timed out" if timed_out else self._reason(error, "not a host name")
             if connection.sock is None and not self._path:  # else the host was reached
                 reason += unused_proxy(self._host, tls=self._tls is not None)
+            if self._remark:
+                reason += f" ({self._remark})"
             raise ApiError(f"cannot connect to {self.address}: {reason}") from None
 
     def _reason(self, error: Exception, default: str) -> str:

@@ -23,20 +23,23 @@ MAX_TARGET = 200
 _DISPENSABLE = frozenset({
     "request-id", "progress", "relay-factor", "maintenance", "detailed", "stale",
     "index", "wait",  # a blocking query becomes polling
+    "ack",  # the responses still arrive
     "large",  # the agent refuses a payload that needs it
     "local-only",  # `gossip invite` sends it, and a list of keys names their pools
 })  # fmt: skip
 """Without these, a request still does what the user has asked for."""
+_PING = "/v1/agent/query/_serf_ping"
+"""This query has no responses, so without ``ack`` every member would seem unreachable."""
 _DEFAULTS = {"coalesce": "true", "flags": "0", "loglevel": "INFO"}
 _AGENT_KNOWS_DEFAULT = ("dc", "serf")
 _LOOPBACK = ("127.0.0.1", "::1", "localhost")
 
 
-def needed_parameters(query: Mapping[str, object]) -> str:
+def needed_parameters(query: Mapping[str, object], path: str = "") -> str:
     """Return the value of `QUERY_HEADER`. It is empty if the request works without its query."""
     needed = []
     for name, value in query.items():
-        if name in _DISPENSABLE:
+        if name in _DISPENSABLE and (path, name) != (_PING, "ack"):
             continue
         if value in ([], ()) or str(value) == _DEFAULTS.get(name):  # an empty list is not sent
             continue

@@ -31,6 +31,7 @@ from agent.local.state import LocalState
 from agent.logs.lines import Value
 from agent.logs.stream import LogStream
 from agent.overload import BACKLOG, BusyError
+from agent.pools.admission import confirm_admission
 from agent.pools.coordinates import datacenter_coordinates
 from agent.pools.dev_timings import warn_when_joined
 from agent.pools.force_leave import find_member
@@ -293,6 +294,8 @@ class Agent:
             self._tasks.spawn(self._resend_after_changes(pool.cluster))
             if pool.cluster.internals.directory.former_names:
                 self._tasks.spawn(retire_former_names(pool.cluster, self.node_id))
+            if pool.cluster.internals.directory.has_changed_id:
+                self._tasks.spawn(confirm_admission(pool.cluster, self.node_id))
         if self.wan and not self.config.ports.serf_wan:  # the port is known only after binding
             await self.announce(self.config)
         await self.absence.resume()

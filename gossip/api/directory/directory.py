@@ -112,6 +112,11 @@ class Directory:
         return self._change.is_copied
 
     @property
+    def has_changed_id(self) -> bool:
+        """See `Owner`."""
+        return self._owner.has_changed_id
+
+    @property
     def late_tags(self) -> tuple[str, ...]:
         """See `Owner`."""
         return self._owner.late_tags
@@ -228,6 +233,10 @@ class Directory:
         """Follow a rotation, so that a later start with only the new key is no move."""
         held = remembered(self._owner.keys, tuple(map(fingerprint, keys)))
         self._update(self._owner._replace(keys=held))
+
+    def note_admission(self) -> None:
+        """Note that the pool lists this member with its node ID, so that a later rename is no copy."""
+        self._update(self._owner._replace(has_changed_id=False))
 
     def note_servers(self, names: Iterable[str]) -> None:
         """Replace `servers`."""

@@ -58,7 +58,7 @@ class Owner(NamedTuple):
         seeds: the addresses and sources through which it has sought this pool.
         in_quarantine: its old datacenter may still take it for a member.
         servers: the pool's servers when this agent last left. The snapshot forgets them then.
-        has_changed_id: it has had another node ID under this name.
+        has_changed_id: it has had another node ID under this name, and no pool has admitted it since.
         late_tags: the keys of the tags that clients of an agent's RPC have ever changed.
         homes: of an agent's name and its former names. A clone finds its original there.
     """

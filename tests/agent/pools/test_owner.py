@@ -3,12 +3,13 @@
 import asyncio
 import shutil
 from base64 import b64encode
+from contextlib import suppress
 
 import pytest
 
 from agent.config.schema import Ports
 from agent.events.absence import known_members
-from gossip import MemberStatus
+from gossip import JoinError, MemberStatus
 from gossip.swim.quarantine import DURATION
 from tests.support.agents import eventually, running
 
@@ -140,3 +141,27 @@ async def test_a_new_node_id_alone_keeps_the_events_and_the_runs(tmp_path):
             await peer.put("/v1/event/fire/revoke")
             await asyncio.sleep(10)
     assert not list(tmp_path.rglob("*.aside-*"))
+
+
+@pytest.mark.parametrize("original", ["has left", "runs", "has just failed"])
+async def test_a_rename_after_a_new_node_id_is_a_copy_unless_the_pool_admitted_the_id(
+    tmp_path, original
+):
+    image, new_id = tmp_path / "image", f"{ID[:-1]}2"
+    pool = {"suspicion_mult": 2}
+    async with running("peer", pool=pool) as peer:
+        async with running("web", node_id=ID, data_dir=str(tmp_path / "web")) as web:
+            await join(web, peer)
+            await asyncio.sleep(2)
+            shutil.copytree(tmp_path / "web", image)
+            if original == "has left":
+                await web.agent.leave()
+            if original != "runs":
+                await web.agent.stop()
+                await eventually(lambda: peer.agent.cluster.count(MemberStatus.ALIVE) == 1)
+            async with running("web", node_id=new_id, data_dir=str(image)) as second:
+                with suppress(JoinError):
+                    await join(second, peer)
+                await asyncio.sleep(5)
+        async with running("new", node_id=new_id, data_dir=str(image)) as renamed:
+            assert renamed.agent.cluster.internals.directory.is_copy == (original != "has left")

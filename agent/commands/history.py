@@ -44,6 +44,7 @@ def run(context: Context) -> int:
             (one["Start"], length_of(one), str(one["Kind"]), str(one["Text"])) for one in entries
         ]
         lines += map(_rollout_line, found.get("Rollouts", ()))  # from release 0.5.0 on
+        lines += map(_retained_line, found.get("Retained", ()))  # from release 0.8.0 on
         for mark in found.get("Events", ()):
             for token in mark.get("Tokens", ()) if "member" not in query else ():
                 text = f"{mark['Name']}: fired or changed with the token {token} in this minute"
@@ -73,12 +74,21 @@ def _rollout_line(rollout: dict[str, Any]) -> tuple[str, str, str, str]:
     return rollout["Start"], "-", "rollout", f"{event}: {state}"
 
 
+def _retained_line(event: dict[str, Any]) -> tuple[str, str, str, str]:
+    text = f"{event['Name']} {quoted_payload(event['Payload'])}".strip()
+    if event["Payload"] is None:
+        text += ": its payload was not stored"
+    if flags := event["Flags"]:
+        text += f" ({flags})"
+    return event["Time"], "-", "retained", text
+
+
 COMMAND = Command(
     "history",
     "[options]",
     "Lists failures, missing members, partitions, flapping, lost datacenters and missing leaders "
-    "as one agent saw "
-    "them, with joins, leaves, rollouts and the times that it did not see. An agent with a data directory "
+    "as one agent saw them, with joins, leaves, rollouts, retained events and the times that it did "
+    "not see. An agent with a data directory "
     "keeps 30 days. Times are local, and UTC in JSON, which also has reasons and next steps.",
     flags=(
         Flag(

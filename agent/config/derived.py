@@ -146,6 +146,11 @@ class UncheckedConfig(AgentSettings):
         """The file of the history, if it is stored."""
         return None if self.dev or not self.data_dir else Path(self.data_dir) / "history.log"
 
+    @property
+    def retained_history_path(self) -> Path | None:
+        """The file of the history's retained events, if they are stored."""
+        return self.events_dir and self.events_dir / "retained-history"
+
     def keyring_path(self, pool: str) -> Path | None:
         """Return the keyring file of pool ``local`` (LAN) or ``remote`` (WAN), if it has one.
 

@@ -36,7 +36,8 @@ def describe_files(pools: Iterable[Pool], config: AgentConfig, node_id: str) -> 
     directory, because people delete ``serf/`` or ``events/`` when they move a machine.
     """
     folder, events = config.local_dir, config.events_dir
-    if folder is None or events is None:
+    retained_history = config.retained_history_path
+    if folder is None or events is None or retained_history is None:
         return
     for pool in pools:
         directory = pool.cluster.internals.directory
@@ -48,7 +49,7 @@ def describe_files(pools: Iterable[Pool], config: AgentConfig, node_id: str) -> 
         directory.seeds = pool.seeds.addresses
         directory.files = directory.files._replace(
             record=folder / "owner",
-            of_pool=(events / "rollouts",),
+            of_pool=(events / "rollouts", retained_history),
             of_handlers=(events / "cursors", events / "outcomes", events / "handlers"),
         )
 

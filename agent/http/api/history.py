@@ -3,9 +3,14 @@
 from __future__ import annotations
 
 import re
+from base64 import b64encode
+from functools import cache, partial
+from typing import TYPE_CHECKING, Any
 
 from agent.durations import parse_duration
+from agent.events.retained import flags_of
 from agent.events.rollouts.options import flags_for
+from agent.events.selectors import Selector, SelectorError
 from agent.http.access import own_node, reads
 from agent.http.api.fire_selection import may_read
 from agent.http.api.overview import visible_members
@@ -13,6 +18,9 @@ from agent.http.endpoint import Call, Methods, Reply, Route
 from agent.http.error_responses import HttpError
 from agent.monitoring.incidents.ledger import RETENTION
 from agent.monitoring.incidents.listing import listed, render, timestamp
+
+if TYPE_CHECKING:
+    from gossip.wire.retained import EventSelector
 
 __all__ = ["routes"]
 
@@ -70,10 +78,43 @@ async def history(call: Call) -> Reply:
             "Since": timestamp(since),
             "Entries": [render(one) for one in entries],
             "Rollouts": rollouts,
+            "Retained": _retained(call, since, {(one["Name"], one["ID"]) for one in rollouts}),
             "Events": events,
             "EventsSince": timestamp(max(since, tracker.ledger.horizon.marks)),
         }
     )
+
+
+def _retained(
+    call: Call, since: float, rollouts: set[tuple[object, object]]
+) -> list[dict[str, Any]]:
+    """Return the retained events, except those of the `rollouts` that are listed already."""
+    member = call.get("member")
+    selects = cache(partial(_selects, call, member))
+    return [
+        {
+            "Name": one.name,
+            "ID": one.id,
+            "Payload": None if one.payload is None else b64encode(one.payload).decode(),
+            "Time": timestamp(one.at),
+            "Flags": flags_of(one.selector),
+        }
+        for one in call.monitor.incidents.retained.since(since)
+        if call.rights is None or call.rights.reads("event", one.name)
+        if not (one.is_rollout and (one.name, one.id) in rollouts)
+        if not member or selects(one.selector)
+    ]
+
+
+def _selects(call: Call, name: str, selector: EventSelector) -> bool:
+    """Whether a selector fits a member as it is now. Its services are not known here."""
+    member = call.agent.cluster.member(name)
+    if member is None or not may_read(call, name):
+        return False
+    try:
+        return Selector.of_stored(selector).selects(name, member.tags)
+    except SelectorError:  # members drop such an event
+        return False
 
 
 def _seconds(text: str) -> float:

@@ -14,7 +14,7 @@ price is that agents must agree on who notifies. The path of an incident:
    side is ours. `agent/monitoring/incidents/routine.py` joins the other changes.
 3. `agent/monitoring/incidents/ledger.py` bounds the entries and writes them. The format,
    `agent/monitoring/incidents/stored.py`, names the fields of `Entry` and `Change`, so do not
-   rename them.
+   rename them. `agent/monitoring/incidents/retained.py` keeps the retained events beside them.
 4. Entries hold facts. `agent/monitoring/incidents/listing.py` and
    `agent/monitoring/incidents/wording.py` make each reader's text.
 5. `agent/monitoring/notifications/notifier.py` queues an incident in an

@@ -18,6 +18,7 @@ from agent.monitoring.incidents.incident import Ending, Kind
 from agent.monitoring.incidents.leader import Leaderless
 from agent.monitoring.incidents.ledger import Ledger
 from agent.monitoring.incidents.open_entries import OpenEntries
+from agent.monitoring.incidents.retained import RetainedHistory
 from agent.monitoring.incidents.roll_call import MAX_FAILED, TIMEOUT, RollCall
 from agent.monitoring.incidents.schedule import Schedule
 from agent.monitoring.incidents.wording import describe
@@ -57,6 +58,7 @@ class Tracker:
         listeners: called on the loop when an incident opens, changes or ends. One that ended while
             it settled is reported once, with its end. Resumed ones are in `current` after `start`.
         own: the agent's name.
+        retained: the retained events that it has seen.
     """
 
     def __init__(self, agent: Agent, tasks: Tasks) -> None:
@@ -64,6 +66,9 @@ class Tracker:
         self.own = agent.config.node_name
         self._agent, self._tasks, self._machine = agent, tasks, machine_of()
         self.ledger = Ledger(agent.config.history_path, self._machine)
+        self.retained = RetainedHistory(
+            self.now, stores_payloads=bool(agent.config.event_retention)
+        )
         self._groupings: list[Grouping] = []
         self._news: dict[int, Entry] = {}
         self._wake = asyncio.Event()
@@ -76,6 +81,7 @@ class Tracker:
     async def start(self) -> None:
         """Read the stored history, and follow the agent, which has started."""
         agent, ledger = self._agent, self.ledger
+        await self._follow_retained()
         await ledger.load()
         now = self._started_at = self._updated_at = self._stalled_at = self._machine.clock()
         pools = {pool.name for pool in agent.pools}
@@ -99,6 +105,14 @@ class Tracker:
         self._tasks.spawn(self._wake_on(agent.cluster.members_changed))  # tags name the leader
         self._tasks.spawn(self._run())
 
+    async def _follow_retained(self) -> None:
+        internals = self._agent.cluster.internals
+        path = self._agent.config.retained_history_path
+        is_ours = path in internals.directory.files.of_pool  # unless it could not be set aside
+        await self.retained.open(path if is_ours else None)
+        self.retained.note(internals.keeper.table.events())
+        internals.keeper.on_retained = self.retained.note
+
     async def close(self) -> None:
         """Record the stop. Call it after the tasks were cancelled. Idempotent."""
         self.listeners.clear()
@@ -107,6 +121,7 @@ class Tracker:
             await self._tasks.cancel()  # the update may have begun a roll call
         seen, self._groupings = self._seen(), []
         await self.ledger.close(seen)
+        await self.retained.close()
 
     def current(self) -> list[Incident]:
         """Return the open incidents, in the order in which they opened."""
@@ -204,6 +219,7 @@ class Tracker:
         if now >= self._expire_at:
             self._expire_at = now + EXPIRY_INTERVAL
             self.ledger.expire()
+            self.retained.expire()
         if now >= self._save_at:
             self._save_at = now + HEARTBEAT
             self.ledger.save(self._seen())

@@ -93,6 +93,7 @@ class Keeper:
     Attributes:
         aside: the events from before a move, which are neither shared nor offered.
         services: returns this member's services, for the selectors. Call `recheck` when they change.
+        on_retained: called with the events that have entered the table since `open`.
         listeners: each is set by `recheck`.
         version: counts the calls of `recheck`.
         dropped: the name of each event that this process has dropped unasked, and the reason.
@@ -104,6 +105,7 @@ class Keeper:
         self.table = Table()
         self.aside = Aside(self.table, path and path.with_name(f"{path.name}.aside"))
         self.services: Callable[[], Iterable[Service]] = tuple
+        self.on_retained: Callable[[list[RetainedEvent]], None] | None = None
         self.listeners: list[asyncio.Event] = []
         self.version = 0
         self.dropped: deque[tuple[str, str]] = deque(maxlen=MAX_RETAINED)
@@ -333,6 +335,9 @@ class Keeper:
             self._home = self._home._replace(pool=pool, lifted=self._lifted_among(held))
         if (self._home.pool, self.table.digest) != before:
             self._after_change()
+            if self.on_retained is not None:
+                known = set(held)
+                self.on_retained([event for event in self.table.events() if event not in known])
 
     def _lifted_among(self, former: Iterable[RetainedEvent]) -> tuple[Lifted, ...]:
         """Return `Home.lifted` after a merge into the `former` entries."""

@@ -9,7 +9,7 @@ from agent.commands.support.base import HTTP_FLAGS, Command, CommandError, colum
 from agent.commands.support.client import ApiError, segment
 from agent.commands.support.moments import spoken_moment
 from agent.commands.support.payloads import short_payload
-from agent.commands.support.receipts import ending_of, last_line, listed
+from agent.commands.support.receipts import FailureTexts, ending_of, last_line, listed
 from agent.commands.support.requests import heading
 from agent.commands.support.selection import (
     SELECTOR_FLAGS,
@@ -66,6 +66,8 @@ def run(context: Context) -> int:
         context.print_json(answer)
     else:
         context.print("\n".join(lines))
+        for line in FailureTexts().lines(answer["Members"]):
+            context.note(printable(line))
     return 0 if answer["Complete"] else INCOMPLETE
 
 

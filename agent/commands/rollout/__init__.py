@@ -135,7 +135,7 @@ def _show(lines: list[Line], context: Context) -> None:
     for kind, text in lines:
         if not context.json and sys.stderr.isatty():
             show_progress(text if kind is LineKind.PROGRESS else "")
-        if kind is LineKind.NOTE:
+        if kind is LineKind.NOTE or (kind is LineKind.DETAIL and not context.json):
             context.note(printable(text))
         elif kind is LineKind.ERROR:
             write_error(text, as_json=context.json)

@@ -18,6 +18,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from agent.commands.rollout.effects import Pause
+from agent.commands.rollout.holdups import Holdups
 from agent.commands.rollout.options import batch_seconds
 from agent.commands.rollout.plan import in_groups, make_plan
 from agent.commands.rollout.recheck import Recheck
@@ -241,6 +242,7 @@ class Batches:
         waiting = [name for name in names if self._turns[name].is_open]
         # A short first look shows whether the handler of an earlier command still runs.
         longest = SHORT_WAIT if any(self._turns[name].is_earlier for name in waiting) else LONG_WAIT
+        holdups = Holdups(self._report.note)
         while waiting:
             began = self._clock.now
             wait = min(max(self._remote.deadline - began, SHORT_WAIT), longest)
@@ -253,6 +255,7 @@ class Batches:
                 observations = yield from self._look(names)
                 for name, observed in observations.items():
                     self._see(name, observed)
+            holdups.see(self._turns, observations, self._clock.now)
             self._report.progress(title, names)
             waiting = [name for name in names if self._turns[name].is_open]
             longest = LONG_WAIT

@@ -42,6 +42,7 @@ class LineKind(Enum):
 
     RESULT = auto()
     NOTE = auto()
+    DETAIL = auto()  # a note that -format=json omits, because its result has the text
     ERROR = auto()
     PROGRESS = auto()  # on a terminal, it replaces the previous one
 

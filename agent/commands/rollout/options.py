@@ -94,8 +94,10 @@ def resumed(given: RolloutOptions, stored: RolloutOptions, flags: ParsedFlags) -
     return options._replace(wait=wait)
 
 
-def resuming_command(flags: ParsedFlags, ident: str, options: RolloutOptions, failures: int) -> str:
-    """Return the command that resumes the rollout, without the token.
+def resuming_command(
+    flags: ParsedFlags, ident: str, options: RolloutOptions, failures: int
+) -> list[str]:
+    """Return the words of the command that resumes the rollout, without the token.
 
     It allows for the known `failures`: an older agent that lacks the earlier events takes them for new.
     """
@@ -110,7 +112,7 @@ def resuming_command(flags: ParsedFlags, ident: str, options: RolloutOptions, fa
     in_force = shlex.split(flags_for(options))
     words += (word for word in in_force if word[1:].partition("=")[0] not in present)
     dashes = ["--"] if any(word.startswith("-") for word in flags.args) else []
-    return shlex.join(["gossip", "event", *words, f"-id={ident}", *dashes, *flags.args])
+    return ["gossip", "event", *words, f"-id={ident}", *dashes, *flags.args]
 
 
 def _healthy(flags: ParsedFlags) -> float:

@@ -14,6 +14,7 @@ from itertools import islice
 from typing import TYPE_CHECKING
 
 from agent.commands.rollout.effects import Pause
+from agent.commands.rollout.holdups import Holdups
 from agent.commands.rollout.options import batch_seconds
 from agent.commands.rollout.remote import LOOK_INTERVAL, MAX_MEMBERS, SHORT_WAIT
 from gossip.wire.receipt import ReceiptState
@@ -55,11 +56,14 @@ class Recheck:
         """Wait until earlier members are well, or a newer event comes. Return those that failed."""
         sample = self._take_sample(len(self._passed) if of_all else self._sample_size)
         noticed_at: dict[str, float] = {}  # never reset, so that flapping cannot hold it for ever
+        holdups = Holdups(self._report.note)
         unwell = yield from self._examine(sample)
         while unwell and not self._remote.newer:
             if news := [name for name in unwell if name not in noticed_at]:
                 noticed_at |= dict.fromkeys(news, self._clock.now)
                 self._report.print_states("waiting for", news)
+                causes = {name: self._passed[name].receipt["Problem"] for name in news}
+                holdups.name(causes, self._clock.now)
             self._report.progress(TITLE, unwell)
             yield Pause(self._clock.now + LOOK_INTERVAL)
             overdue = {name for name in unwell if self._is_overdue(name, noticed_at[name])}

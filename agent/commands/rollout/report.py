@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import shlex
 from collections import Counter
 from itertools import groupby
 from typing import TYPE_CHECKING, Any
 
 from agent.commands.rollout.doubts import Doubts
 from agent.commands.rollout.effects import Line, LineKind
+from agent.commands.rollout.shell import pastable
 from agent.commands.rollout.turn import BAD, LASTING, NOT_STARTED
 from agent.commands.support.payloads import quoted_payload
-from agent.commands.support.receipts import ending_of, last_line, listed
+from agent.commands.support.receipts import FailureTexts, ending_of, last_line, listed
 from agent.durations import format_duration
 from agent.events.answers import UNKNOWN_MEMBER
 from agent.events.verdict import IS_AWAY, MISSING, NO_HANDLER, UNHEALTHY
@@ -34,6 +36,8 @@ NO_HANDLER_ADVICE = (
     "or give it a handler that does nothing: -event-handler=user:EVENT=true"
 )
 ROLLBACK_ADVICE = "If the version is at fault, roll back: deploy the previous one, without -id."
+_REMOVED = "was removed while critical"
+"""How `agent.events.observer` describes a lost check. Agents of 0.7.0 send no other sign of it."""
 _DOUBTS = {
     "Down": "Down, which counts as a failure",
     "CannotConfirm": "Cannot confirm a handler's run, so no batch waits for it",
@@ -75,6 +79,7 @@ class Report:
         self.awaited_ttls: dict[str, float] = {}
         self.dead: list[str] = []
         self.doubts = Doubts(self.note)
+        self._failure_texts = FailureTexts()
         self._show = show
         self._ident = ident
         self._retired = set(plan.retired)
@@ -140,12 +145,14 @@ class Report:
             self._show(Line(LineKind.NOTE, text))
 
     def print_states(self, title: str, names: list[str]) -> None:
-        """Print the line of a batch."""
+        """Print the line of a batch, and what its failed handlers have written."""
         groups = groupby(names, lambda name: _outcome(self.receipts[name]))
         outcomes = "; ".join(f"{', '.join(group)} {outcome}" for outcome, group in groups)
         self._print(f"{title}  {outcomes}")
+        for line in self._failure_texts.lines({name: self.receipts[name] for name in names}):
+            self._show(Line(LineKind.DETAIL, line))
 
-    def end(self, resuming: str) -> dict[str, Any]:
+    def end(self, resuming: list[str]) -> dict[str, Any]:
         """Print the result, and the command that resumes. Return the same as JSON data."""
         reason = self.reason()
         has_spared = (
@@ -170,7 +177,7 @@ class Report:
             self._print(f"{reason[0].upper()}{reason[1:]}.")
         if can_resume:
             purpose = "To resume" if is_stopped or self._having(*LASTING) else "To ask again"
-            self._print(f"{purpose}: {resuming}")
+            self._print(f"{purpose}: {pastable(resuming)}")
         result = {
             "ID": self._ident,
             "Complete": not reason,
@@ -181,7 +188,7 @@ class Report:
             result["Warnings"] = self.doubts.warnings()
         if self._options.retains:
             result["Retained"] = self.is_retained
-        ending = {"Newer": self.newer, "Resume": resuming if can_resume else None}
+        ending = {"Newer": self.newer, "Resume": shlex.join(resuming) if can_resume else None}
         return result | self._plan | ending
 
     def _about_members(self) -> Iterator[str]:
@@ -218,10 +225,15 @@ class Report:
 
     def _about_health(self) -> Iterator[str]:
         """Advise on the unhealthy members. A late update is no fault of the version."""
-        ttls = [self.awaited_ttls.get(name, 0.0) for name in self._having(UNHEALTHY)]
+        unhealthy = self._having(UNHEALTHY)
+        # A lost check counts until the member's next run, so no wait helps there.
+        may_recover = [name for name in unhealthy if _REMOVED not in self.receipts[name]["Problem"]]
+        ttls = [self.awaited_ttls.get(name, 0.0) for name in may_recover]
         if not all(ttls):
             yield f"{ROLLBACK_ADVICE} If it only needs more time, resume with a longer -wait."
-        if ttl := max(ttls):
+        elif may_recover != unhealthy:
+            yield ROLLBACK_ADVICE
+        if ttl := max(ttls, default=0.0):
             wait = format_duration(self._options.healthy + ttl)
             yield (
                 f"A TTL check cannot be run, and its next update may take {format_duration(ttl)}. "

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from agent.commands.support.client import Client
 
 __all__ = [
+    "FailureTexts",
     "ending_of",
     "fire_with_progress",
     "judge",
@@ -167,6 +168,37 @@ def last_line(receipt: Mapping[str, Any]) -> str:
     return str(receipt.get("Stderr", "")).rpartition("\n")[2].expandtabs()
 
 
+class FailureTexts:
+    """Shows the receipts' texts of which a result has only the `last_line`, each text once."""
+
+    def __init__(self) -> None:
+        self._members: set[str] = set()
+        self._first_member: dict[str, str] = {}  # by text
+
+    def lines(self, receipts: Mapping[str, Mapping[str, Any]]) -> list[str]:
+        """Return the lines for the members that are new. They are not yet escaped for a terminal."""
+        members: dict[str, list[str]] = {}
+        for name, receipt in receipts.items():
+            text = str(receipt.get("Stderr", ""))
+            if "\n" in text and name not in self._members:
+                self._members.add(name)
+                members.setdefault(text, []).append(name)
+        lines = []
+        for text, names in members.items():
+            heading = f"Standard error at {listed(names)}:"
+            if text in self._first_member:
+                lines.append(f"{heading} the same as at {self._first_member[text]}")
+            else:
+                self._first_member[text] = names[0]
+                lines += (heading, *_behind_bars(text))
+        return lines
+
+
+def _behind_bars(text: str) -> list[str]:
+    """The bar keeps a handler's line from passing for one of ours."""
+    return [f"    | {line.expandtabs()}" for line in text.split("\n")]
+
+
 def listed(names: list[str]) -> str:
     """Join names for one line, and count those that are too many."""
     shown = ", ".join(names[:MAX_AWAY_SHOWN])
@@ -180,8 +212,8 @@ def _bad_members(receipts: Mapping[str, Any]) -> Iterator[str]:
     width = max((len(name) for name, _ in bad), default=0)
     for name, one in bad:
         yield f"  {name:{width}}  {one['State']}{ending_of(one)}"
-        if stderr := one.get("Stderr"):  # the bar keeps it from passing for a line of ours
-            yield from (f"    | {line.expandtabs()}" for line in stderr.split("\n"))
+        if stderr := one.get("Stderr"):
+            yield from _behind_bars(stderr)
     is_explained = bad or (receipts.get("Reason") or BAD_STATE) != BAD_STATE
     if not receipts["Complete"] and not is_explained:
         yield "  incomplete at members that the token may not read"

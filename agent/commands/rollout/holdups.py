@@ -1,0 +1,80 @@
+"""Says which checks hold a rollout up, while it waits for them.
+
+The words are the agent's, which names a check only to a token that may read it. A check's output
+can hold secrets, and never leaves its member in a report.
+"""
+
+from __future__ import annotations
+
+from math import inf
+from typing import TYPE_CHECKING
+
+from agent.commands.support.receipts import listed
+from agent.events.verdict import UNHEALTHY
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+    from agent.commands.rollout.turn import Turn
+    from agent.events.verdict import ObservedState
+
+__all__ = ["Holdups"]
+
+PROMPT_LINES = 5
+"""Lines of one wait that are printed at once. A large batch may have a cause for each member."""
+LINE_INTERVAL = 30.0
+"""Seconds between any further lines."""
+RESULT_DELAY = 5.0
+"""Seconds for which a check's last result may be missing without a line. Every turn waits for it."""
+
+
+class Holdups:
+    """The causes of one wait, such as that for a batch. `note` prints each once for a member."""
+
+    def __init__(self, note: Callable[[str], None]) -> None:
+        self._note = note
+        self._named: dict[str, set[str]] = {}
+        self._awaited_since: dict[str, float] = {}
+        self._lines = 0
+        self._printed_at = -inf
+
+    def see(
+        self, turns: Mapping[str, Turn], observations: Mapping[str, ObservedState], now: float
+    ) -> None:
+        """Name what keeps these members from passing the gate. Their turns are up to date."""
+        causes = {
+            name: self._cause(name, turns[name], observed, now)
+            for name, observed in observations.items()
+        }
+        self.name(causes, now)
+
+    def name(self, causes: Mapping[str, str], now: float) -> None:
+        """Print the new causes, by member. One that has to wait is printed only if it comes again."""
+        members: dict[str, list[str]] = {}
+        for name, cause in causes.items():
+            if cause and cause not in self._named.get(name, ()):
+                members.setdefault(cause, []).append(name)
+        for cause, names in members.items():
+            if self._lines >= PROMPT_LINES and now < self._printed_at + LINE_INTERVAL:
+                return
+            self._note(f"Waiting for {listed(names)}: {cause}")
+            self._lines += 1
+            self._printed_at = now
+            for name in names:
+                self._named.setdefault(name, set()).add(cause)
+
+    def _cause(self, name: str, turn: Turn, observed: ObservedState, now: float) -> str:
+        """Return a text without a running count, or nothing if the member only needs time."""
+        if not turn.awaits_check:
+            self._awaited_since.pop(name, None)
+        if turn.receipt["State"] != UNHEALTHY:
+            return ""
+        if observed.unhealthy:
+            return observed.unhealthy
+        if turn.awaits_check:
+            is_late = now >= self._awaited_since.setdefault(name, now) + RESULT_DELAY
+            return turn.receipt["Problem"] if is_late and observed.unchecked else ""
+        is_named = any(observed.recovered in cause for cause in self._named.get(name, ()))
+        if observed.recovered and not is_named:  # it was critical only between two looks
+            return f"{observed.recovered} was critical, so the time of -healthy began again"
+        return ""

@@ -2,6 +2,8 @@
 
 Somebody must be selected, and every selected member must answer, have last run exactly that payload
 with success, and have no critical check. Nothing is inferred from retained events or rollouts.
+
+A removed check is only named. If it counted, one old removal would fail every later job.
 """
 
 from __future__ import annotations
@@ -54,7 +56,9 @@ def _judge(answer: Answer, expected: bytes) -> LastRun:
         problem = _mismatch(run, expected)
     problem = problem or answer.critical
     is_right = state == ReceiptState.HANDLED and not problem
-    return LastRun(Verdict(state, is_right, problem), run, critical=answer.critical)
+    return LastRun(
+        Verdict(state, is_right, problem), run, critical=answer.critical, lost=answer.lost
+    )
 
 
 def _mismatch(run: Run, expected: bytes) -> str:

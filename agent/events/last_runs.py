@@ -64,12 +64,14 @@ class Answer(NamedTuple):
         observed: its state, without the receipt of its run. It has its health at a `HealthGate`.
         critical: names its critical checks, if it has any.
         is_old: its release is too old to report.
+        lost: names its removed checks, if it was asked for them.
     """
 
     observed: ObservedState
     report: Report | None = None
     critical: str = ""
     is_old: bool = False
+    lost: str = ""
 
     @property
     def may_have_handlers(self) -> bool:
@@ -122,6 +124,7 @@ class LastRun(NamedTuple):
         is_unselected: no known event selects it now, so its run shows no deployment.
         is_undone: its run has replaced a successful one whose event was made later.
         is_not_reached: it is wrong only because an unfinished rollout has not come to it.
+        lost: names its removed checks, which do not enter the verdict.
     """
 
     verdict: Verdict
@@ -133,6 +136,7 @@ class LastRun(NamedTuple):
     is_unselected: bool = False
     is_undone: bool = False
     is_not_reached: bool = False
+    lost: str = ""
 
 
 class LastRuns(NamedTuple):

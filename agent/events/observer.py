@@ -66,6 +66,12 @@ class Observer(NamedTuple):
             return observed._replace(unhealthy="it no longer has the service")
         return self._with_health(observed, report)
 
+    def lost_checks(self, report: Report) -> str:
+        """Name the checks that a member has lost, or return an empty string."""
+        if failed := [check for check in report.critical if check.is_removed]:
+            return self._critical(failed)
+        return f"{self._named(report.removed)} was removed" if report.removed else ""
+
     def _with_health(self, observed: ObservedState, report: Report) -> ObservedState:
         idle_for = report.idle_for
         doubt = ""

@@ -34,11 +34,15 @@ if TYPE_CHECKING:
     from gossip.events import Member
     from gossip.wire.retained import EventSelector
 
-__all__ = ["Survey"]
+__all__ = ["SETTLING_TIME", "Survey"]
 
 CHECK_WAIT = 5.0
 CHECK_PAUSE = 0.5
 """Seconds for which the result of a check is awaited, and between the questions about it."""
+SETTLING_TIME = 15.0
+"""Seconds after a handler's end until which `Survey.answers` awaits a good result of each check."""
+SHORTEST_PERIOD = 0.001
+"""A `Question.healthy` with which earlier releases come closest to `Question.confirms_run`."""
 NOT_BACK = "it has not been seen since this agent started"
 
 
@@ -59,17 +63,45 @@ class Survey:
         self._replies: dict[str, Reply] = {}
         self._reports: dict[str, Report] = {}
 
-    async def answers(self, conditions: EventSelector) -> dict[str, Answer]:
-        """Ask only the members that meet some valid conditions, and only for their reports."""
+    async def answers(self, conditions: EventSelector, *, runs_checks: bool) -> dict[str, Answer]:
+        """Ask only the members that meet some valid conditions, and only for their reports.
+
+        A check's status may be older than the last run, so newer results are awaited. Without
+        `runs_checks`, those come only at the checks' own intervals.
+        """
         selector = Selector.of_stored(conditions)
+        question = self._question._replace(healthy=SHORTEST_PERIOD, confirms_run=True)
         selected, _ = self._select(selector)
+        await self._ask(selected, [], question)
+        if unchecked := [one.name for one in selected if self._lacks_result(one.name)]:
+            await self._await_results(unchecked, question._replace(runs_checks=runs_checks))
+            selected, _ = self._select(selector)  # the other answers have aged meanwhile
+            await self._ask(selected, [], question)
         unheard = ObservedState(MemberStatus.ALIVE, None, is_silent=True, silence=NOT_BACK)
         answers = dict.fromkeys(self._not_back(selector), Answer(unheard))
-        await self._ask(selected, [])
         for member in selected:
             if not self._is_without_service(member.name, None):
                 answers[member.name] = self._answer_of(member)
         return answers
+
+    def _lacks_result(self, name: str) -> bool:
+        report = self._reports.get(name)
+        return _awaits_result(report) and not self._is_without_service(name, None)
+
+    async def _await_results(self, names: list[str], question: Question) -> None:
+        """Ask some members until their checks have had good results, or their time is up."""
+        clock = asyncio.get_running_loop().time
+        deadline = clock() + SETTLING_TIME  # further runs must not hold the request for ever
+        while names and clock() < deadline:
+            reports = await self._cluster.internals.reports.ask_all(names, question)
+            idle_for = {
+                name: report.idle_for or 0.0
+                for name, report in reports.items()
+                if isinstance(report, Report) and _awaits_result(report)
+            }
+            if idle_for:
+                await asyncio.sleep(CHECK_PAUSE)
+            names = [name for name in idle_for if idle_for[name] + CHECK_PAUSE < SETTLING_TIME]
 
     def _not_back(self, selector: Selector) -> list[str]:
         """Return the selected peers of the last start that no list has yet, as after a power cut."""
@@ -90,7 +122,7 @@ class Survey:
         selector = Selector.of_stored(conditions)
         matching, others = self._select(selector)
         # Only the others may know of an event that all the selected members have missed.
-        await self._ask(matching, others)
+        await self._ask(matching, others, self._question)
         selected: list[Member] = []
         for member in matching:
             is_out = self._is_without_service(member.name, records)
@@ -128,14 +160,14 @@ class Survey:
                 (selected if is_selected else others).append(member)
         return selected, others
 
-    async def _ask(self, selected: list[Member], others: list[Member]) -> None:
+    async def _ask(self, selected: list[Member], others: list[Member], question: Question) -> None:
         """Get the reports of this agent, the selected members, and some of the others."""
         cluster = self._cluster
         asked = [one.name for one in selected if cluster.gives_receipts(one.name)]
         alive = (one.name for one in others if one.status is MemberStatus.ALIVE)
         witnesses = list(filter(cluster.gives_receipts, alive))[:MAX_ASKED]
         self._replies = await cluster.internals.reports.inquire_all(
-            [cluster.config.name, *asked, *witnesses], self._question
+            [cluster.config.name, *asked, *witnesses], question
         )
         self._reports = {
             name: one for name, (one, _) in self._replies.items() if isinstance(one, Report)
@@ -156,9 +188,12 @@ class Survey:
         name = member.name
         observe = self._observer.observe
         if report := self._reports.get(name):
+            lost = self._observer.lost_checks(report)
+            present = tuple(check for check in report.critical if not check.is_removed)
+            report = report._replace(critical=present)
             checks = observe(name, MemberStatus.ALIVE, None, report, Question(self._question.name))
             critical = checks.unhealthy if report.critical else ""
-            return Answer(ObservedState(MemberStatus.ALIVE, None), report, critical)
+            return Answer(ObservedState(MemberStatus.ALIVE, None), report, critical, lost=lost)
         is_foreign = name not in self._replies and member.status is MemberStatus.ALIVE
         receipt = {"State": ReceiptState.UNSUPPORTED} if is_foreign else None
         reply, silence = self._replies.get(name, (None, ""))
@@ -211,3 +246,10 @@ class Survey:
     def _alive_for(self, name: str) -> float:
         change = self._cluster.last_changes().get(name)
         return time.monotonic() - change.at if change and change.after is State.ALIVE else 0.0
+
+
+def _awaits_result(report: Report | None) -> bool:
+    """Whether a check has had no good result since a successful run. 0.7.0 also names TTL checks."""
+    if report is None or report.unchecked is None or report.awaited_ttl:
+        return False
+    return report.last is not None and report.last.state is ReceiptState.HANDLED

@@ -67,6 +67,7 @@ class Check:
         ran: whether any result has been applied yet.
         good_at: the loop time at which its last run began or its last update came, unless that
             was critical.
+        last_good_at: like `good_at` for a check that is run, but a later failure keeps it.
         added_at: the loop time since which its ID exists.
     """
 
@@ -80,13 +81,13 @@ class Check:
     failed: int = 0
     ran: bool = False
     good_at: float = -inf
+    last_good_at: float = -inf
     added_at: float = -inf
 
     @property
     def trace(self) -> Trace:
         """What `RemovedChecks` needs of it."""
-        is_critical = self.critical_since is not None
-        return Trace(self.entry, self.added_at, self.good_at, is_critical, has_result=self.ran)
+        return Trace(self.entry, self.added_at, self.good_at, self.critical_since, self.ran)
 
 
 class Checks:
@@ -167,11 +168,11 @@ class Checks:
             self._changes.note(Kind.CHECK, definition.id)
         return entry
 
-    def remove(self, check_id: str) -> None:
-        """Remove an existing check."""
+    def remove(self, check_id: str, *, is_reaped: bool = False) -> None:
+        """Remove an existing check. It `is_reaped` if its service was `overdue`."""
         check = self._by_id[check_id]
         if check.definition.kind != MAINTENANCE:
-            self._removed.note(check.trace, self._clock())
+            self._removed.note(check.trace, self._clock(), was_reaped=is_reaped)
         self._forget(check)
         self._changes.note(Kind.CHECK, check_id)
 
@@ -270,6 +271,7 @@ class Checks:
             check.passed, check.failed = check.passed + 1, 0
             if isinstance(check.runner, Periodic):
                 check.good_at = check.runner.began_at
+                check.last_good_at = check.good_at
             counts = check.passed >= defined.passing_after
         if counts:
             self._set(check, result.status, result.output)

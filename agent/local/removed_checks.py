@@ -20,19 +20,28 @@ MAX_REMOVED = 256
 
 
 class Trace(NamedTuple):
-    """What matters here of a check. Times are the loop's; `good_at` is that of its last good result."""
+    """What matters here of a check. The attributes are those of `agent.local.checks.Check`."""
 
     entry: CheckEntry
     added_at: float
     good_at: float
-    is_critical: bool
+    critical_since: float | None
     has_result: bool
+
+
+class _Removal(NamedTuple):
+    """A check as it was at its removal. It `was_reaped` if the agent removed it for being critical."""
+
+    check: Trace
+    at: float
+    was_reaped: bool
 
 
 class Loss(NamedTuple):
     """A check that is gone, and that no new check of its service has replaced.
 
     It `is_failure` if it was critical, and no check of its service has had a good result since.
+    The clean-up of something that was dead already is no failure, as long as another service passes.
     """
 
     entry: CheckEntry
@@ -43,18 +52,18 @@ class RemovedChecks:
     """The checks that one agent has removed since its start."""
 
     def __init__(self) -> None:
-        self._removed: dict[str, tuple[Trace, float]] = {}  # with the time, by ID; oldest first
+        self._removed: dict[str, _Removal] = {}  # by ID; oldest first
 
-    def note(self, check: Trace, now: float) -> None:
+    def note(self, check: Trace, now: float, *, was_reaped: bool) -> None:
         """Remember a check that is being removed."""
         self._removed.pop(check.entry.check_id, None)
-        self._removed[check.entry.check_id] = check, now
+        self._removed[check.entry.check_id] = _Removal(check, now, was_reaped)
         if len(self._removed) > MAX_REMOVED:
             del self._removed[next(iter(self._removed))]
 
     def losses(self, since: float, present: Iterable[Trace]) -> list[Loss]:
         """Return the checks that were lost after some time, given the `present` ones."""
-        removed = [(check, at) for check, at in self._removed.values() if at >= since]
+        removed = [one for one in self._removed.values() if one.at >= since]
         if not removed:
             return []
         replaced = set()
@@ -63,16 +72,27 @@ class RemovedChecks:
         for check in present:
             if check.added_at >= since:  # the gate judges the new check instead
                 replaced.add(check.entry.service_name)
-        for check in (*present, *(check for check, _ in removed)):
+        for check in (*present, *(one.check for one in removed)):
             if service := check.entry.service_name:  # one node check says nothing about another
                 good_at[service] = max(good_at.get(service, check.good_at), check.good_at)
+        passing = _passing_services(present)
         losses = []
-        for check, removed_at in removed:
+        for check, removed_at, was_reaped in removed:
             service = check.entry.service_name
             if service not in replaced:
                 has_good_check = service in good_at and good_at[service] >= removed_at
                 # A new check starts as critical. A handler may register one just to drain traffic.
                 is_unproven = check.added_at >= since and not check.has_result
-                is_failure = check.is_critical and not (has_good_check or is_unproven)
+                was_critical = check.critical_since is not None
+                was_dead_before = check.critical_since is not None and check.critical_since < since
+                is_clean_up = was_dead_before and not was_reaped and bool(passing - {service})
+                is_failure = was_critical and not (has_good_check or is_unproven or is_clean_up)
                 losses.append(Loss(check.entry, is_failure))
         return losses
+
+
+def _passing_services(checks: list[Trace]) -> set[str]:
+    """Return the names of the services that have a check, and no critical one."""
+    checked = {check.entry.service_name for check in checks if check.entry.service_name}
+    failing = {check.entry.service_name for check in checks if check.critical_since is not None}
+    return checked - failing

@@ -2,6 +2,7 @@
 
 A check's status may be older than the version that a handler has just installed. So a rollout with
 ``-healthy`` has the checks run when the handler has ended, while they fail, and at the end of the period.
+``gossip receipts -expect`` has them run until each has had one good result.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from typing import TYPE_CHECKING
 from agent.check_runners.alias import ALIAS
 from agent.check_runners.periodic import Periodic
 from agent.model.definitions import MAINTENANCE
-from agent.model.entries import Status
+from agent.model.entries import ServiceEntry, Status
 from gossip.consul_events import has_service
 from gossip.wire.report import CriticalCheck
 
@@ -51,7 +52,9 @@ def add_local_state(local: LocalState, question: Question, report: Report) -> Re
     if question.max_age:
         report = _with_fresh_results(report, question.max_age, checks)
     if question.healthy and report.idle_for:
-        report = _with_losses(report, local.checks)
+        report = _with_losses(report, question, local.checks)
+        if question.confirms_run:
+            return _with_first_results(report, question, checks)
         return _with_evidence(report, question, [check for check in checks if check.runner])
     return report
 
@@ -78,19 +81,42 @@ def _with_fresh_results(report: Report, max_age: float, checks: list[Check]) -> 
     return report
 
 
-def _with_losses(report: Report, checks: Checks) -> Report:
+def _with_losses(report: Report, question: Question, checks: Checks) -> Report:
     """Add the checks that have disappeared. Only those since the last run began can fail it."""
     if report.last is None:
         return report
     # The run has only a time of day, and the clock may have been set back since.
     run_age = max(report.now - report.last.at, report.idle_for or 0.0)
     losses = checks.losses(run_age)
-    failed = [_named(one.entry)._replace(is_removed=True) for one in losses if one.is_failure]
+    failed = [
+        _named(one.entry)._replace(is_removed=True)
+        for one in losses
+        if one.is_failure and not _is_of_another_service(one.entry, question)
+    ]
     if failed:  # as critical checks, they also stop a rollout at an agent of an earlier release
         critical = (*report.critical, *failed)[:MAX_CRITICAL]
         return report._replace(critical=critical, healthy_for=0.0)
     losses = losses or checks.losses(LOSS_SHOWN)
     return report._replace(removed=_named(losses[-1].entry) if losses else None)
+
+
+def _is_of_another_service(check: CheckEntry, question: Question) -> bool:
+    """Whether the question names a service, and the check belongs to a different one."""
+    if not (question.service and check.service_name):
+        return False
+    service = ServiceEntry(node=check.node, id=check.service_id, service=check.service_name)
+    return not has_service(question.service, "", [service])
+
+
+def _with_first_results(report: Report, question: Question, checks: list[Check]) -> Report:
+    """Name a check that can be run and has had no good result since the handler ended. Run them all."""
+    handler_ended_at = asyncio.get_running_loop().time() - (report.idle_for or 0.0)
+    for check in checks:
+        if isinstance(check.runner, Periodic) and check.last_good_at < handler_ended_at:
+            report = report._replace(unchecked=_named(check.entry))
+            if question.runs_checks:
+                check.runner.run_now()
+    return report
 
 
 def _with_evidence(report: Report, question: Question, checks: list[Check]) -> Report:

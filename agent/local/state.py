@@ -267,8 +267,10 @@ class LocalState:
             for check in definition.checks:
                 self._add_check(check, Source.CLIENT)
 
-    async def deregister_service(self, service_id: str) -> None:
+    async def deregister_service(self, service_id: str, *, is_reaped: bool = False) -> None:
         """Remove a service and its checks. An unknown ID is only logged.
+
+        It `is_reaped` if nobody asked for this, but it was critical for too long.
 
         Raises:
             GossipError: the ID is empty, or a file cannot be deleted.
@@ -281,7 +283,7 @@ class LocalState:
                 return
             await self._files.save(dict.fromkeys(self._service_files(service_id)))
             if service_id in self.services:  # a reload may have run meanwhile
-                self._remove_service(service_id)
+                self._remove_service(service_id, is_reaped=is_reaped)
 
     async def service_changed(self, service_id: str, deadline: float) -> bool:
         """Wait until a service changes or is removed. Return False at `deadline` (loop time)."""
@@ -382,11 +384,11 @@ class LocalState:
                 definition.id, SavedStatus(entry.status, entry.output), definition.ttl
             )
 
-    def _remove_service(self, service_id: str) -> dict[Key, None]:
+    def _remove_service(self, service_id: str, *, is_reaped: bool = False) -> dict[Key, None]:
         """Remove a service and its checks. Return the files to delete."""
         files = dict.fromkeys(self._service_files(service_id))
         for check in self.checks.of(service_id):
-            self.checks.remove(check.entry.check_id)
+            self.checks.remove(check.entry.check_id, is_reaped=is_reaped)
         del self.services[service_id]
         self._note(service_id)
         return files
@@ -416,7 +418,7 @@ class LocalState:
             await asyncio.sleep(REAP_INTERVAL)
             for service_id in sorted(self.checks.overdue()):
                 with suppress(GossipError):  # disk errors are logged; the next scan retries
-                    await self.deregister_service(service_id)
+                    await self.deregister_service(service_id, is_reaped=True)
                     self.reaped += 1
                     log.warning(
                         "service critical for too long, deregistered id=%s", Value(service_id)

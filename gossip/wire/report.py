@@ -29,6 +29,8 @@ class Question(NamedTuple):
         runs_checks: the member should run the checks whose results are needed for that.
         excuses_maintenance: maintenance mode does not count as a critical check.
         max_age: the member should run each check whose last result is older than these seconds.
+        confirms_run: in place of `healthy`, each check that can be run needs only one good result
+            since the handler ended. Releases up to 0.7.0 ignore this, and go by `healthy`.
     """
 
     name: str
@@ -41,6 +43,7 @@ class Question(NamedTuple):
     runs_checks: bool = False
     excuses_maintenance: bool = False
     max_age: float = 0.0
+    confirms_run: bool = False
 
 
 class Run(NamedTuple):
@@ -204,7 +207,8 @@ class Report(NamedTuple):
         uptime: the seconds since it started.
         idle_for: the seconds since a handler last ended a run of this name, but at most `uptime`.
             It is 0 during a run. Release 0.5.0 does not report it.
-        unchecked: a check without a good result from the end of `Question.healthy`, or later.
+        unchecked: a check without a good result from the end of `Question.healthy`, or later. With
+            `Question.confirms_run`, one without any since the handler ended.
         too_slow: such a check whose long TTL is beyond `Question.patience`. It is not `unchecked`.
         set_aside: why it keeps events that somebody must adopt or discard, if it does.
         before_move: takes the place of `last` if that run was made in another pool.

@@ -6,6 +6,8 @@ from base64 import b64encode
 from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import urlencode
 
+from agent.acl.rights import Need
+from agent.config.rule_language import Policy
 from agent.events.absence import status_of
 from agent.events.answers import NOT_JOINED, UNKNOWN_MEMBER
 from agent.events.deployments import MAX_COMPARED
@@ -15,7 +17,7 @@ from agent.events.parts import name_order
 from agent.events.rendering import render_receipt
 from agent.events.rollouts.options import flags_for
 from agent.events.selectors import EXPECT_GUARD, FILTERS, MEMBER_SELECTORS
-from agent.events.survey import Survey
+from agent.events.survey import SETTLING_TIME, Survey
 from agent.http.access import in_path, reads
 from agent.http.api.event import moment
 from agent.http.api.fire_options import event_selector, read_selection
@@ -26,6 +28,7 @@ from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
 from agent.http.error_responses import HttpError
 from agent.http.query import parse_parameters
 from agent.monitoring.never_met import deployment_warning
+from gossip.api.reports import TIMEOUT as REPORT_TIMEOUT
 from gossip.wire.user_event import MILLISECONDS_MAX
 
 if TYPE_CHECKING:
@@ -45,6 +48,7 @@ def routes() -> tuple[Route, ...]:
             reads("event", in_path),
             forwards=Forwards.DATACENTER,
             check=_add_guard,
+            waits=_longest_wait,
             combines=(*FILTERS, *MEMBER_SELECTORS),
         ),
     )
@@ -54,8 +58,8 @@ async def last_runs(call: Call) -> Reply:
     """Ask each member which event of this name it ran last, and how that ended.
 
     It takes the selectors of ``fire``. With ``?expect=``, each member must have handled that
-    payload, and have no critical check. Members that the token may not read are omitted, but count
-    for ``Complete``.
+    payload, and have no critical check. That waits up to 15 s for results of the checks from after
+    the handler. Members that the token may not read are omitted, but count for ``Complete``.
     """
     agent = call.agent
     expected = _expected(call)
@@ -117,9 +121,14 @@ async def _by_deployments(call: Call, survey: Survey) -> _Judged:
 
 async def _by_expectation(call: Call, survey: Survey, expected: bytes) -> _Judged:
     doubt = "" if await call.agent.seeds.joined(JOIN_WAIT) else NOT_JOINED
+    # A check may start a program, so running it needs the same right as in a rollout.
+    runs_checks = call.rights is None or call.rights.grants(Need("event", Policy.WRITE, call.rest))
     with call.agent.asking():
-        members, reason = judge_expectation(await survey.answers(event_selector(call)), expected)
-    return _Judged(doubt, reason, members, {"Expect": b64encode(expected).decode()})
+        answers = await survey.answers(event_selector(call), runs_checks=runs_checks)
+    members, reason = judge_expectation(answers, expected)
+    has_lost = any(last.lost for last in members.values())
+    details = {"Expect": b64encode(expected).decode(), "HasLost": has_lost}
+    return _Judged(doubt, reason, members, details)
 
 
 def _expected(call: Call) -> bytes | None:
@@ -135,6 +144,11 @@ def _expected(call: Call) -> bytes | None:
         cause = f"it has {len(payload)} bytes, and members keep only {MAX_COMPARED} of a payload"
         raise HttpError(400, f"Invalid expect: {cause}")
     return payload
+
+
+def _longest_wait(call: Call) -> float:
+    """Return the seconds that a forwarded request may spend on checks, and on asking once more."""
+    return SETTLING_TIME + 2 * REPORT_TIMEOUT if call.has("expect") else 0.0
 
 
 def _add_guard(call: Call) -> None:
@@ -164,6 +178,8 @@ def _render(last: LastRun) -> dict[str, Any]:
         verdict["Problem"] = last.verdict.problem
     if last.critical:
         verdict["Critical"] = last.critical
+    if last.lost:
+        verdict["Lost"] = last.lost
     if last.is_not_reached:
         verdict["NotReached"] = True
     run = last.run

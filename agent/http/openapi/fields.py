@@ -28,6 +28,7 @@ MEANINGS: dict[str, dict[str, str]] = {
         "Ahead": "The members with a newer payload than the retained event that selects them.",
         "Expect": "The payload of `?expect=`, in base64.",
         "HasCritical": "A selected member has a critical check.",
+        "HasLost": "With `?expect=`: a selected member has lost a check.",
         "Mixed": "The selected members last ran different payloads.",
     },
     "LastRun": {
@@ -40,6 +41,8 @@ MEANINGS: dict[str, dict[str, str]] = {
         "Problem": "Why the member is not `Right`, if its state does not say so.",
         "Critical": "The names of the member's critical checks. Maintenance is one. A token needs "
         "`service:read` to see the name of a service's check.",
+        "Lost": "With `?expect=`: names checks that were removed and not replaced, as far as the "
+        "token may read them. They do not count against the member.",
         "NotReached": "The member is wrong only because an unfinished rollout has not come to it.",
     },
     "EventEntry": {

@@ -66,7 +66,7 @@ _RECEIPT = {
     "State": TEXT | {"examples": ["received", "handled", "failed", "filtered", "down"]},
     "Exit": _nullable({"type": "integer"}),
 }
-_LAST_RUN_DETAILS = {"Problem": TEXT, "Critical": TEXT, "NotReached": BOOLEAN}
+_LAST_RUN_DETAILS = {"Problem": TEXT, "Critical": TEXT, "Lost": TEXT, "NotReached": BOOLEAN}
 _RECEIPT_DETAILS = {"Stderr": TEXT, "Newer": TEXT}
 _FIRE_DETAILS = {
     "Selection": ref("Selection"),
@@ -132,6 +132,7 @@ _SHAPES: dict[str, Schema] = {
         },
         Expect=TEXT | {"contentEncoding": "base64"},
         HasCritical=BOOLEAN,
+        HasLost=BOOLEAN,
         Mixed=BOOLEAN,
         Warnings=TEXTS,
     ),

@@ -74,8 +74,8 @@ class Fleet:
         body = json.dumps({"Name": service, "ID": ident or service, "Check": check}).encode()
         assert (await self.agents[name].put("/v1/agent/service/register", body)).status == 200
 
-    async def deregister(self, name):
-        await self.agents[name].put("/v1/agent/service/deregister/web")
+    async def deregister(self, name, service="web"):
+        await self.agents[name].put(f"/v1/agent/service/deregister/{service}")
 
     def sicken(self, name, after=0.0, lasting=9999.0):
         start = asyncio.get_running_loop().time() + after
@@ -198,6 +198,44 @@ async def test_a_critical_check_may_go_if_its_service_has_a_good_one(fleet, has_
     assert (status, len(document["Warnings"])) == (0, has_sibling)
 
 
+@pytest.mark.parametrize(
+    ("was_dead", "has_other", "expected"), [(True, True, 0), (True, False, 2), (False, True, 2)]
+)
+async def test_a_dead_service_may_be_cleaned_up_beside_one_that_passes(
+    bare, was_dead, has_other, expected
+):
+    async def clean_up():
+        bare.sicken("w1")
+        await asyncio.sleep(2)
+        await bare.deregister("w1")
+
+    await bare.register("w1", Status="critical" if was_dead else "passing")
+    if was_dead:
+        bare.sicken("w1")
+    if has_other:
+        await bare.register("w1", "other")
+    await asyncio.sleep(2)
+    bare.on_deploy["w1"] = clean_up
+
+    status, text, _ = await bare.roll_out(f"{GATE} -member=w1")
+
+    assert status == expected, text
+    assert 'check "service:web" was removed' in text
+
+
+@pytest.mark.parametrize(("flag", "expected"), [("-service=other", 0), ("", 2)])
+async def test_a_reaped_check_is_excused_only_by_naming_another_service(bare, flag, expected):
+    bare.sicken("w1")
+    await bare.register("w1", DeregisterCriticalServiceAfter="1m")
+    await bare.register("w1", "other")
+    await asyncio.sleep(2)
+
+    status, text, _ = await bare.roll_out(f"-healthy=4s -wait=2m -member=w1 {flag}")
+
+    assert status == expected, text
+    assert 'check "service:web" was removed' in text
+
+
 @pytest.mark.parametrize(("late", "reached"), [(7, ["w1", "w2"]), (11, ALL)])
 async def test_an_earlier_batch_that_turns_critical_stops_the_rollout(fleet, late, reached):
     fleet.on_deploy["w1"] = lambda: fleet.sicken("w1", after=late)
@@ -235,6 +273,20 @@ async def test_maintenance_of_an_earlier_batch_does_not_count(fleet):
     status, text, _ = await fleet.roll_out(GATE)
 
     assert (status, "w1 unhealthy" in text) == (0, False), text
+
+
+async def test_maintenance_of_one_service_hides_no_failure_of_another(fleet):
+    async def maintain_and_sicken():
+        await fleet.agents["w1"].put("/v1/agent/service/maintenance/other?enable=true")
+        fleet.sicken("w1")
+
+    await fleet.register("w1", "other")
+    fleet.on_deploy["w2"] = maintain_and_sicken
+
+    status, text, _ = await fleet.roll_out(GATE)
+
+    assert (status, fleet.ran) == (2, ["w1", "w2"])
+    assert 'earlier batches  w1 unhealthy: check "service:web" is critical' in text
 
 
 async def test_earlier_members_are_asked_in_turns_and_all_at_the_end(fleet, monkeypatch):

@@ -142,6 +142,11 @@ async def test_the_command_shows_drift_and_critical_checks(monkeypatch):
         assert (status, 'check "web" is critical' in output) == (0, True)
         assert output.splitlines()[-1].startswith("Warning: a check is critical at b.")
 
+        await a.put("/v1/agent/check/register", DEAD)
+        await a.put("/v1/agent/check/deregister/web")
+        status, output = await receipts(a, "-expect=v2", "-member=a")
+        assert (status, 'Warning: check "web" was removed' in output) == (0, True)
+
         monkeypatch.setattr(route, "_expected", lambda _: None)  # as in an older agent
         status, output = await receipts(a, "-expect=v2", "-member=a")
         assert (status, "does not know -expect" in output) == (1, True)

@@ -1,0 +1,152 @@
+"""``?expect=`` awaits results from after the handler, and names lost checks. In virtual time."""
+
+import asyncio
+import json
+from contextlib import AsyncExitStack
+
+import pytest
+
+from agent import agent as assembly
+from agent.config.http_tokens import HttpToken
+from tests.agent.commands.test_rollout_health import Fleet
+from tests.agent.http.api.test_fire import fire
+from tests.agent.watches.test_event_handlers import handling
+from tests.support.forwarding import two_datacenters
+
+pytestmark = pytest.mark.virtual_time
+
+RARELY = "1000h"
+READER = HttpToken("reader", "r" * 32, 'event "deploy" { policy = "read" }')
+WRITER = HttpToken("writer", "w" * 32, 'event "deploy" { policy = "write" }')
+
+
+@pytest.fixture
+async def fleet(tmp_path, monkeypatch):
+    async with AsyncExitStack() as stack:
+        fleet = Fleet(stack, tmp_path)
+        monkeypatch.setattr("agent.watches.script.run_program", fleet.handle)
+        monkeypatch.setattr("agent.check_runners.script.run_program", fleet.check)
+        await fleet.start("ci", http_tokens=(READER, WRITER))
+        await fleet.start("w1")
+        yield fleet
+
+
+@pytest.fixture(params=["this release", "0.7.0"])
+def either_release(request, monkeypatch):
+    """Members answer as they do now, or without knowing `Question.confirms_run`."""
+    if request.param == "0.7.0":
+        add = assembly.add_local_state
+        monkeypatch.setattr(
+            assembly,
+            "add_local_state",
+            lambda local, asked, report: add(local, asked._replace(confirms_run=False), report),
+        )
+
+
+async def deploy(fleet):
+    await fire(fleet.agents["ci"], "deploy?member=w1&receipts=handled", b"v2")
+
+
+async def last_runs(agent, target):
+    return (await agent.ask("GET", f"/v1/event/receipts/{target}", seconds=30)).json
+
+
+async def confirm(fleet, query=""):
+    """Return the answer, and the seconds that it took."""
+    clock = asyncio.get_running_loop().time
+    began = clock()
+    answer = await last_runs(fleet.agents["ci"], f"deploy?where=app=w&expect=v2{query}")
+    return answer, clock() - began
+
+
+@pytest.mark.usefixtures("either_release")
+async def test_an_application_that_starts_slowly_is_confirmed_at_its_first_good_result(fleet):
+    await fleet.register("w1", Interval=RARELY, Status="critical")
+    fleet.sicken("w1", lasting=6)
+    await deploy(fleet)
+
+    answer, seconds = await confirm(fleet)
+
+    assert (answer["Complete"], answer["HasLost"]) == (True, False)
+    assert 5 < seconds < 9
+
+
+@pytest.mark.usefixtures("either_release")
+async def test_a_broken_application_is_awaited_until_15_s_after_the_handler(fleet):
+    await fleet.register("w1", Interval=RARELY)
+    fleet.sicken("w1")
+    await deploy(fleet)
+    await asyncio.sleep(5)
+
+    answer, seconds = await confirm(fleet)
+    _, seconds_later = await confirm(fleet)
+
+    assert answer["Members"]["w1"]["Problem"] == 'check "service:web" is critical'
+    assert seconds == pytest.approx(10, abs=1)
+    assert seconds_later < 1
+
+
+async def test_a_failure_after_a_good_result_is_not_awaited(fleet):
+    await fleet.register("w1")
+    await deploy(fleet)
+    fleet.sicken("w1", after=3, lasting=5)
+    await asyncio.sleep(5)
+
+    answer, seconds = await confirm(fleet)
+
+    assert (answer["Complete"], seconds < 0.5) == (False, True)
+
+
+@pytest.mark.parametrize("status", ["passing", "critical"])
+async def test_a_ttl_check_is_not_awaited(fleet, status):
+    check = json.dumps({"Name": "job", "TTL": "1m", "Status": status}).encode()
+    await fleet.agents["w1"].put("/v1/agent/check/register", check)
+    await deploy(fleet)
+
+    answer, seconds = await confirm(fleet)
+
+    assert (answer["Complete"], seconds < 0.5) == (status == "passing", True)
+
+
+async def test_only_a_token_that_may_fire_the_event_runs_checks(fleet):
+    await fleet.register("w1", Interval=RARELY, Status="critical")
+    await deploy(fleet)
+
+    by_reader, _ = await confirm(fleet, f"&token={READER.secret}")
+    by_writer, _ = await confirm(fleet, f"&token={WRITER.secret}")
+
+    assert (by_reader["HasCritical"], by_writer["HasCritical"]) == (True, False)
+
+
+async def test_a_forwarded_request_outlasts_the_wait(monkeypatch):
+    fleet = Fleet(None, None)
+    monkeypatch.setattr("agent.watches.script.run_program", fleet.handle)
+    monkeypatch.setattr("agent.check_runners.script.run_program", fleet.check)
+    async with (
+        two_datacenters(enable_script_checks=True) as (there, *_, here),
+        handling(there, "latest:deploy=true"),
+    ):
+        fleet.agents["w1"] = there
+        fleet.sicken("w1")
+        await fleet.register("w1")
+        await fire(there, "deploy?receipts=handled", b"v2")
+
+        assert (await last_runs(here, "deploy?dc=dc1&expect=v2"))["HasCritical"]
+
+
+@pytest.mark.usefixtures("either_release")
+@pytest.mark.parametrize("ending", ["", " while critical"])
+async def test_a_lost_check_is_named_and_does_not_count(fleet, ending):
+    await fleet.register("w1")
+    await deploy(fleet)
+    if ending:
+        fleet.sicken("w1")
+    await asyncio.sleep(3)
+    await fleet.deregister("w1")
+
+    answer, _ = await confirm(fleet)
+    concealed, _ = await confirm(fleet, f"&token={READER.secret}")
+
+    assert (answer["Complete"], answer["HasCritical"]) == (True, False)
+    assert answer["Members"]["w1"]["Lost"] == f'check "service:web" was removed{ending}'
+    assert (concealed["HasLost"], "service:web" in str(concealed)) == (True, False)

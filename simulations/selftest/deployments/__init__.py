@@ -1,9 +1,9 @@
 """Searches the life of a fleet: people deploy to real agents in virtual time, while machines fail.
 
-    what happens    `draw` and `troubles` make a `story` from a seed, out of the steps of `people`
-                    and `machines`
-    where           a `stage`: the fleet of `simulations.selftest.incidents`, its `software`,
-                    and `commands`
+    what happens    `draw`, `troubles` and `crashes` make a `story` from a seed, out of the steps of
+                    `people` and `machines`
+    where           a `stage`: the fleet of `simulations.selftest.incidents`, its `software` and
+                    `units`, and `commands`
     the truth       `history` and `versions`
     the judges      `rules`, with the models in `turns`, `verdict`, `expected`, `retention` and `debts`
     their tests     `planted` for the judges, `mutants` for the drawing

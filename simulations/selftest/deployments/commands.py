@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 __all__ = ["Commands", "flag_for"]
 
 WAIT = 15
-"""Seconds of ``-wait``: enough for a handler, ``-healthy`` and two slow checks."""
+"""Seconds of ``-wait``: enough for a handler, a short ``-healthy`` and two slow checks."""
 LATENCY = 0.002
 """Seconds from a command to its agent."""
 
@@ -56,7 +56,8 @@ def _command_line(command: Command) -> ParsedFlags:
         f"-healthy={flags.healthy}s": flags.healthy,
         f"-max-failures={flags.max_failures}": flags.max_failures,
     }
-    words = [f"-id={command.deployment.id}", f"-wait={WAIT}s", *flag_for(flags.to)]
+    wait = max(WAIT, 2 * command.deployment.flags.healthy)
+    words = [f"-id={command.deployment.id}", f"-wait={wait}s", *flag_for(flags.to)]
     words += (word for word, is_given in optional.items() if is_given)
     return parse_flags(COMMAND.flags, [*words, EVENT, flags.version])
 

@@ -15,6 +15,7 @@ from random import Random
 from typing import TYPE_CHECKING, TypeAlias
 
 from simulations.selftest.deployments import machines, people
+from simulations.selftest.deployments.crashes import crash_round
 from simulations.selftest.deployments.history import ANCHOR, VERDICT_TIME, Check, Handler
 from simulations.selftest.deployments.story import Step, Story
 from simulations.selftest.deployments.troubles import HEALTHY, TROUBLES, Trouble
@@ -61,6 +62,8 @@ _TRAITS = {
 """What the fleet and its deployments may be like, with the share of the seeds that have it."""
 _MISSED_ROTATION = "missed-rotation"
 """A further round, which needs a calm pool with a key. Every eighth seed has it."""
+_CRASH_LOOP = "crash-loop"
+"""A last round, which leaves the story before it as it is. Every fourth seed has it."""
 
 
 def draw(seed: int, wanted: Collection[str] = ()) -> Story:
@@ -68,7 +71,7 @@ def draw(seed: int, wanted: Collection[str] = ()) -> Story:
     rng = Random(f"deployments {seed}")
     features = {name for name, share in _TRAITS.items() if rng.random() < share}
     features.update(rng.sample(list(_ACTIONS), rng.randint(3, 6)), wanted)
-    is_troubled = seed % 2 and not set(wanted) - set(_TRAITS)
+    is_troubled = seed % 2 and not set(wanted) - {*_TRAITS, _CRASH_LOOP}
     if is_troubled:
         features -= {"incident", "two-apps", "failing-handler", "failing-check"} - set(wanted)
     if seed % 8 == 4:
@@ -84,6 +87,8 @@ def draw(seed: int, wanted: Collection[str] = ()) -> Story:
         features.add("slow-checks")
         for index in range(len(checks) - 1):
             checks[index] = "ttl"
+    if seed % 4 == 2 or _CRASH_LOOP in features:
+        steps += crash_round(Random(f"crashes {seed}"), seed // 4, author.names)
     return Story(
         steps,
         apps=tuple(apps),
@@ -105,6 +110,11 @@ class _Author:
         self._names = [f"m{number}" for number in range(size)]
         self._apps = ["web", "web", "api"] if "two-apps" in features else ["web"]
         self._deployed: list[people.Deploy] = []
+
+    @property
+    def names(self) -> list[str]:
+        """Those of all machines so far."""
+        return list(self._names)
 
     def write(self) -> _Steps:
         rng = self._rng
@@ -357,4 +367,4 @@ _ACTIONS: dict[str, Callable[[_Author], _Steps]] = {
     "truncated-file": _Author.truncate,
     "lost-disk": _Author.lose_disk,
 }
-FEATURES = (*_TRAITS, *_ACTIONS, _MISSED_ROTATION)
+FEATURES = (*_TRAITS, *_ACTIONS, _MISSED_ROTATION, _CRASH_LOOP)

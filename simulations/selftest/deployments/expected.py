@@ -21,14 +21,23 @@ class Expectation:
     """The truth about whether the members of a selector have a version. Attributes as in `Verdict`.
 
     Args:
+        asked_at: when the question was put. The answer, at `now`, may have waited for checks.
         expects_back: a member that has left is awaited, unless it was retired.
     """
 
     def __init__(
-        self, history: History, selector: str, version: str, now: float, *, expects_back: bool
+        self,
+        history: History,
+        selector: str,
+        version: str,
+        asked_at: float,
+        now: float,
+        *,
+        expects_back: bool,
     ) -> None:
         self._history = history
         self._version = version
+        self._since = min(asked_at, now - ASK_TIME)
         self._now = now
         self._expects_back = expects_back
         asked = [one for one in history.machines.values() if one.matches(selector)]
@@ -65,4 +74,4 @@ class Expectation:
         return not self._problem(machine) and (machine.in_maintenance or not is_clear)
 
     def _healths(self, machine: Machine) -> list[Health]:
-        return self._history.healths(machine.name, self._now - ASK_TIME, self._now)
+        return self._history.healths(machine.name, self._since, self._now)

@@ -9,6 +9,7 @@ from enum import StrEnum
 from math import inf
 from typing import Any, Literal, NamedTuple
 
+from simulations.selftest.deployments.versions import crashes_after
 from simulations.selftest.incidents.record import Status
 
 __all__ = [
@@ -164,6 +165,7 @@ class History:
     Attributes:
         states: all that each machine has had.
         readings: those of each machine's check.
+        outage_ends: when the last outage of a machine's application was due to end.
         damaged: for each machine, the times at which its disk turned out to lack something.
         moved_at: when a machine last got a key that its files did not know.
         calms: when all running agents had been in contact for a while.
@@ -176,6 +178,7 @@ class History:
         self.commands: list[Command] = []
         self.runs: list[Run] = []
         self.readings: dict[str, list[Reading]] = defaultdict(list)
+        self.outage_ends: dict[str, float] = {}
         self.damaged: dict[str, list[float]] = defaultdict(list)
         self.moved_at: dict[str, float] = {}
         self.calms: list[float] = []
@@ -232,6 +235,12 @@ class History:
     def last_run(self, machine: Machine) -> Run | None:
         """Return the last of `runs_on`."""
         return next(reversed(self.runs_on(machine)), None)
+
+    def replaces_loop(self, run: Run) -> bool:
+        """Whether the application was in a crash loop when a run began."""
+        runs = (one for one in self.runs_on(run.machine) if one.has_succeeded)
+        earlier = [one for one in runs if one.ended_at <= run.began_at]
+        return any(one.ended_at + crashes_after(one.version) < run.began_at for one in earlier[-1:])
 
     def runs_of(self, deployment: Deployment) -> list[Run]:
         """Return the runs of a deployment on all machines."""

@@ -116,7 +116,8 @@ class Outage(AtAgent):
     seconds: float
 
     async def take(self, stage: Stage) -> None:
-        stage.software.down_until[self.name] = stage.fleet.now + self.seconds
+        end = stage.fleet.now + self.seconds
+        stage.software.down_until[self.name] = stage.history.outage_ends[self.name] = end
 
 
 class FillDisk(AtAgent):

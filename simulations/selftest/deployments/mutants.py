@@ -26,7 +26,7 @@ __all__ = ["MUTANTS", "Mutant"]
 
 @dataclass(frozen=True)
 class Mutant:
-    """A function of the product in which the text `right` is replaced by `wrong`."""
+    """A function of the product, or of its stand-in, in which the text `right` is replaced by `wrong`."""
 
     name: str
     function: str
@@ -128,6 +128,10 @@ MUTANTS = (
     Mutant(
         "-expect accepts a failed run", "agent.events.expectation:_judge",
         "state == ReceiptState.HANDLED and ", "", seed=1,
+    ),
+    Mutant(
+        "a unit check only asks whether it is active", "simulations.selftest.deployments.units:is_critical",
+        " or has_just_crashed", "", seed=2,
     ),
 )  # fmt: skip
 

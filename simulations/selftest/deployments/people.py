@@ -18,8 +18,8 @@ if TYPE_CHECKING:
     from simulations.selftest.deployments.stage import Stage
 
 __all__ = [
-    "AwaitCommands", "AwaitRun", "Deploy", "Forget", "KillCommands", "Leave", "Maintain", "Resume",
-    "Retag", "Retire", "ReuseId", "Rotate", "SetHandler",
+    "AwaitCommands", "AwaitRun", "CheckUnits", "Deploy", "Forget", "KillCommands", "Leave",
+    "Maintain", "Resume", "Retag", "Retire", "ReuseId", "Rotate", "SetHandler",
 ]  # fmt: skip
 
 
@@ -140,6 +140,13 @@ class Retag(AtAgent):
 
     async def take(self, stage: Stage) -> None:
         await stage.configure(self.name, app=self.app)
+
+
+class CheckUnits(Step):
+    """From now on, each machine with a check asks the supervisor as well as the application."""
+
+    async def take(self, stage: Stage) -> None:
+        await stage.software.check_units()
 
 
 class Leave(AtAgent):

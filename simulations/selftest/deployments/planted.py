@@ -20,16 +20,19 @@ from gossip.api.handlers.runner import HandlerOptions
 from gossip.api.retained import keeper
 from gossip.api.retained.keeper import Keeper
 from gossip.api.retained.table import Table
+from simulations.selftest.deployments import software
 from simulations.selftest.deployments.machines import FailOnce, Incident, Join, Kill, Stop, Wait
 from simulations.selftest.deployments.people import (
     AwaitCommands,
     AwaitRun,
+    CheckUnits,
     Deploy,
     Forget,
     Retag,
     Rotate,
 )
 from simulations.selftest.deployments.story import Step, Story, play
+from simulations.selftest.deployments.units import Unit, unit_of
 from simulations.selftest.planted import Planted
 from simulations.selftest.planted.experiments import CALM
 from simulations.selftest.planted.mistakes import nothing, replacing
@@ -46,6 +49,13 @@ def _bug(name: str, rule: str, plant: Callable[[ExitStack], None], *steps: Step)
         return play(Story(steps, is_encrypted=Rotate() in steps, seed=seed)).violations
 
     return Planted(name, rule, plant, CALM, run)
+
+
+def _first_unit(self: software.Software, name: str) -> Unit:
+    """Return the unit of a machine's first version, as if no handler had restarted it since."""
+    runs = (run for run in self._history.runs if run.machine.name == name and run.has_succeeded)
+    now = self._fleet.now
+    return next((unit_of(run.version, now - run.ended_at) for run in runs), unit_of("", now))
 
 
 _RETAIN = Deploy("v1", to="web", retain=True), AwaitCommands(), Wait(6)
@@ -98,6 +108,17 @@ BUGS = (
     _bug(
         "earlier batches stay passed", "D15",
         replacing(Turn, see_again=nothing), Deploy("v1-later", batch=1, healthy=3),
+    ),
+    _bug(
+        "a unit check only asks whether it is active", "D15",
+        replacing(software, is_critical=lambda unit: not unit.is_active),
+        CheckUnits(), Deploy("v1-crashes", batch=3, healthy=3),
+    ),
+    _bug(
+        "a unit check holds old crashes against a good version", "D1",
+        replacing(software.Software, _unit=_first_unit),
+        CheckUnits(), Deploy("v1-crashes", batch=1, healthy=3), AwaitCommands(), Wait(6),
+        Deploy("v2", batch=1, healthy=3),
     ),
     _bug(
         "handlers are not told of retained events", "E9",

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from simulations.selftest.deployments.history import NEWS_TIME, VERDICT_TIME, Health
 from simulations.selftest.deployments.turns import judge_rollout
-from simulations.selftest.deployments.versions import BROKEN, GONE, SICK, suffix_of
+from simulations.selftest.deployments.versions import BROKEN, GONE, SICK, crashes_after, suffix_of
 from simulations.selftest.incidents.record import Status
 
 if TYPE_CHECKING:
@@ -119,6 +119,9 @@ def _may_fail_gate(history: History, command: Command) -> bool:
     for run in history.runs_of(command.deployment):
         # A good version cures what the one before it has left, but nothing can cure a removed check.
         start = run.began_at if flags.version.endswith(GONE) else run.ended_at + CURE_TIME
+        has_outage = history.outage_ends.get(run.machine.name, 0.0) > run.began_at
+        if history.replaces_loop(run) and not (has_outage or flags.version.endswith(GONE)):
+            continue  # the application works, so a check that recalls old crashes is no excuse
         if Health.CRITICAL in history.healths(run.machine.name, start, command.ended_at):
             return True
     return False
@@ -211,7 +214,8 @@ def _spread(history: History, rollout: Deployment) -> Iterator[str]:
     commands = history.commands_of(rollout)
     runs = history.runs_of(rollout)
     healths = {one.health for readings in history.readings.values() for one in readings}
-    fails_gate = flags.healthy and flags.version.endswith(SICK) and Health.NO_CHECK not in healths
+    is_bad = flags.version.endswith(SICK) or crashes_after(flags.version) < flags.healthy
+    fails_gate = flags.healthy and is_bad and Health.NO_CHECK not in healths
     if flags.version.endswith(BROKEN) or fails_gate:
         # A resume goes past the failures that an earlier command has shown.
         batches = 1 + sum(one.status is not None for one in commands[:-1])

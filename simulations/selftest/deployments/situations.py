@@ -5,9 +5,12 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING
 
-from simulations.selftest.deployments.versions import SUFFIXES, suffix_of
+from simulations.selftest.deployments.versions import LOOPS, SUFFIXES, crashes_after, suffix_of
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from simulations.selftest.deployments.history import History
     from simulations.selftest.deployments.stage import Stage
 
 __all__ = ["SITUATIONS", "situations_of"]
@@ -20,6 +23,8 @@ SITUATIONS = (
     "receipts must give 0", "receipts must give 2", "receipts must give 0 or 2", "Rotate",
     "owed, but not run", "Outage", "Leave", "Retire", "-expect must give 0", "-expect must give 2",
     "-node", "check script", "check ttl", "check none", *(f"version{one}" for one in SUFFIXES),
+    *(f"version{one}" for one in LOOPS), "crash within the gate", "crash after the gate",
+    "crash loop repaired",
 )  # fmt: skip
 """What a search should have exercised. The names with a capital are steps."""
 
@@ -33,4 +38,19 @@ def situations_of(stage: Stage) -> Counter[str]:
     covered.update(f"version{suffix_of(one.version)}" for one in history.runs)
     covered.update(f"check {one.machine.check}" for one in history.runs)
     covered["-node"] = sum(one.flags.to.startswith("^") for one in history.deployments)
+    covered.update(_crash_loops(history))
     return covered
+
+
+def _crash_loops(history: History) -> Iterator[str]:
+    """Yield a situation for each gated command that has begun a crash loop, or ended one."""
+    for command in history.commands:
+        flags = command.deployment.flags
+        runs = [run for run in history.runs_of(command.deployment) if run.has_succeeded]
+        if not (flags.healthy and runs):
+            continue
+        if suffix_of(flags.version) in LOOPS:
+            is_early = crashes_after(flags.version) < flags.healthy
+            yield "crash within the gate" if is_early else "crash after the gate"
+        elif command.status == 0 and any(map(history.replaces_loop, runs)):
+            yield "crash loop repaired"

@@ -12,6 +12,7 @@ from agent.decode import Body
 from agent.model.definitions import service_definition
 from gossip.api.handlers.ids import part_id
 from simulations.selftest.deployments.history import EVENT, NEWS_TIME, Health, Reading, Run
+from simulations.selftest.deployments.units import UNIT_INTERVAL, Unit, is_critical, unit_of
 from simulations.selftest.deployments.versions import BROKEN, GONE, HALTS, LATE, REAPED, is_ill
 from simulations.selftest.incidents.record import Status
 
@@ -49,6 +50,7 @@ class Software:
         self.may_halt = True
         self._fleet = fleet
         self._history = history
+        self._checks_units = False
         self._deregistered: set[str] = set()
         self._chores: asyncio.Queue[Coroutine[Any, Any, None]] = asyncio.Queue()
         self._halting: set[str] = set()
@@ -84,8 +86,10 @@ class Software:
         """Write the agent's settings for a machine's tag, handler and check."""
         machine = self._history.machines[name]
         check = {"checkid": "app", "status": "passing"}
-        script = {"args": ["true"], "interval": f"{machine.check_interval}s"}
+        script = {"args": ["true"], "interval": f"{self._interval(name)}s"}
         checks = {"script": [check | script], "ttl": [check | {"ttl": f"{TTL}s"}], "none": []}
+        if self._checks_units:
+            checks["ttl"] = checks["script"]
         service = service_definition(Body({"name": "app", "checks": checks[machine.check]}))
         handlers = () if machine.handler == "none" else (f"{machine.handler}:{EVENT}=true",)
         self._fleet.own_settings[name] = {
@@ -94,6 +98,16 @@ class Software:
             "services": () if name in self._deregistered else (service,),
             "enable_local_script_checks": True,
         }
+
+    async def check_units(self) -> None:
+        """Replace every check by a script that also fails if `units.is_critical` says so."""
+        self._checks_units = True
+        for name in self._history.machines:
+            self.configure(name)
+        for name in self._fleet.running:
+            await self._fleet.reload(name)
+            if name not in self._deregistered:
+                self.note_start(name)
 
     def note_start(self, name: str) -> None:
         """Record that an agent has no result of its check yet."""
@@ -160,23 +174,33 @@ class Software:
         runs = self._history.runs_on(self._history.machines[name])
         return next((run for run in reversed(runs) if run.has_succeeded), None)
 
+    def _unit(self, name: str) -> Unit:
+        now = self._fleet.now
+        run = self._installed(name)
+        return unit_of(run.version, now - run.ended_at) if run else unit_of("", now)
+
+    def _interval(self, name: str) -> float:
+        return UNIT_INTERVAL if self._checks_units else self._history.machines[name].check_interval
+
     def _health(self, name: str) -> Health:
         now = self._fleet.now
         run = self._installed(name)
         if now < self.down_until.get(name, 0) or (run and is_ill(run.version, now - run.ended_at)):
             return Health.CRITICAL
-        return Health.PASSING
+        unit = self._unit(name)
+        fails = is_critical(unit) if self._checks_units else not unit.is_active
+        return Health.CRITICAL if fails else Health.PASSING
 
     async def _check(self, *_: object, **__: object) -> int:
         name = self._fleet.loop.here().name
         health = self._health(name)
-        await asyncio.sleep(self._history.machines[name].check_interval * CHECK_SHARE)
+        await asyncio.sleep(self._interval(name) * CHECK_SHARE)
         self._note(name, health)
         return 2 if health is Health.CRITICAL else 0
 
     async def _send_heartbeats(self, machine: Machine) -> None:
         name = machine.name
-        while self._history.machines[name].born_at == machine.born_at:
+        while self._history.machines[name].born_at == machine.born_at and not self._checks_units:
             health = self._health(name)
             path = f"/v1/agent/check/{'fail' if health is Health.CRITICAL else 'pass'}/app"
             if name not in self._deregistered:

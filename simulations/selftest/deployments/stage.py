@@ -140,9 +140,12 @@ class Stage:
         fleet = self.fleet
         runs = (run for run in reversed(self.history.runs) if run.machine.matches(selector))
         version = next((run.version for run in runs), "v1")
+        asked_at = fleet.now
         answer = await self.commands.receipts(self._asked_agent(), selector, version)
         expects_back = fleet.record.plan.expects_back
-        truth = Expectation(self.history, selector, version, fleet.now, expects_back=expects_back)
+        truth = Expectation(
+            self.history, selector, version, asked_at, fleet.now, expects_back=expects_back
+        )
         self._compare(answer, truth, "-expect", [version, *flag_for(selector)])
 
     def _asked_agent(self) -> str:

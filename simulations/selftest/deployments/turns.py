@@ -11,7 +11,7 @@ from math import inf
 from typing import TYPE_CHECKING
 
 from simulations.selftest.deployments.history import NEWS_TIME, VERDICT_TIME, Health
-from simulations.selftest.deployments.versions import fails_after
+from simulations.selftest.deployments.versions import crashes_after, fails_after
 from simulations.selftest.incidents.record import Status
 
 if TYPE_CHECKING:
@@ -113,8 +113,12 @@ def _health_problem(history: History, run: Run, at: float) -> str:
     if at < run.ended_at + period:
         return f"had run it for less than {period} s"
     healths = history.healths(name, run.began_at, at)
-    if fails_after(run.version) < period and Health.NO_CHECK not in healths[-2:]:
-        return "has an application that failed within the period"
+    if Health.NO_CHECK not in healths[-2:]:
+        if fails_after(run.version) < period:
+            return "has an application that failed within the period"
+        # A first crash after the period counts only once the check has shown it, as below.
+        if crashes_after(run.version) < period:
+            return "has an application that crashed within the period"
     # A member that cannot answer only causes a warning, and a restart forgets the results.
     states = history.during(name, run.began_at, at)
     if history.is_cut(at) or any(one.status is not Status.UP for one in states):

@@ -12,10 +12,11 @@ from simulations.selftest.deployments.__main__ import main
 from simulations.selftest.deployments.draw import CI_SEEDS, draw
 from simulations.selftest.deployments.machines import Join
 from simulations.selftest.deployments.mutants import MUTANTS
-from simulations.selftest.deployments.people import Deploy, Maintain
+from simulations.selftest.deployments.people import CheckUnits, Deploy, Maintain
 from simulations.selftest.deployments.planted import BUGS
 from simulations.selftest.deployments.situations import SITUATIONS, situations_of
 from simulations.selftest.deployments.story import Story, play
+from simulations.selftest.deployments.units import is_critical, unit_of
 from simulations.selftest.planted.hunt import hunt, planted
 from tests.support.shared import once
 
@@ -74,6 +75,37 @@ def test_a_story_breaks_its_rule_only_with_the_planted_bug(bug):
 def test_a_drawn_story_of_ci_catches_a_mutant(mutant):
     assert 1 <= mutant.seed <= CI_SEEDS  # so the random stories show that it passes without the bug
     assert mutant.violations(mutant.seed), "run python -m simulations.selftest.deployments.mutants"
+
+
+@pytest.mark.parametrize(
+    ("version", "age", "fails"),
+    [
+        ("v1", 0, False),  # the handler's restart does not count
+        ("v1-limps", 13.9, False),
+        ("v1-limps", 14.05, True),
+        ("v1-limps", 24, True),
+        ("v1-limps", 24.2, False),
+        ("v1-quits", 600, True),
+    ],
+)
+def test_a_unit_is_critical_while_it_is_down_and_just_after_a_crash(version, age, fails):
+    assert is_critical(unit_of(version, age)) is fails
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("healthy", "status"), [(3, 0), (20, 2)])
+def test_the_gate_stops_a_crash_loop_only_if_it_lasts_until_the_first_crash(healthy, status):
+    stage = play(Story([CheckUnits(), Deploy("v1-limps", batch=3, healthy=healthy)]))
+
+    assert stage.violations == []
+    assert [command.status for command in stage.history.commands] == [status]
+
+
+def test_a_crash_loop_is_only_added_to_the_end_of_a_story():
+    plain, longer = draw(1).steps, draw(1, ["crash-loop"]).steps
+
+    assert longer[: len(plain)] == plain
+    assert CheckUnits() in longer[len(plain) :]
 
 
 def test_every_rule_has_a_planted_bug():

@@ -58,6 +58,7 @@ def run(context: Context) -> int:
     try:
         rows = list(_rows(answer["Members"]))
         lines = [printable(line) for line in _conclusion(answer)]
+        losses = [printable(line) for line in _lost_checks(answer)]
     except (KeyError, TypeError, AttributeError):
         raise CommandError("Error reading the receipts: the answer is malformed") from None
     if rows:
@@ -68,6 +69,8 @@ def run(context: Context) -> int:
         context.print("\n".join(lines))
         for line in FailureTexts().lines(answer["Members"]):
             context.note(printable(line))
+    for line in losses:
+        context.note(line)
     return 0 if answer["Complete"] else INCOMPLETE
 
 
@@ -180,6 +183,18 @@ def _beyond_the_table(answer: Mapping[str, Any]) -> Iterator[str]:
         yield f"Warning: a check is critical at {where}.{status}"
 
 
+def _lost_checks(answer: Mapping[str, Any]) -> Iterator[str]:
+    """Warn of each removed check once, with its members."""
+    names: dict[str, list[str]] = {}
+    for name, last in answer["Members"].items():
+        if lost := last.get("Lost"):
+            names.setdefault(lost, []).append(name)
+    for lost, members in names.items():
+        yield f"Warning: {lost}, which -expect does not count: {listed(members)}"
+    if answer.get("HasLost") and not names:
+        yield "Warning: a check was removed at a member that the token may not read."
+
+
 def _is_ahead(answer: Mapping[str, Any]) -> bool:
     if "Ahead" in answer:
         return bool(answer["Ahead"])
@@ -195,7 +210,8 @@ COMMAND = Command(
     "in their data directories, so it works at any agent, days later and after restarts.\n\n"
     "With -expect, it exits with 0 only if a member is selected, and every selected member "
     "answers, last ran exactly that payload with success, and has no critical check. Retired "
-    "members never count.\n\n"
+    "members never count. Until 15 s after a handler's end, it waits for a good result of each "
+    "check. A removed check gives only a warning.\n\n"
     "Without -expect, it shows critical checks, but infers the right version from recent events. "
     "It exits with 0 if at least one member has run such an event, each has handled the newest one "
     "that selects it, members under one selector have the same payload, and none is down, silent, "

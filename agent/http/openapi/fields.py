@@ -65,6 +65,7 @@ MEANINGS: dict[str, dict[str, str]] = {
         "Since": "The response covers the time from `Since` to `Now`.",
         "Entries": "Oldest first.",
         "Rollouts": "The rollouts that began in that time.",
+        "Retained": "The events that were retained in that time, except those in `Rollouts`.",
         "Events": "User events, counted by name and minute of arrival.",
         "EventsSince": "`Events` is complete from this time on.",
     },
@@ -72,6 +73,10 @@ MEANINGS: dict[str, dict[str, str]] = {
         "Flags": "The rollout's options.",
         "Reason": "Why the rollout stopped, if it did.",
         "Token": "The name of the token that started the rollout at this agent.",
+    },
+    "PastRetainedEvent": {
+        "Payload": "In base64. With a retention of 0, it may be null after a restart.",
+        "Flags": "The event's selectors.",
     },
     "EventCount": {
         "Tokens": "The names of the `http_tokens` that fired these events at this agent.",

@@ -199,9 +199,13 @@ _SHAPES: dict[str, Schema] = {
             "Since": _TIME,
             "Entries": array(ref("HistoryEntry")),
             "Rollouts": array(ref("Rollout")),
+            "Retained": array(ref("PastRetainedEvent")),
             "Events": array(ref("EventCount")),
             "EventsSince": _TIME,
         }
+    ),
+    "PastRetainedEvent": _object(
+        {"Name": TEXT, "ID": TEXT, "Payload": _nullable(TEXT), "Time": _TIME, "Flags": TEXT}
     ),
     "Rollout": _object(
         {

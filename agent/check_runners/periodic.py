@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import random
-from contextlib import suppress
 from math import inf
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
@@ -42,6 +41,7 @@ class Periodic:
 
     Attributes:
         began_at: the loop's time at which the last run began.
+        is_trial: that run was an extra one; see `run_now`.
     """
 
     def __init__(
@@ -58,6 +58,8 @@ class Periodic:
         self._delay = interval * chance()
         self._clock = asyncio.get_running_loop().time
         self.began_at = -inf
+        self.is_trial = False
+        self._is_due = False
         self._ended_at = -inf
         self._hurry = asyncio.Event()
         self._task = tasks.spawn(self._run())
@@ -66,19 +68,28 @@ class Periodic:
         """Cancel the current run and report no further results."""
         self._task.cancel()
 
-    def run_now(self) -> None:
-        """Cut the interval short, unless a run is under way or has just ended."""
+    def run_now(self, *, as_trial: bool = False) -> None:
+        """Cut the interval short, unless a run is under way or has just ended.
+
+        A run `as_trial` is an extra one, which leaves the time of the next regular run as it is.
+        """
         if self._clock() - self._ended_at >= MIN_PAUSE:
+            self._is_due |= not as_trial
             self._hurry.set()
 
     async def _run(self) -> None:
-        pause = self._delay
+        due_at = self._clock() + self._delay
         while True:
-            with suppress(TimeoutError):
-                async with asyncio.timeout(pause):
+            try:
+                async with asyncio.timeout_at(due_at):
                     await self._hurry.wait()
+            except TimeoutError:
+                self._is_due = True
+            self.is_trial = not self._is_due
             self.began_at = self._clock()
             self._report(await self._probe())
             self._ended_at = self._clock()
             self._hurry.clear()
-            pause = self._interval
+            self._is_due = False
+            if not self.is_trial:
+                due_at = self._ended_at + self._interval

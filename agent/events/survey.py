@@ -74,7 +74,7 @@ class Survey:
         selected, _ = self._select(selector)
         await self._ask(selected, [], question)
         if unchecked := [one.name for one in selected if self._lacks_result(one.name)]:
-            await self._await_results(unchecked, question._replace(runs_checks=runs_checks))
+            await self._await_results(unchecked, question._replace(tries_checks=runs_checks))
             selected, _ = self._select(selector)  # the other answers have aged meanwhile
             await self._ask(selected, [], question)
         unheard = ObservedState(MemberStatus.ALIVE, None, is_silent=True, silence=NOT_BACK)

@@ -262,6 +262,9 @@ class Checks:
         """Apply a result once it has repeated often enough."""
         defined = check.definition
         if result.status is Status.CRITICAL:
+            is_trial = isinstance(check.runner, Periodic) and check.runner.is_trial
+            if is_trial and defined.critical_after > 1:
+                return  # runs in quick succession would use up the failures that ride out a restart
             check.failed, check.passed = check.failed + 1, 0
             check.good_at = -inf
             counts = check.failed >= defined.critical_after or bool(self._runners.obstacle(defined))

@@ -109,13 +109,18 @@ def _is_of_another_service(check: CheckEntry, question: Question) -> bool:
 
 
 def _with_first_results(report: Report, question: Question, checks: list[Check]) -> Report:
-    """Name a check that can be run and has had no good result since the handler ended. Run them all."""
+    """Name a check that can be run and has had no good result since the handler ended. Run them all.
+
+    A critical check that needs several good results is awaited until it has had them.
+    """
     handler_ended_at = asyncio.get_running_loop().time() - (report.idle_for or 0.0)
     for check in checks:
-        if isinstance(check.runner, Periodic) and check.last_good_at < handler_ended_at:
+        is_recovering = check.passed > 0 and check.critical_since is not None
+        lacks_result = check.last_good_at < handler_ended_at or is_recovering
+        if isinstance(check.runner, Periodic) and lacks_result:
             report = report._replace(unchecked=_named(check.entry))
-            if question.runs_checks:
-                check.runner.run_now()
+            if question.tries_checks:
+                check.runner.run_now(as_trial=True)
     return report
 
 

@@ -31,6 +31,7 @@ class Question(NamedTuple):
         max_age: the member should run each check whose last result is older than these seconds.
         confirms_run: in place of `healthy`, each check that can be run needs only one good result
             since the handler ended. Releases up to 0.7.0 ignore this, and go by `healthy`.
+        tries_checks: like `runs_checks` for that, but a failure does not count towards a threshold.
     """
 
     name: str
@@ -44,6 +45,7 @@ class Question(NamedTuple):
     excuses_maintenance: bool = False
     max_age: float = 0.0
     confirms_run: bool = False
+    tries_checks: bool = False
 
 
 class Run(NamedTuple):

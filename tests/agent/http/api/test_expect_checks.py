@@ -33,14 +33,19 @@ async def fleet(tmp_path, monkeypatch):
 
 @pytest.fixture(params=["this release", "0.7.0"])
 def either_release(request, monkeypatch):
-    """Members answer as they do now, or without knowing `Question.confirms_run`."""
-    if request.param == "0.7.0":
-        add = assembly.add_local_state
-        monkeypatch.setattr(
-            assembly,
-            "add_local_state",
-            lambda local, asked, report: add(local, asked._replace(confirms_run=False), report),
-        )
+    """Members answer as they do now, or without knowing `Question.confirms_run`.
+
+    Returns an interval for their checks. The older member is not made to run any.
+    """
+    if request.param == "this release":
+        return RARELY
+    add = assembly.add_local_state
+    monkeypatch.setattr(
+        assembly,
+        "add_local_state",
+        lambda local, asked, report: add(local, asked._replace(confirms_run=False), report),
+    )
+    return "1s"
 
 
 async def deploy(fleet):
@@ -59,9 +64,8 @@ async def confirm(fleet, query=""):
     return answer, clock() - began
 
 
-@pytest.mark.usefixtures("either_release")
-async def test_an_application_that_starts_slowly_is_confirmed_at_its_first_good_result(fleet):
-    await fleet.register("w1", Interval=RARELY, Status="critical")
+async def test_a_slow_start_is_confirmed_at_its_first_good_result(fleet, either_release):
+    await fleet.register("w1", Interval=either_release, Status="critical")
     fleet.sicken("w1", lasting=6)
     await deploy(fleet)
 
@@ -71,9 +75,39 @@ async def test_an_application_that_starts_slowly_is_confirmed_at_its_first_good_
     assert 5 < seconds < 9
 
 
-@pytest.mark.usefixtures("either_release")
-async def test_a_broken_application_is_awaited_until_15_s_after_the_handler(fleet):
-    await fleet.register("w1", Interval=RARELY)
+async def test_a_check_that_needs_several_good_results_gets_them(fleet):
+    await fleet.register("w1", Interval=RARELY, SuccessBeforePassing=3)
+    fleet.sicken("w1", lasting=4)
+    await deploy(fleet)
+
+    answer, _ = await confirm(fleet)
+
+    assert answer["Complete"]
+
+
+async def test_extra_runs_do_not_use_up_the_failures_that_ride_out_a_restart(fleet):
+    await fleet.register("w1", Interval=RARELY, FailuresBeforeCritical=3)
+    fleet.sicken("w1", lasting=8)
+    await deploy(fleet)
+
+    answer, seconds = await confirm(fleet)
+
+    assert (answer["Complete"], seconds > 7) == (True, True)
+    assert fleet.agents["w1"].agent.local.checks.recovered is None
+
+
+async def test_extra_runs_do_not_put_off_the_regular_ones(fleet):
+    await fleet.register("w1", Interval="4s", FailuresBeforeCritical=3)
+    fleet.sicken("w1")
+    await deploy(fleet)
+
+    answer, _ = await confirm(fleet)
+
+    assert answer["HasCritical"]
+
+
+async def test_a_broken_application_is_awaited_until_15_s_after_the_handler(fleet, either_release):
+    await fleet.register("w1", Interval=either_release)
     fleet.sicken("w1")
     await deploy(fleet)
     await asyncio.sleep(5)

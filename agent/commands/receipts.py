@@ -58,7 +58,7 @@ def run(context: Context) -> int:
     try:
         rows = list(_rows(answer["Members"]))
         lines = [printable(line) for line in _conclusion(answer)]
-        losses = [printable(line) for line in _lost_checks(answer)]
+        doubts = [printable(line) for line in _doubts(answer)]
     except (KeyError, TypeError, AttributeError):
         raise CommandError("Error reading the receipts: the answer is malformed") from None
     if rows:
@@ -69,7 +69,7 @@ def run(context: Context) -> int:
         context.print("\n".join(lines))
         for line in FailureTexts().lines(answer["Members"]):
             context.note(printable(line))
-    for line in losses:
+    for line in doubts:
         context.note(line)
     return 0 if answer["Complete"] else INCOMPLETE
 
@@ -183,16 +183,26 @@ def _beyond_the_table(answer: Mapping[str, Any]) -> Iterator[str]:
         yield f"Warning: a check is critical at {where}.{status}"
 
 
-def _lost_checks(answer: Mapping[str, Any]) -> Iterator[str]:
-    """Warn of each removed check once, with its members."""
+def _doubts(answer: Mapping[str, Any]) -> Iterator[str]:
+    """Warn of each removed check, and of each one with an old status, once with its members."""
+    lost = _members_by(answer, "Lost")
+    for check, members in lost.items():
+        yield f"Warning: {check}, which -expect does not count: {listed(members)}"
+    if answer.get("HasLost") and not lost:
+        yield "Warning: a check was removed at a member that the token may not read."
+    for check, members in _members_by(answer, "Unchecked").items():
+        yield (
+            f"Warning: {check} has had no good result since the handler ended, so its earlier"
+            f" status counts: {listed(members)}"
+        )
+
+
+def _members_by(answer: Mapping[str, Any], field: str) -> dict[str, list[str]]:
     names: dict[str, list[str]] = {}
     for name, last in answer["Members"].items():
-        if lost := last.get("Lost"):
-            names.setdefault(lost, []).append(name)
-    for lost, members in names.items():
-        yield f"Warning: {lost}, which -expect does not count: {listed(members)}"
-    if answer.get("HasLost") and not names:
-        yield "Warning: a check was removed at a member that the token may not read."
+        if value := last.get(field):
+            names.setdefault(value, []).append(name)
+    return names
 
 
 def _is_ahead(answer: Mapping[str, Any]) -> bool:

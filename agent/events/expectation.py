@@ -57,7 +57,11 @@ def _judge(answer: Answer, expected: bytes) -> LastRun:
     problem = problem or answer.critical
     is_right = state == ReceiptState.HANDLED and not problem
     return LastRun(
-        Verdict(state, is_right, problem), run, critical=answer.critical, lost=answer.lost
+        Verdict(state, is_right, problem),
+        run,
+        critical=answer.critical,
+        lost=answer.lost,
+        unchecked=answer.unchecked if is_right else "",
     )
 
 

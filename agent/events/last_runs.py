@@ -65,6 +65,7 @@ class Answer(NamedTuple):
         critical: names its critical checks, if it has any.
         is_old: its release is too old to report.
         lost: names its removed checks, if it was asked for them.
+        unchecked: names a check without a good result since the handler ended, likewise.
     """
 
     observed: ObservedState
@@ -72,6 +73,7 @@ class Answer(NamedTuple):
     critical: str = ""
     is_old: bool = False
     lost: str = ""
+    unchecked: str = ""
 
     @property
     def may_have_handlers(self) -> bool:
@@ -125,6 +127,7 @@ class LastRun(NamedTuple):
         is_undone: its run has replaced a successful one whose event was made later.
         is_not_reached: it is wrong only because an unfinished rollout has not come to it.
         lost: names its removed checks, which do not enter the verdict.
+        unchecked: names a check whose old status has let it pass.
     """
 
     verdict: Verdict
@@ -137,6 +140,7 @@ class LastRun(NamedTuple):
     is_undone: bool = False
     is_not_reached: bool = False
     lost: str = ""
+    unchecked: str = ""
 
 
 class LastRuns(NamedTuple):

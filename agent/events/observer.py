@@ -72,6 +72,10 @@ class Observer(NamedTuple):
             return self._critical(failed)
         return f"{self._named(report.removed)} was removed" if report.removed else ""
 
+    def unchecked(self, report: Report) -> str:
+        """Name a check that can be run, and whose status is from before the handler ended."""
+        return "" if report.awaited_ttl else self._named(report.unchecked)
+
     def _with_health(self, observed: ObservedState, report: Report) -> ObservedState:
         idle_for = report.idle_for
         doubt = ""

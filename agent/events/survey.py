@@ -193,7 +193,9 @@ class Survey:
             report = report._replace(critical=present)
             checks = observe(name, MemberStatus.ALIVE, None, report, Question(self._question.name))
             critical = checks.unhealthy if report.critical else ""
-            return Answer(ObservedState(MemberStatus.ALIVE, None), report, critical, lost=lost)
+            unchecked = self._observer.unchecked(report)
+            alive = ObservedState(MemberStatus.ALIVE, None)
+            return Answer(alive, report, critical, lost=lost, unchecked=unchecked)
         is_foreign = name not in self._replies and member.status is MemberStatus.ALIVE
         receipt = {"State": ReceiptState.UNSUPPORTED} if is_foreign else None
         reply, silence = self._replies.get(name, (None, ""))

@@ -229,6 +229,9 @@ class RolloutMachine:
             failures += len(self._report.dead)
         resuming = resuming_command(self._flags, self._ident, self._options, failures)
         self.document = self._report.end(resuming)
+        source = self._flags.text("payload-file")
+        if self.document["Resume"] and (source == "-" or source.startswith("/dev/")):
+            self._report.note("That command needs the same payload again, through -payload-file.")
         self.status = 0 if self.document["Complete"] else status_if_incomplete
 
     def _note(self, text: str) -> None:

@@ -91,9 +91,11 @@ def portable_form(address: str, config: AgentConfig) -> str:
 
 
 def is_written_in(text: str, address: str) -> bool:
-    """Whether the text of a file has the lasting or the portable form of an address."""
-    portable = r'GetInterfaceOrSeedNetworkIP (\S+) \\"[\d. ]*\\"'
-    return json.dumps(lasting_form(address)) in re.sub(portable, r"GetInterfaceIP \1", text)
+    """Whether the text of a file has the lasting form of an address, or a portable one that gives it."""
+    if portable := re.search(r'"\{\{ GetInterfaceOrSeedNetworkIP .* \}\}"', text):
+        with suppress(ConfigError, ValueError):  # somebody has edited it
+            return expand(json.loads(portable[0])) == address
+    return json.dumps(lasting_form(address)) in text
 
 
 def older_address_warnings(config: AgentConfig, folder: Path) -> Iterator[str]:

@@ -180,6 +180,8 @@ def _render(last: LastRun) -> dict[str, Any]:
         verdict["Critical"] = last.critical
     if last.lost:
         verdict["Lost"] = last.lost
+    if last.unchecked:
+        verdict["Unchecked"] = last.unchecked
     if last.is_not_reached:
         verdict["NotReached"] = True
     run = last.run

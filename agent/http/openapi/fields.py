@@ -43,6 +43,8 @@ MEANINGS: dict[str, dict[str, str]] = {
         "`service:read` to see the name of a service's check.",
         "Lost": "With `?expect=`: names checks that were removed and not replaced, as far as the "
         "token may read them. They do not count against the member.",
+        "Unchecked": "With `?expect=`: names a check that is not critical, but has had no good "
+        "result since the handler ended. The member passes on its earlier status.",
         "NotReached": "The member is wrong only because an unfinished rollout has not come to it.",
     },
     "EventEntry": {

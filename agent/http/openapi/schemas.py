@@ -66,7 +66,13 @@ _RECEIPT = {
     "State": TEXT | {"examples": ["received", "handled", "failed", "filtered", "down"]},
     "Exit": _nullable({"type": "integer"}),
 }
-_LAST_RUN_DETAILS = {"Problem": TEXT, "Critical": TEXT, "Lost": TEXT, "NotReached": BOOLEAN}
+_LAST_RUN_DETAILS = {
+    "Problem": TEXT,
+    "Critical": TEXT,
+    "Lost": TEXT,
+    "Unchecked": TEXT,
+    "NotReached": BOOLEAN,
+}
 _RECEIPT_DETAILS = {"Stderr": TEXT, "Newer": TEXT}
 _FIRE_DETAILS = {
     "Selection": ref("Selection"),

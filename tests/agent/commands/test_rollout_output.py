@@ -6,11 +6,13 @@ import json
 import os
 import shlex
 import subprocess
+import sys
 
 import pytest
 
 from agent.commands.rollout.shell import pastable
 from agent.commands.support.receipts import FailureTexts
+from gossip.wire.address import join_host_port
 from tests.support.rollouts import WITHIN, Pool, going_on
 
 pytestmark = pytest.mark.slow
@@ -83,6 +85,17 @@ async def test_a_timeout_shows_the_handlers_words_and_the_pasted_resume_is_accep
     status, output, errors = await run(pool, *words[:2], "-format=json", *words[2:])
     assert (status, words[-1], "downloading" in errors) == (2, payload, False), errors
     assert json.loads(output)["Resume"].endswith(shlex.join(["--", "hang", payload]))
+
+    piped = "echo v2 | " + shlex.join(
+        [sys.executable, "-m", "agent", "event", "-batch=1", "-retain"]
+    )
+    address = join_host_port(*pool.agents[pool.at].http)
+    process = await asyncio.create_subprocess_shell(
+        f"{piped} -http-addr={address} -payload-file=- hang",
+        stdout=subprocess.DEVNULL,
+        stderr=subprocess.PIPE,
+    )
+    assert b"needs the same payload again" in (await process.communicate())[1]
 
 
 async def test_a_job_is_told_at_once_of_a_critical_check_as_far_as_its_token_may_know(pool):

@@ -106,6 +106,19 @@ def test_a_folder_without_its_interface_takes_only_a_seeds_network(folder_for_a_
         address()
 
 
+def test_init_can_be_repeated_where_another_interface_stands_in(init):
+    flags = (*POOL, "-retry-join=10.8.0.1", "-ci=deploy")
+    ip(
+        "link add vpn0 type veth peer name vpn1",
+        "addr add 10.8.0.2/24 dev vpn0",
+        "link set vpn0 up",
+    )
+    init(*flags)
+    ip("link delete vpn0", "addr add 10.8.0.9/24 dev eth1")
+
+    assert "none was changed" in init(*flags).out
+
+
 def test_a_late_vpn_leads_to_no_public_address(folder_for_a_vpn):
     address = folder_for_a_vpn("11.0.0.2/24", "11.0.0.1")
     ip("link delete vpn0", "addr add 11.0.1.2/16 dev eth0")

@@ -16,7 +16,9 @@ from tests.support.forwarding import two_datacenters
 pytestmark = pytest.mark.virtual_time
 
 RARELY = "1000h"
-READER = HttpToken("reader", "r" * 32, 'event "deploy" { policy = "read" }')
+READER = HttpToken(
+    "reader", "r" * 32, 'event "deploy" { policy = "read" } node "" { policy = "read" }'
+)
 WRITER = HttpToken("writer", "w" * 32, 'event "deploy" { policy = "write" }')
 
 
@@ -118,6 +120,17 @@ async def test_a_broken_application_is_awaited_until_15_s_after_the_handler(flee
     assert answer["Members"]["w1"]["Problem"] == 'check "service:web" is critical'
     assert seconds == pytest.approx(10, abs=1)
     assert seconds_later < 1
+
+
+async def test_a_member_that_passes_on_an_old_status_is_named(fleet):
+    await fleet.register("w1", Interval=RARELY)
+    await deploy(fleet)
+
+    old, _ = await confirm(fleet, f"&token={READER.secret}")
+    fresh, _ = await confirm(fleet)
+
+    assert (old["Complete"], "Unchecked" in old["Members"]["w1"]) == (True, True)
+    assert "Unchecked" not in fresh["Members"]["w1"]
 
 
 async def test_a_failure_after_a_good_result_is_not_awaited(fleet):

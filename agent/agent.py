@@ -27,6 +27,9 @@ from agent.local.anti_entropy.own_entry import node_entry
 from agent.local.anti_entropy.schedule import Syncer
 from agent.local.maintenance import NODE_CHECK
 from agent.local.report import add_local_state
+from agent.local.reporting.failing import add_failing_checks
+from agent.local.reporting.reporter import CheckReporter, with_restored_keys
+from agent.local.reporting.saved import restore
 from agent.local.state import LocalState
 from agent.logs.lines import Value
 from agent.logs.stream import LogStream
@@ -41,6 +44,7 @@ from agent.pools.owner import describe_files, forget_server, remember_servers, r
 from agent.pools.pool import Pool
 from agent.pools.seeds import SeedSettings
 from agent.pools.servers import Servers, raft_may_lead, server_of
+from agent.pools.unhealthy import UnhealthyMembers
 from agent.process.file_limit import SpareFiles
 from gossip.api.handlers.outcomes import RECEIVED
 from gossip.consul_events import FiredEvent, Step
@@ -128,6 +132,8 @@ class Agent:
         https: the certificate of the HTTPS port; None without ``ports.https``.
         sync: keeps the catalog in step with `local`.
         absence: announces that this agent is expected back, or holds notifications about it.
+        unhealthy: the members that report a critical check.
+        check_reporter: reports this agent's own.
         had_server: a server has been in the LAN pool, so a missing leader is an outage.
         finished: resolves to the exit code when the agent has left or cannot continue.
     """
@@ -170,9 +176,10 @@ class Agent:
             on_rollout=self._note_rollout,
             has_late_tags=bool(config.rpc_addr),
         )
+        troubles = restore(config)  # here, because a pool takes its first tags with its settings
         self.lan = Pool(
             "lan",
-            self._claiming(pool or config.gossip_config(node_id)),
+            self._claiming(with_restored_keys(pool or config.gossip_config(node_id), troubles)),
             rule=self._lan_rule,
             node_id=node_id,
             snapshot=config.snapshot_path("local"),
@@ -185,11 +192,7 @@ class Agent:
         self.cluster = self.lan.cluster
         self.cluster.query_handlers.is_subscribed = self._is_subscribed
         self.seeds = self.lan.seeds
-        self.coordinate_table: CoordinateTable | None = None
-        if self.store:
-            from agent.pools.coordinate_table import CoordinateTable  # noqa: PLC0415 - only servers
-
-            self.coordinate_table = CoordinateTable(self.lan, self.store)
+        self.coordinate_table = self._new_coordinate_table()
         self.wan: WanPool | None = None
         if config.runs_wan:
             from agent.pools.wan import WanPool  # noqa: PLC0415 - only servers
@@ -199,6 +202,10 @@ class Agent:
         self.pools: list[Pool] = [self.lan, *([self.wan] if self.wan else [])]
         self._server_port: int | None = None
         self.local = LocalState(config, config.local_dir)
+        self.unhealthy = UnhealthyMembers(self.lan)
+        self.check_reporter = CheckReporter(
+            lambda: self.config, troubles, self.local.checks, self.cluster, self.unhealthy
+        )
         self._share_local_state()
         self.servers = Servers(
             self.cluster, self.wan.cluster if self.wan else None, config.datacenter
@@ -244,6 +251,13 @@ class Agent:
         self.local.on_service_change = self.cluster.internals.keeper.recheck
         self.cluster.internals.keeper.services = self._services
         self.cluster.internals.reports.sources += (self.rollouts.report, self._report)
+
+    def _new_coordinate_table(self) -> CoordinateTable | None:
+        if not self.store:
+            return None
+        from agent.pools.coordinate_table import CoordinateTable  # noqa: PLC0415 - only servers
+
+        return CoordinateTable(self.lan, self.store)
 
     def _new_https(self) -> HttpsCertificates | None:
         if self.config.ports.https < 0:
@@ -299,6 +313,7 @@ class Agent:
         if self.wan and not self.config.ports.serf_wan:  # the port is known only after binding
             await self.announce(self.config)
         await self.absence.resume()
+        self._tasks.spawn(self.check_reporter.run())
         self._syncing = self._tasks.spawn(self.sync.run())
         self._tasks.spawn(self._sync_after_refuting())
         self._tasks.spawn(self._follow_events(events))
@@ -378,6 +393,7 @@ class Agent:
     async def stop(self) -> None:
         """Stop immediately. Without a prior `leave`, other members see a failure. Idempotent."""
         await self._tasks.cancel()
+        await self.check_reporter.close()
         await self.local.stop()
         if self._cache is not None:
             await self._cache.close()
@@ -407,6 +423,13 @@ class Agent:
     def _report(self, question: Question, report: Report) -> Report:
         if not self.config.event_handler_send_stderr:
             report = report.without_stderr()
+        report = add_failing_checks(
+            self.local.checks,
+            self.check_reporter.troubles,
+            question,
+            report,
+            reports_checks=bool(self.config.report_checks),
+        )
         is_leaving = self.leaving or self.absence.is_stopping
         return add_local_state(self.local, question, report._replace(is_leaving=is_leaving))
 
@@ -442,6 +465,8 @@ class Agent:
                 self.node_id, wan_port=wan_port, server_port=self._server_port
             )
             tags |= self.absence.tags
+            if pool is self.lan and config.report_checks:
+                tags |= self.check_reporter.tags
             await pool.cluster.set_tags(tags | (self.leading.tags if self.leading else {}))
 
     @property
@@ -616,6 +641,7 @@ class Agent:
                     self._finish(1)
                 case _:
                     self.lan.log_change(event)
+                    self.unhealthy.follow(event)
                     if isinstance(event, MemberJoined | MemberUpdated):
                         self._follow_server(server_of(event.member))
                     if self.cluster.local_address != announced:

@@ -64,7 +64,7 @@ _REFUSED = {
 """The agent's flags that cannot be written to a file."""
 _SHOWN = {
     *("bind", "encrypt-file", "event-handler", "event-handler-timeout", "expect-back", "format"),
-    *("hcl", "node", "notify", "notify-file", "retry-join", "tag"),
+    *("hcl", "node", "notify", "notify-file", "report-checks", "retry-join", "tag"),
 }
 """The agent's flags that the help repeats."""
 

@@ -23,6 +23,7 @@ from agent.config.store_rules import store_problems
 from agent.config.tls_rules import https_warnings, tls_problems, token_warnings
 from agent.durations import format_duration
 from agent.model.definitions import MAX_CHECKS, MAX_RECEIVERS, MAX_SERVICES, MAX_WATCHES
+from agent.model.fail_tag import FAIL_TAG, LONGEST_FAIL_TAG
 from agent.model.metadata import meta_problem
 from agent.model.tags import LEAD_TAG, LONGEST_TAG
 from agent.secrets.credentials import MAX_TOKEN, TOKENS, can_be_sent
@@ -44,6 +45,9 @@ LOG_LEVELS = ("TRACE", "DEBUG", "INFO", "WARN", "ERR")
 MIN_RECONNECT_TIMEOUT = 8 * 3600.0  # Consul's floor: a maintenance window must not erase members
 MAX_EVENT_RETENTION = 366 * 86400.0  # the library's limits
 MIN_EVENT_LOG_SIZE = 1024
+MIN_REPORT_DELAY = 1.0
+_LONGEST_ABSENCE = {"gback": "21600.01234567", "ghold": "82800.4294967295"}
+"""The tags of `agent.pools.absences`, which an unhealthy member may need too."""
 SCRIPTS_OFF = (
     "Scripts are disabled on this agent; to enable, configure"
     " 'enable_script_checks' or 'enable_local_script_checks' to true"
@@ -113,7 +117,8 @@ _NO_NODE_ID = "00000000-0000-0000-0000-000000000000"
 def reserved_tags(config: UncheckedConfig) -> frozenset[str]:
     """Return the tags that users may not set. A custom role or a file of Serf frees some."""
     is_custom = config.role not in {"", "node"} or config.data_dir_optional
-    return RESERVED_TAGS - _SERVER_TAGS if is_custom and not config.server else RESERVED_TAGS
+    tags = RESERVED_TAGS - _SERVER_TAGS if is_custom and not config.server else RESERVED_TAGS
+    return tags | {FAIL_TAG} if config.report_checks else tags  # earlier releases allowed it
 
 
 def role_problem(role: str) -> str:
@@ -162,6 +167,11 @@ def _absence_problems(config: UncheckedConfig) -> Iterator[tuple[str, str]]:
     if not 0 <= config.expect_back <= MAX_EXPECT_BACK:
         given, most = map(format_duration, (config.expect_back, MAX_EXPECT_BACK))
         yield "expect_back", f"{given} is not between 0 and {most}"
+    if config.report_checks and config.report_checks < MIN_REPORT_DELAY:
+        yield (
+            "report_checks",
+            f"{format_duration(config.report_checks)} is neither 0 nor at least 1s",
+        )
 
 
 def _log_problems(config: UncheckedConfig) -> Iterator[tuple[str, str]]:
@@ -218,6 +228,16 @@ def _tag_problems(config: UncheckedConfig) -> Iterator[tuple[str, str]]:
         encode_own_tags(tags)
     except ConfigError as error:
         yield "tags", str(error)
+    else:
+        yield from _report_room_problems(tags) if config.report_checks else ()
+
+
+def _report_room_problems(tags: dict[str, str]) -> Iterator[tuple[str, str]]:
+    """A failure that did not fit into the tags would be told to nobody."""
+    try:
+        encode_own_tags(tags | _LONGEST_ABSENCE | {FAIL_TAG: LONGEST_FAIL_TAG})
+    except ConfigError as error:
+        yield "report_checks", f"needs room in the tags, so shorten them: at worst, {error}"
 
 
 def _meta_problems(config: UncheckedConfig) -> Iterator[tuple[str, str]]:

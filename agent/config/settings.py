@@ -607,6 +607,14 @@ class AgentSettings:
         value="duration",
         reloadable=True,
     )
+    report_checks: float = setting(
+        0.0,
+        "Tell the pool of a check that has been critical for this long. Other agents may then also"
+        " show the output of this agent's failing checks. 0 turns this off.",
+        flag="report-checks",
+        value="duration",
+        reloadable=True,
+    )
     log_level: str = setting(
         "INFO",
         "TRACE, DEBUG, INFO, WARN or ERR.",

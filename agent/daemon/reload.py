@@ -114,6 +114,7 @@ async def take_over(agent: Agent, config: AgentConfig) -> list[str]:
     if agent.https is not None:
         agent.https.use(https)
     agent.local.follow(applied)
+    agent.check_reporter.wake()
     if applied.node_meta != old.node_meta:
         agent.sync.compare_soon()
     agent.lan.follow(SeedSettings.of(applied), applied.reconnect_timeout)

@@ -27,7 +27,7 @@ from agent.process.captured import cut
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator
+    from collections.abc import Callable, Collection, Iterator
 
     from agent.check_runners.periodic import Result
     from agent.check_runners.runners import Runner, Runners
@@ -91,9 +91,14 @@ class Check:
 
 
 class Checks:
-    """The checks of one agent, by ID. Updates are recorded in `changes`."""
+    """The checks of one agent, by ID. Updates are recorded in `changes`.
+
+    Attributes:
+        on_status: called when a check is added or removed, has its first result, or changes its status.
+    """
 
     def __init__(self, node: str, changes: LocalChanges, runners: Runners) -> None:
+        self.on_status: Callable[[], None] = lambda: None
         self._node = node
         self._changes = changes
         self._runners = runners
@@ -166,6 +171,7 @@ class Checks:
             check.runner.restart(min(state.left, definition.ttl))
         if old is None or old.entry != entry:
             self._changes.note(Kind.CHECK, definition.id)
+        self.on_status()
         return entry
 
     def remove(self, check_id: str, *, is_reaped: bool = False) -> None:
@@ -175,6 +181,7 @@ class Checks:
             self._removed.note(check.trace, self._clock(), was_reaped=is_reaped)
         self._forget(check)
         self._changes.note(Kind.CHECK, check_id)
+        self.on_status()
 
     def rebind(self, service: ServiceEntry) -> None:
         """Copy a service's current name and tags to its checks."""
@@ -285,6 +292,8 @@ class Checks:
             level = logging.INFO if status is Status.PASSING else logging.WARNING
             reason = Value(output.strip().partition("\n")[0][:MAX_REASON])
             log.log(level, "check is %s id=%s output=%s", status, Value(old.check_id), reason)
+        if status is not old.status or not check.ran:
+            self.on_status()
         check.ran = True
         if (old.status, old.output) == (status, output):
             return

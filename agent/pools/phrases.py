@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from gossip.stories import listing
 
-__all__ = ["counted", "members_that", "roughly", "shorten", "some_names"]
+__all__ = ["MAX_NAMES", "counted", "members_that", "roughly", "shorten", "some_names"]
 
 MAX_NAMES = 3
 """Names listed in one sentence. The rest are counted."""

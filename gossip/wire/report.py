@@ -11,7 +11,16 @@ from typing import NamedTuple
 from gossip.wire.receipt import Receipt, ReceiptState
 from gossip.wire.retained import EventSelector
 
-__all__ = ["CriticalCheck", "Question", "Report", "Rollout", "RolloutOptions", "Run", "Turn"]
+__all__ = [
+    "CriticalCheck",
+    "FailingCheck",
+    "Question",
+    "Report",
+    "Rollout",
+    "RolloutOptions",
+    "Run",
+    "Turn",
+]
 
 DEFAULT_PATIENCE = 70.0
 """`RolloutOptions.patience` without ``-wait``: enough for a check that reports once a minute."""
@@ -32,6 +41,7 @@ class Question(NamedTuple):
         confirms_run: in place of `healthy`, each check that can be run needs only one good result
             since the handler ended. Releases up to 0.7.0 ignore this, and go by `healthy`.
         tries_checks: like `runs_checks` for that, but a failure does not count towards a threshold.
+        wants_checks: `Report.failing_checks` is wanted, and with `wants_output` their output.
     """
 
     name: str
@@ -46,6 +56,8 @@ class Question(NamedTuple):
     max_age: float = 0.0
     confirms_run: bool = False
     tries_checks: bool = False
+    wants_checks: bool = False
+    wants_output: bool = False
 
 
 class Run(NamedTuple):
@@ -192,6 +204,24 @@ class CriticalCheck(NamedTuple):
     is_removed: bool = False
 
 
+class FailingCheck(NamedTuple):
+    """A check that is critical, or that its member has reported and that has not recovered yet.
+
+    Attributes:
+        key: that of its incident, if the member has reported it.
+        has_result: False while it only has the status with which it started.
+        output: None unless it was wanted, and the member `reports_checks`.
+    """
+
+    id: str
+    name: str = ""
+    service: str = ""
+    key: str = ""
+    is_critical: bool = True
+    has_result: bool = True
+    output: str | None = None
+
+
 class Report(NamedTuple):
     """A member's answer to a `Question`.
 
@@ -224,6 +254,9 @@ class Report(NamedTuple):
             are reported only for `Question.healthy`.
         failing: a check whose last result was critical, although its status is not yet.
         stale: a check whose last result is good, but older than `Question.max_age`.
+        failing_checks: the first of `failing_count`, for `Question.wants_checks`. None from a
+            library member, and from releases up to 0.7.0.
+        reports_checks: it has ``report_checks``. It says so only with `failing_checks`.
     """
 
     now: float
@@ -252,6 +285,9 @@ class Report(NamedTuple):
     removed: CriticalCheck | None = None
     failing: CriticalCheck | None = None
     stale: CriticalCheck | None = None
+    failing_checks: tuple[FailingCheck, ...] | None = None
+    failing_count: int = 0
+    reports_checks: bool = False
 
     def without_stderr(self) -> Report:
         """Return the report without what its handlers printed."""

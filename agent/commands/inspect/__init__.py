@@ -38,7 +38,7 @@ _PROGRESS_WIDTH = 60
 _INTERNAL_TAGS = frozenset({
     "acls", "bootstrap", "build", "expect", "ft_fs", "ft_si", "gapi", "glead", "grpc_port",
     "grpc_tls_port", "id", "port", "raft_vsn", "rc_tm", "use_tls", "vsn", "vsn_max", "vsn_min",
-    "wan_join_port", "gback", "ghold",
+    "wan_join_port", "gback", "ghold", "gfail",
 })  # fmt: skip
 """Tags that agents set for each other. The web UI hides the same ones."""
 

@@ -44,6 +44,8 @@ __all__ = ["plan_settings", "settings_without_ci"]
 _BY_FLAG = {setting.flag: setting for setting in DECLARED if setting.flag}
 _DEFAULTS = {"expect-back": "10m", "rejoin": True}
 """A fleet's defaults, by flag. Without -rejoin, the first machine would be alone after a reboot."""
+_REPORT_CHECKS = "report-checks.hcl"
+"""A file of its own, so that a later run can add the setting without changing agent.hcl."""
 _HEADER = "# Written by `gossip init`, which never replaces a file. You may edit it.\n"
 
 
@@ -170,6 +172,8 @@ def _choose_key(given: str, stored: str, keyring: Path | None) -> str:
 
 def _file_name(flag: str, value: object) -> str:
     """Each secret has a file of its own. The command of a seed may contain credentials."""
+    if flag == "report-checks":
+        return _REPORT_CHECKS
     setting = _BY_FLAG[flag]
     is_secret = setting.secret or ("join" in flag and Source.COMMAND.value in str(value))
     return f"{setting.key}.hcl" if is_secret else "agent.hcl"
@@ -193,7 +197,8 @@ def _files(values: Mapping[str, Any], folder: Path) -> list[File]:
         texts[name] = f"{texts.get(name, _HEADER)}\n# {comment}.\n{to_hcl({key: value})}"
     if blocks:
         texts["agent.hcl"] += f"\n{to_hcl(blocks)}"
-    files = [File(folder / name, text, name != "agent.hcl") for name, text in texts.items()]
+    public = ("agent.hcl", _REPORT_CHECKS)
+    files = [File(folder / name, text, name not in public) for name, text in texts.items()]
     # The key comes first, so that an interruption leaves no agent that starts without one.
     return sorted(files, key=lambda file: not file.is_secret)
 

@@ -72,7 +72,8 @@ class Entry:
         down: the members for which the incident is not over.
         evidence: the failures of the first few members.
         subject: the datacenter, the `Gap`, the `Symptom`, the live member that has a failed one's
-            address, `LONE_START`, or `UNHEARD` if nobody saw a missing member stop.
+            address, `LONE_START`, the key of unhealthy members, or `UNHEARD` if nobody saw a
+            missing member stop.
         count: the members on our side of a partition, the returns of a flapping member, the seconds
             within which a missing one was expected, or the live servers while there is no leader.
         is_covered: a partition, flapping or a lost datacenter includes it, so it is not listed.
@@ -82,6 +83,9 @@ class Entry:
         gone: the members that did not return, with the reason.
         left_behind: those that were still down at the end. They have moved to other entries.
         lockout: the reason and the next step while `is_lockout`. They are not stored.
+        is_start_unseen: members were unhealthy before this agent learned of it.
+        checks: the names of the checks of some unhealthy members. They are for receivers, and are not
+            stored, because the history filters only by the names of members.
     """
 
     id: str
@@ -102,6 +106,8 @@ class Entry:
     left_behind: list[str] = field(default_factory=list)
     ending: Ending | None = None
     lockout: tuple[str, str] | None = None
+    is_start_unseen: bool = False
+    checks: dict[str, tuple[str, ...]] = field(default_factory=dict)
 
     @property
     def is_lockout(self) -> bool:

@@ -17,6 +17,7 @@ class Kind(StrEnum):
     FLAPPING = "flapping"
     DATACENTER = "datacenter"
     LEADERLESS = "leaderless"
+    UNHEALTHY = "unhealthy"
     IMPAIRED = "impaired"
     JOINED = "joined"
     LEFT = "left"

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from agent.pools.pool import Pool
     from gossip.swim.evidence import Change
 
-__all__ = ["MAX_SEPARATE", "RUNNING", "OpenEntries", "groups", "is_presumed"]
+__all__ = ["MAX_OPEN", "MAX_SEPARATE", "RUNNING", "OpenEntries", "groups", "is_presumed"]
 
 MAX_SEPARATE = 3
 """Members that fail or flap together and still get an entry each."""
@@ -165,7 +165,10 @@ class OpenEntries:
             entry.side = []  # the far side was really down, so the incident was about that one
         # Some may have failed again, or wait in another entry. They must not be called returned.
         failed = {name for name in entry.members if self._cluster.state_of(name) is State.FAILED}
-        if len(failed | entry.down) < len(entry.members):
+        is_outage = (
+            entry.kind is not Kind.UNHEALTHY
+        )  # a recovered check stays so if its agent fails
+        if is_outage and len(failed | entry.down) < len(entry.members):
             entry.down |= failed
         entry.left_behind = sorted(entry.down)
         entry.evidence = [change for change in entry.evidence if change.member not in entry.down]

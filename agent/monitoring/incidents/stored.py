@@ -12,12 +12,14 @@ Version 1 lacks the kind `missing`, and the fields of an entry from `side` on.
 A mark without tokens has only three items, as in version 1.
 
 Release 0.5.0 takes an unknown kind for damage, but skips a `left` entry without members. So an
-`impaired` entry is stored as one of those, with its member in `side`.
+`impaired` entry is stored as one of those, with its member in `side`. So is an `unhealthy` entry,
+which release 0.7.0 lacks: the whole of it is JSON in `subject`.
 Release 0.6.0 cannot describe a partition without members, so a lockout is stored with a stand-in.
 """
 
 from __future__ import annotations
 
+import json
 import os
 import re
 from dataclasses import asdict, fields, replace
@@ -37,6 +39,7 @@ VERSION = 2
 HEADER = b"gossip-history %d\n" % VERSION
 MAX_FILE_BYTES = 4 << 20
 """The file is rewritten instead of growing beyond this size."""
+_NOT_STORED = frozenset({"lockout", "checks"})
 _STAND_IN = "its pool"
 _ANY_HEADER = re.compile(rb"gossip-history ([0-9]{1,9})\n")
 
@@ -57,13 +60,18 @@ def entry_line(entry: Entry) -> bytes:
         entry = replace(entry, kind=Kind.LEFT, members={}, side=list(entry.members))
     if entry.is_lockout:
         entry = replace(entry, members={_STAND_IN: entry.start})
-    data = {one.name: getattr(entry, one.name) for one in fields(entry) if one.name != "lockout"}
+    names = (one.name for one in fields(entry) if one.name not in _NOT_STORED)
+    data = {name: getattr(entry, name) for name in names}
     data = {name: value for name, value in data.items() if value or name in {"id", "pool", "start"}}
     evidence = [
         {key: value for key, value in asdict(one).items() if value or key in {"at", "member"}}
         for one in entry.evidence
     ]
-    return line("entry", data | {"down": sorted(entry.down), "evidence": evidence})
+    data |= {"down": sorted(entry.down), "evidence": evidence}
+    if entry.kind is Kind.UNHEALTHY:
+        outer = {name: data[name] for name in ("id", "pool", "start", "number", "evidence")}
+        data = outer | {"kind": Kind.LEFT, "subject": json.dumps(data, separators=(",", ":"))}
+    return line("entry", data)
 
 
 def append(path: Path, data: bytes, size: int, *, sync: bool) -> None:
@@ -136,6 +144,8 @@ class Stored:
 
 
 def _entry(data: dict[str, Any]) -> Entry:
+    if data["kind"] == Kind.LEFT and data.get("subject"):
+        data = json.loads(data["subject"])
     entry = Entry(**data)
     entry.kind = Kind(entry.kind)
     if entry.kind is Kind.LEFT and entry.side:

@@ -21,6 +21,7 @@ from agent.monitoring.incidents.open_entries import OpenEntries
 from agent.monitoring.incidents.retained import RetainedHistory
 from agent.monitoring.incidents.roll_call import MAX_FAILED, TIMEOUT, RollCall
 from agent.monitoring.incidents.schedule import Schedule
+from agent.monitoring.incidents.unhealthy import UnhealthyEntries
 from agent.monitoring.incidents.wording import describe
 from gossip.errors import GossipError
 from gossip.swim.clock import WAKE_GRACE
@@ -102,6 +103,8 @@ class Tracker:
             self._groupings.append(Grouping(pool, entries, roll_call, lan, now))
             self._tasks.spawn(self._wake_on(pool.cluster.changed))
         self._leaderless = Leaderless(agent, self._groupings[0])
+        self._unhealthy = UnhealthyEntries(agent.lan, agent.unhealthy, self._groupings[0].entries)
+        agent.unhealthy.listeners.append(self._wake.set)
         self._tasks.spawn(self._wake_on(agent.cluster.members_changed))  # tags name the leader
         self._tasks.spawn(self._run())
 
@@ -138,7 +141,8 @@ class Tracker:
         """Ping the members of an open incident, and tell whether they answer again.
 
         After a repair, the pool can take half a minute to find them. A ping that fails gives the
-        cause to an entry that lacks one.
+        cause to an entry that lacks one. Unhealthy members answer anyway, and are asked for the
+        names of their checks instead.
         """
         pool = self._pool_of(incident)
         entries = (e for e in self.ledger.entries.values() if e.id == incident.id and e.end is None)
@@ -148,6 +152,10 @@ class Tracker:
             pool.cluster.state_of(name) is State.NONE for name in entry.down
         ):
             return True  # from before this start; the pool has yet to confirm it
+        if entry.kind is Kind.UNHEALTHY:
+            await self._unhealthy.name_checks(entry)
+            self.refresh()
+            return False
         # A partition is over for the most part even if a member has died meanwhile.
         names = sorted(entry.members if entry.kind is Kind.PARTITION else entry.down)
         if entry.kind is Kind.LEADERLESS and not entry.count:
@@ -165,8 +173,8 @@ class Tracker:
         return answers > 0 and 2 * answers >= len(results)
 
     def failed_again(self, incident: Incident) -> list[str]:
-        """Return the members of an ended incident that are failed by now."""
-        if (pool := self._pool_of(incident)) is None:
+        """Return the members of an ended outage that are failed by now."""
+        if (pool := self._pool_of(incident)) is None or incident.kind is Kind.UNHEALTHY:
             return []
         return [name for name in incident.members if pool.cluster.state_of(name) is State.FAILED]
 
@@ -215,6 +223,7 @@ class Tracker:
         for grouping in self._groupings:
             grouping.update(schedule)
         self._leaderless.update(schedule)
+        self._unhealthy.update(schedule, knows_pool=self._groupings[0].knows_pool(schedule))
         news, self._news = self._news, {}
         if now >= self._expire_at:
             self._expire_at = now + EXPIRY_INTERVAL

@@ -15,9 +15,9 @@ from agent.monitoring.conclusions import (
 from agent.monitoring.incidents.entry import LONE_START, Gap, Symptom
 from agent.monitoring.incidents.incident import Ending, Incident, Kind
 from agent.pools.flaps import STEADY
-from agent.pools.phrases import counted, some_names
+from agent.pools.phrases import MAX_NAMES, counted, some_names
 from gossip.serf.awaited import UNHEARD
-from gossip.stories import brief_cause, duration, flapping, tell
+from gossip.stories import brief_cause, duration, flapping, listing, tell
 
 if TYPE_CHECKING:
     from agent.monitoring.incidents.entry import Entry
@@ -94,7 +94,8 @@ def describe(entry: Entry, own: str, now: float) -> Incident:
     """Return the entry as the agent named `own` tells it."""
     names = sorted(entry.members)
     text, reason, step, news = _texts(entry, names, own, now)
-    if entry.ending and not (entry.kind is Kind.FAILED and entry.count):
+    names_ending = entry.kind is Kind.UNHEALTHY or (entry.kind is Kind.FAILED and entry.count)
+    if entry.ending and not names_ending:
         text += f" ({entry.ending})"
     if entry.is_end_unseen and entry.end is not None:
         reason += " It was over when this agent ran again, so it may have ended earlier."
@@ -137,12 +138,21 @@ def _texts(entry: Entry, names: list[str], own: str, now: float) -> _Texts:
             texts = _datacenter(entry, names)
         case Kind.LEADERLESS:
             texts = _leaderless(entry)
+        case Kind.UNHEALTHY:
+            texts = _unhealthy(entry, names)
+        case _:
+            texts = _without_incident(entry, names, own)
+    return texts
+
+
+def _without_incident(entry: Entry, names: list[str], own: str) -> _Texts:
+    match entry.kind:
         case Kind.IMPAIRED:
             templates = _SYMPTOMS[Symptom(entry.subject)]
             texts = _Texts(*(one.format(name=names[0], own=own) for one in templates))
         case Kind.NOT_SEEN:
             texts = _Texts(*_GAPS[Gap(entry.subject)], _ASK_ANOTHER)
-        case Kind.JOINED | Kind.LEFT | Kind.RESTARTED:
+        case _:  # joined, left or restarted
             verb = "left and came back" if entry.kind is Kind.RESTARTED else entry.kind
             texts = _Texts(f"{some_names(names)} {verb}")
     return texts
@@ -201,12 +211,46 @@ def _missing(entry: Entry, names: list[str]) -> _Texts:
     text = f"{_with_verb(down, 'is', 'are')} missing"
     if entry.subject == UNHEARD:
         reason += f" {MAY_BE_CUT}"
-    argument = ("-- " if down[0].startswith("-") else "") + quote(down[0])
     step = (
         f"Check whether {down[0]} has booted and its agent has started. "
-        f"If it is gone for good: gossip force-leave {argument}"
+        f"If it is gone for good: gossip force-leave {_argument(down[0])}"
     )
     return _Texts(text, reason, step, f"{text}. {reason}")
+
+
+def _unhealthy(entry: Entry, names: list[str]) -> _Texts:
+    if entry.end is None:
+        down = sorted(entry.down) or names
+        text = f"{_with_verb(down, 'is', 'are', MAX_NAMED)} unhealthy"
+        reason = "A check has stayed critical there, while the agent runs."
+        step = f"For the check's output, run `gossip explain {_argument(down[0])}`."
+        return _Texts(text, reason, step, f"{text}. {_failing_checks(entry, down)}")
+    sentences = []
+    if recovered := [name for name in names if name not in entry.gone]:
+        subject = _with_verb(recovered, "has", "have", MAX_NAMED)
+        sentences.append(f"{subject} recovered {_after(entry)}.")
+    if entry.gone:
+        subject = _with_verb(sorted(entry.gone), "has", "have", MAX_NAMED)
+        sentences.append(f"{subject} left or stopped reporting a check; no recovery was seen.")
+    outcome = "no recovery seen" if entry.gone else "recovered"
+    text = f"{_with_verb(names, 'was', 'were', MAX_NAMED)} unhealthy ({outcome})"
+    return _Texts(text, " ".join(sentences), news=" ".join(sentences))
+
+
+def _failing_checks(entry: Entry, down: list[str]) -> str:
+    """Name the checks that are known, once for members with the same ones."""
+    members: dict[tuple[str, ...], list[str]] = {}
+    for name in down:
+        if checks := entry.checks.get(name):
+            members.setdefault(checks, []).append(name)
+    if not members:
+        return "No answer has named the failing checks."
+    parts = (f"{listing(checks)} on {listing(names)}" for checks, names in members.items())
+    return f"Failing: {'; '.join(parts)}."
+
+
+def _argument(name: str) -> str:
+    return ("-- " if name.startswith("-") else "") + quote(name)
 
 
 def _lockout(entry: Entry, own: str) -> _Texts:
@@ -298,7 +342,8 @@ def _outcome(entry: Entry, names: list[str]) -> str:
 
 def _after(entry: Entry) -> str:
     length = lasted((entry.end or entry.start) - entry.start)
-    if any(unseen_since_restart(change, change.incarnation) for change in entry.evidence):
+    is_restart = any(unseen_since_restart(one, one.incarnation) for one in entry.evidence)
+    if is_restart or entry.is_start_unseen:
         return f"after at least {length}"
     return f"after at most {length}" if entry.is_end_unseen else f"after {length}"
 
@@ -313,5 +358,5 @@ def _sentence(clause: str) -> str:
     return f"{clause[0].upper()}{clause[1:]}."
 
 
-def _with_verb(names: list[str], singular: str, plural: str) -> str:
-    return f"{some_names(names)} {plural if len(names) > 1 else singular}"
+def _with_verb(names: list[str], singular: str, plural: str, limit: int = MAX_NAMES) -> str:
+    return f"{some_names(names, limit)} {plural if len(names) > 1 else singular}"

@@ -40,7 +40,7 @@ TRIAL_LIFE = 60.0
 """Seconds after which a test alert expires."""
 _PUNCTUATED = re.compile(r"""([("']*)(.*?)([)"',.:;]*)""")
 _PLAIN = re.compile(r"-?[^\W_]+(?:[-_'][^\W_]+)*|\d+(?:[.:]\d+)*|")
-_OF_MEMBERS = frozenset({Kind.FAILED, Kind.MISSING, Kind.FLAPPING})
+_OF_MEMBERS = frozenset({Kind.FAILED, Kind.MISSING, Kind.FLAPPING, Kind.UNHEALTHY})
 
 
 class Note(NamedTuple):
@@ -222,7 +222,9 @@ def _length(incident: Incident) -> str:
 
 
 def _story(incident: Incident) -> str:
-    return f"{incident.reason} Next: {incident.next}" if incident.next else incident.reason
+    # Only the news names the checks, because readers of the history may not see them.
+    reason = incident.news if incident.kind is Kind.UNHEALTHY else incident.reason
+    return f"{reason} Next: {incident.next}" if incident.next else reason
 
 
 def _trial_text(config: AgentConfig) -> str:

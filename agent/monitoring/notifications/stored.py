@@ -4,6 +4,7 @@
 
 Times are Unix times in the file, and monotonic times in memory. The file has no URL.
 Release 0.4.0 neither writes nor reads the fields of an incident from `news` on.
+Release 0.7.0 would drop the whole file for the kind `unhealthy`, so those wait under "Unhealthy".
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from agent.monitoring.notifications.outbox import Waiting
 from gossip.system.files import remove_unfinished, write_private
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Iterable, Mapping
     from pathlib import Path
 
 __all__ = ["Stored", "load", "save"]
@@ -60,9 +61,14 @@ def load(path: Path) -> dict[str, Stored]:
 def save(path: Path, outboxes: Mapping[str, Stored]) -> None:
     """Replace the file, or raise `OSError`. Blocks."""
     shift = time.time() - time.monotonic()
+
+    def rows(messages: Iterable[Waiting]) -> list[tuple[dict[str, Any], float]]:
+        return [(asdict(one.incident), one.since + shift) for one in messages]
+
     content = {
         name: {
-            "Waiting": [(asdict(one.incident), one.since + shift) for one in waiting],
+            "Waiting": rows(one for one in waiting if one.incident.kind is not Kind.UNHEALTHY),
+            "Unhealthy": rows(one for one in waiting if one.incident.kind is Kind.UNHEALTHY),
             "Delivered": {key.hex(): at + shift for key, at in delivered.items()},
         }
         for name, (waiting, delivered) in outboxes.items()
@@ -77,7 +83,7 @@ def _stored(values: Any) -> Stored:
     return Stored(
         [
             Waiting(_incident(one), monotonic(since), monotonic(one["start"]))
-            for one, since in values["Waiting"]
+            for one, since in (*values["Waiting"], *values.get("Unhealthy", ()))
         ],
         {bytes.fromhex(key): monotonic(at) for key, at in values["Delivered"].items()},
     )

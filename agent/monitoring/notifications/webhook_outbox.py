@@ -44,7 +44,7 @@ YIELD_WINDOWS = 4
 """Elections for which the smaller side waits after a repair. The larger one knows the length best."""
 _OVER = "over"
 """A state that is never sent. Its time is when the last end that this agent saw was delivered."""
-_WITHOUT_COMMON_START = frozenset({Kind.MISSING, Kind.FLAPPING})
+_WITHOUT_COMMON_START = frozenset({Kind.MISSING, Kind.FLAPPING, Kind.UNHEALTHY})
 """Like an unwitnessed failure, these can start much later at an agent that has restarted."""
 _CUT_ENDED = key_of("", "cut ended")
 
@@ -202,6 +202,8 @@ def _key(message: Waiting) -> bytes:
 def _shared_keys(incident: Incident) -> list[bytes]:
     """Return the keys under which agents with another ID for this outage recognize its end."""
     if incident.ending is not Ending.RETURNED or incident.pool != "lan" or not incident.members:
+        return []
+    if incident.kind is Kind.UNHEALTHY:  # "back" would silence the end of a real outage
         return []
     keys = [key_of(incident.members[0], "back")]
     if incident.kind is Kind.PARTITION:

@@ -6,7 +6,7 @@ export const STATES = ["failed", "suspect", "leaving", "alive", "left"]; // the 
 const INTERNAL_TAGS = new Set([
   "acls", "bootstrap", "build", "expect", "ft_fs", "ft_si", "gapi", "glead", "grpc_port",
   "grpc_tls_port", "id", "port", "raft_vsn", "rc_tm", "use_tls", "vsn", "vsn_max", "vsn_min",
-  "wan_join_port", "gback", "ghold",
+  "wan_join_port", "gback", "ghold", "gfail",
 ]);
 
 export const state = {

@@ -93,6 +93,17 @@ def test_a_check_of_0_7_0_is_kept_and_its_successor_named(init, folder):
     assert "NRestarts" in path.read_text()
 
 
+def test_report_checks_can_be_added_later_and_left_out_again(init, folder):
+    init(*POOL)
+
+    added = init(*POOL, "-report-checks=1m")
+
+    assert (added.code, read(folder).report_checks) == (0, 60)
+    assert f"Wrote {folder}/report-checks.hcl\n" in added.out
+    assert "none was changed" in init(*POOL, "-report-checks=1m").out
+    assert "none was changed" in init(*POOL).out
+
+
 def test_a_url_stays_secret(init, folder):
     urls = ["http://u:hush@127.0.0.1:9/hush", "http://127.0.0.1:9/?hush"]
     flags = (*POOL, *(f"-check={url}" for url in urls))

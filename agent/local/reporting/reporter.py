@@ -1,0 +1,219 @@
+"""Keeps this agent's tag of `agent.model.fail_tag` in step with its checks.
+
+While no check is in trouble, it has no timer, and wakes only when a check's status changes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import random
+import time
+from contextlib import suppress
+from functools import partial
+from math import inf, log2
+from typing import TYPE_CHECKING
+
+from agent.check_runners.alias import ALIAS
+from agent.local.maintenance import NODE_CHECK, SERVICE_CHECK
+from agent.local.reporting.saved import path_of, save, saved_keys
+from agent.local.reporting.troubles import Reading
+from agent.logs.lines import Value
+from agent.model.definitions import MAINTENANCE
+from agent.model.fail_tag import FAIL_TAG, MAX_KEYS, KeyState, new_key, tag_for
+from gossip.errors import ConfigError
+from gossip.events import MemberStatus
+from gossip.system.writer import Writer
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+    from agent.config.schema import AgentConfig
+    from agent.local.checks import Check, Checks
+    from agent.local.reporting.troubles import Troubles
+    from agent.pools.unhealthy import UnhealthyMembers
+    from gossip.aio import Cluster
+    from gossip.config import Config
+    from gossip.system.writer import Job
+
+__all__ = ["CheckReporter", "with_restored_keys"]
+
+log = logging.getLogger(__name__)
+
+RECOVERY_SHOWN = 60.0
+"""Seconds for which the tag shows a recovery."""
+TICK = 5.0
+"""Seconds between two updates at most, while a check is in trouble."""
+MAX_STEP = 2 * TICK
+"""Seconds that count between two updates. An agent that was paused for longer saw nothing meanwhile."""
+SPREAD_ROUNDS = 2
+"""Gossip rounds of waiting to make a key, for each doubling of the pool."""
+SAVE_TIMEOUT = 2.0
+"""Seconds that a stopping agent waits for the file."""
+
+
+def with_restored_keys(pool: Config, restored: Troubles) -> Config:
+    """Add the tag to a pool's settings. Without it in the first packet, the incidents would close."""
+    return pool.replace(tags={**pool.tags, **_tags_for(restored.keys())})
+
+
+def _tags_for(keys: Mapping[str, KeyState]) -> dict[str, str]:
+    return {FAIL_TAG: tag_for(keys)} if keys else {}
+
+
+class CheckReporter:
+    """Reports the lasting failures of `checks`, while `run` runs.
+
+    Args:
+        config: returns the agent's present settings. Call `wake` when they change.
+        troubles: those of the last start.
+
+    Attributes:
+        tags: the tag that is announced now, if any.
+    """
+
+    def __init__(
+        self,
+        config: Callable[[], AgentConfig],
+        troubles: Troubles,
+        checks: Checks,
+        cluster: Cluster,
+        unhealthy: UnhealthyMembers,
+    ) -> None:
+        self.tags = _tags_for(troubles.keys())
+        self.troubles = troubles
+        self._config = config
+        self._checks = checks
+        self._cluster = cluster
+        self._unhealthy = unhealthy
+        self._shown_until: dict[str, float] = {}  # by recovered key
+        self._makes_key_at = inf
+        self._updated_at = time.monotonic()
+        self._woken = asyncio.Event()
+        self._lacks_room = False
+        self._saved = saved_keys(troubles)
+        self._is_save_failing = False
+        self._writer = Writer("reported checks", self._next_job, self._written)
+        checks.on_status = self.wake
+        unhealthy.listeners.append(self._wake_if_troubled)
+
+    def wake(self) -> None:
+        """Look at the checks and the settings again."""
+        self._woken.set()
+
+    async def run(self) -> None:
+        """Follow the checks until cancelled."""
+        while True:
+            self._woken.clear()
+            pause = self._update()
+            await self._publish()
+            with suppress(TimeoutError):
+                async with asyncio.timeout(None if pause == inf else pause + 0.01):
+                    await self._woken.wait()
+
+    async def close(self) -> None:
+        """Finish saving the keys. Idempotent."""
+        await self._writer.close(SAVE_TIMEOUT)
+
+    def _wake_if_troubled(self) -> None:
+        if self.troubles.by_check:
+            self.wake()
+
+    def _update(self) -> float:
+        """Bring the troubles and their keys up to date, and return the seconds until the next time."""
+        now = time.monotonic()
+        elapsed = min(now - self._updated_at, MAX_STEP)
+        self._updated_at = now
+        delay = self._config().report_checks
+        # Turning the setting off is like removing all checks: it shows no recovery.
+        for key in self.troubles.update(self._readings() if delay else {}, elapsed, delay):
+            log.info("reported checks have recovered key=%s", key)
+            self._shown_until[key] = now + RECOVERY_SHOWN
+        recent = list(self._shown_until.items())[-MAX_KEYS:] if delay else []
+        self._shown_until = {key: until for key, until in recent if until > now}
+        self._give_keys(delay, now)
+        if saved_keys(self.troubles) != self._saved:
+            self._writer.write()
+        due_at = min([self._makes_key_at, *self._shown_until.values()])
+        tick = TICK if self.troubles.by_check else inf
+        return min(due_at - now, self.troubles.time_to_change(delay), tick)
+
+    def _readings(self) -> dict[str, Reading]:
+        checks = [check for check in self._checks if check.definition.kind != MAINTENANCE]
+        has_maintenance = len(checks) < len(self._checks)
+        return {
+            check.definition.id: self._reading(check, has_maintenance=has_maintenance)
+            for check in checks
+        }
+
+    def _reading(self, check: Check, *, has_maintenance: bool) -> Reading:
+        if not check.ran:
+            return Reading.NO_RESULT
+        if check.critical_since is None:
+            return Reading.GOOD
+        marks = (NODE_CHECK, SERVICE_CHECK + check.definition.service_id)
+        # An alias without a runner repeats other checks of this node, also the mark of maintenance.
+        may_repeat_mark = has_maintenance and check.definition.kind == ALIAS and not check.runner
+        is_excused = may_repeat_mark or any(map(self._checks.get, marks))
+        return Reading.EXCUSED if is_excused else Reading.CRITICAL
+
+    def _give_keys(self, delay: float, now: float) -> None:
+        if not self.troubles.by_check:
+            self._makes_key_at = inf
+            return
+        gathering = [key for key in self._unhealthy.gathering() if key not in self._shown_until]
+        for own in self.troubles.keys().keys() & gathering:
+            self.troubles.replace_key(own, min(gathering))  # members made keys at the same moment
+        unreported = self.troubles.unreported(delay)
+        key = self._choose_key(gathering, now) if unreported else ""
+        if key or not unreported:
+            self._makes_key_at = inf
+        if key:
+            log.warning("telling the pool of critical checks count=%d key=%s", len(unreported), key)
+            for trouble in unreported:
+                trouble.key = key
+
+    def _choose_key(self, gathering: list[str], now: float) -> str:
+        """Return the key for newly lasting troubles, or nothing while another member may make one."""
+        own = self.troubles.keys()
+        if len(own) >= MAX_KEYS:
+            return max(own)
+        if gathering:
+            return min(gathering)
+        if self._makes_key_at == inf:
+            # Few members draw a short wait. So a cause that all share makes few keys.
+            doublings = log2(random.uniform(1, max(self._cluster.count(MemberStatus.ALIVE), 1)))
+            wait = SPREAD_ROUNDS * self._cluster.config.gossip_interval * doublings
+            self._makes_key_at = now + wait
+        return new_key(time.time()) if now >= self._makes_key_at else ""
+
+    async def _publish(self) -> None:
+        recovered = dict.fromkeys(self._shown_until, KeyState.RECOVERED)
+        wanted = _tags_for(self.troubles.keys() | recovered)
+        if wanted == self.tags:
+            return
+        tags = dict(self._cluster.local_member().tags)
+        if tags.get(FAIL_TAG) == self.tags.get(FAIL_TAG):  # else a reload gave it to the user
+            tags.pop(FAIL_TAG, None)
+        try:
+            await self._cluster.set_tags(tags | wanted)
+        except ConfigError as error:  # a client of the RPC has used up the room
+            if not self._lacks_room:
+                log.error("cannot tell the pool of a critical check error=%s", Value(error))
+            self._lacks_room = True
+        else:
+            self._lacks_room = False
+            self.tags = wanted
+
+    def _next_job(self) -> Job | None:
+        keys = saved_keys(self.troubles)
+        path = path_of(self._config())
+        if path is None or (keys == self._saved and not self._is_save_failing):
+            return None
+        self._saved = keys
+        return partial(save, path, self._config().node_name, keys)
+
+    def _written(self, error: OSError | None) -> None:
+        if error is not None and not self._is_save_failing:
+            log.warning("cannot save which checks were reported error=%s", Value(error))
+        self._is_save_failing = error is not None

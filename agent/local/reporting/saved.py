@@ -1,0 +1,98 @@
+"""The file that keeps the keys of the reported checks across a restart.
+
+Without it, each restart of an unhealthy member would close its incident, and open another.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+from typing import TYPE_CHECKING, NamedTuple
+
+from agent.local.reporting.troubles import Trouble, Troubles
+from agent.logs.lines import Value
+from agent.model.fail_tag import MAX_KEYS, is_key
+from gossip.system.files import remove_private, write_private
+from gossip.system.records import from_data, to_data
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from agent.config.schema import AgentConfig
+
+__all__ = ["SavedKey", "path_of", "restore", "save", "saved_keys"]
+
+log = logging.getLogger(__name__)
+
+VERSION = 1
+MAX_BYTES = 1 << 20
+
+
+class SavedKey(NamedTuple):
+    """A key with the IDs of its checks. It is stored as JSON, so do not rename a field."""
+
+    key: str
+    checks: tuple[str, ...]
+    is_incomplete: bool = False
+
+
+class _Content(NamedTuple):
+    """The whole file. A copy of the data directory has another `node`, and takes no key."""
+
+    version: int
+    node: str
+    keys: tuple[SavedKey, ...]
+
+
+def path_of(config: AgentConfig) -> Path | None:
+    """Return the file of an agent with a data directory."""
+    return config.local_dir and config.local_dir / "reported-checks"
+
+
+def saved_keys(troubles: Troubles) -> tuple[SavedKey, ...]:
+    """Return what there is to save."""
+    saved = []
+    for key in troubles.keys():  # noqa: SIM118 - not a dict
+        checks = (check_id for check_id, one in troubles.by_check.items() if one.key == key)
+        saved.append(SavedKey(key, tuple(checks), key in troubles.incomplete))
+    return tuple(saved)
+
+
+def save(path: Path, node: str, keys: tuple[SavedKey, ...]) -> None:
+    """Replace the file, or remove it if there are no keys. Blocks, and may raise `OSError`."""
+    if keys:
+        write_private(path, json.dumps(to_data(_Content(VERSION, node, keys))).encode())
+    elif path.exists():
+        remove_private(path)
+
+
+def restore(config: AgentConfig) -> Troubles:
+    """Return the reported troubles of the last start. An unusable file gives a warning. Blocks."""
+    troubles = Troubles()
+    if not config.report_checks or (path := path_of(config)) is None:
+        return troubles
+    try:
+        content = _read(path)
+    except FileNotFoundError:
+        return troubles
+    except (OSError, ValueError, RecursionError) as error:
+        log.warning(
+            "cannot read which checks were reported, so their incidents close file=%s error=%s",
+            *(Value(path), Value(error)),
+        )
+        return troubles
+    for saved in content.keys if content.node == config.node_name else ():
+        troubles.by_check |= {one: Trouble(saved.key, is_restored=True) for one in saved.checks}
+        if saved.is_incomplete:
+            troubles.incomplete.add(saved.key)
+    return troubles
+
+
+def _read(path: Path) -> _Content:
+    with path.open("rb") as file:
+        content = from_data(_Content, json.loads(file.read(MAX_BYTES)))
+    if content.version != VERSION:
+        raise ValueError(f"its version is not {VERSION}")
+    if len(content.keys) > MAX_KEYS or not all(is_key(one.key) for one in content.keys):
+        raise ValueError("its keys are malformed")
+    return content

@@ -1,0 +1,124 @@
+"""Decides when a check has been critical for long enough, and when it has recovered. Pure.
+
+    critical result --> COUNTING --critical for the delay in all--> REPORTED, under a key
+                           |                                           |
+                           +------ good for the whole delay -----------+--> forgotten
+
+Critical time adds up across shorter good spells. So a crash loop counts, and a blip does not.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from enum import Enum, auto
+from math import inf
+from typing import TYPE_CHECKING
+
+from agent.model.fail_tag import KeyState
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+__all__ = ["Reading", "Trouble", "Troubles"]
+
+
+class Reading(Enum):
+    """What is known of a check now."""
+
+    NO_RESULT = auto()  # it starts as critical, and its first run may be an interval away
+    CRITICAL = auto()
+    EXCUSED = auto()  # critical during maintenance
+    GOOD = auto()  # passing, or only a warning
+
+
+@dataclass(slots=True)
+class Trouble:
+    """One check that has been critical, and has not recovered. Lengths are seconds.
+
+    Attributes:
+        key: that of its incident, once it is reported.
+        is_restored: it was reported before this start, and has not lasted for the delay since.
+    """
+
+    key: str = ""
+    is_restored: bool = False
+    reading: Reading = Reading.NO_RESULT
+    critical_for: float = 0.0
+    good_for: float = 0.0
+
+    def advance(self, seconds: float) -> None:
+        """Count the time that has passed with the last reading."""
+        if self.reading is Reading.CRITICAL:
+            self.critical_for += seconds
+        elif self.reading is Reading.GOOD:
+            self.good_for += seconds
+
+    def read(self, reading: Reading) -> None:
+        """Take the present reading."""
+        self.reading = reading
+        if reading in {Reading.CRITICAL, Reading.EXCUSED}:
+            self.good_for = 0.0
+        if reading is Reading.EXCUSED:  # its result may lag behind the end of the maintenance
+            self.critical_for = 0.0
+
+
+@dataclass(slots=True)
+class Troubles:
+    """The troubles of one agent.
+
+    Attributes:
+        by_check: by the check's ID.
+        incomplete: the keys that have lost a check, so that they cannot recover as a whole.
+    """
+
+    by_check: dict[str, Trouble] = field(default_factory=dict)
+    incomplete: set[str] = field(default_factory=set)
+
+    def keys(self) -> dict[str, KeyState]:
+        """Return the keys of the reported checks, oldest first."""
+        reported = [one for one in self.by_check.values() if one.key]
+        keys = dict.fromkeys(sorted(one.key for one in reported), KeyState.RESTORED)
+        return keys | {one.key: KeyState.FAILING for one in reported if not one.is_restored}
+
+    def update(self, readings: Mapping[str, Reading], elapsed: float, delay: float) -> list[str]:
+        """Take the readings of all checks, and return the keys that have recovered."""
+        before = self.keys()
+        for check_id, trouble in list(self.by_check.items()):
+            trouble.advance(elapsed)
+            if check_id not in readings:
+                self.incomplete.add(trouble.key)
+                del self.by_check[check_id]
+            elif trouble.good_for >= delay:
+                del self.by_check[check_id]
+            elif trouble.critical_for >= delay:
+                trouble.is_restored = False
+        for check_id, reading in readings.items():
+            if reading is Reading.CRITICAL or check_id in self.by_check:
+                self.by_check.setdefault(check_id, Trouble()).read(reading)
+        remaining = self.keys()
+        recovered = [key for key in before if key not in remaining and key not in self.incomplete]
+        self.incomplete &= remaining.keys()
+        return recovered
+
+    def unreported(self, delay: float) -> list[Trouble]:
+        """Return the troubles that have lasted for the delay, and have no key yet."""
+        return [one for one in self.by_check.values() if not one.key and one.critical_for >= delay]
+
+    def replace_key(self, old: str, new: str) -> None:
+        """Move the checks of one key to another."""
+        for trouble in self.by_check.values():
+            if trouble.key == old:
+                trouble.key = new
+        if old in self.incomplete:
+            self.incomplete.remove(old)
+            self.incomplete.add(new)
+
+    def time_to_change(self, delay: float) -> float:
+        """Return the seconds until a trouble has lasted or recovered, if no reading changes."""
+        seconds = inf
+        for trouble in self.by_check.values():
+            if trouble.reading is Reading.GOOD:
+                seconds = min(seconds, delay - trouble.good_for)
+            elif trouble.reading is Reading.CRITICAL and trouble.critical_for < delay:
+                seconds = min(seconds, delay - trouble.critical_for)
+        return seconds

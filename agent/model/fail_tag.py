@@ -1,0 +1,81 @@
+"""The tag by which a member with ``report_checks`` says that it is unhealthy.
+
+    tag `gfail`   6953a1f0c2d4,6953a2117b09+
+
+Each *key* stands for one incident. It is a Unix time and two random bytes, and members that fail
+together choose the same one. So all agents derive the same ID, whenever they start. A key has one of
+three states:
+
+    KEY    a check has been critical for the member's delay
+    KEY?   the same before the agent's restart. It keeps an incident open, but opens none
+    KEY+   its checks have recovered. A key that merely vanishes proves no recovery
+
+The tag names no check, because every member and every reader of the member list can see it.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from enum import StrEnum
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+__all__ = [
+    "FAIL_TAG",
+    "LONGEST_FAIL_TAG",
+    "MAX_KEYS",
+    "KeyState",
+    "is_key",
+    "keys_in",
+    "made_at",
+    "new_key",
+    "tag_for",
+]
+
+FAIL_TAG = "gfail"
+MAX_KEYS = 3
+"""Keys of one member that have not recovered. As many recovered ones may follow them."""
+LONGEST_FAIL_TAG = ",".join(2 * MAX_KEYS * ["0123456789ab+"])
+"""The longest possible value, used to check in advance that all tags fit."""
+
+_KEY = re.compile(r"[0-9a-f]{12}")
+_WORD = re.compile(rf"({_KEY.pattern})([?+]?)")
+
+
+class KeyState(StrEnum):
+    """The state of a key, as the mark behind it."""
+
+    FAILING = ""
+    RESTORED = "?"
+    RECOVERED = "+"
+
+
+def new_key(now: float) -> str:
+    """Return a key that is made at a Unix time."""
+    return f"{int(now) % 2**32:08x}{os.urandom(2).hex()}"
+
+
+def is_key(text: str) -> bool:
+    """Whether a text has the form of a key."""
+    return _KEY.fullmatch(text) is not None
+
+
+def made_at(key: str) -> int:
+    """Return the Unix time of a key, by the clock of the member that made it."""
+    return int(key[:8], 16)
+
+
+def tag_for(keys: Mapping[str, KeyState]) -> str:
+    """Return the value of `FAIL_TAG`. It is empty without keys."""
+    return ",".join(key + state for key, state in keys.items())
+
+
+def keys_in(tags: Mapping[str, str]) -> dict[str, KeyState]:
+    """Return the keys in a member's tags. A user's own tag of this name has none."""
+    if FAIL_TAG not in tags:
+        return {}
+    words = map(_WORD.fullmatch, tags[FAIL_TAG].split(",")[: 2 * MAX_KEYS])
+    return {word[1]: KeyState(word[2]) for word in words if word}

@@ -1,0 +1,98 @@
+"""Keeps an incident open for each key that unhealthy members carry; see `agent.model.fail_tag`.
+
+The members do the grouping, so `Entry.subject` is the key, and the ID depends on nothing else.
+Only a live member can say that it has recovered. While it is failed or expected back, its incident
+stays open beside any other about it.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from agent.model.fail_tag import KeyState, keys_in
+from agent.monitoring.conclusions import MAX_NAMED
+from agent.monitoring.incidents.entry import identify
+from agent.monitoring.incidents.incident import Ending, Kind
+from agent.monitoring.incidents.open_entries import MAX_OPEN
+from agent.pools.phrases import shorten
+from gossip.events import MemberStatus
+from gossip.wire.report import Question, Report
+
+if TYPE_CHECKING:
+    from agent.monitoring.incidents.entry import Entry
+    from agent.monitoring.incidents.open_entries import OpenEntries
+    from agent.monitoring.incidents.schedule import Schedule
+    from agent.pools.pool import Pool
+    from agent.pools.unhealthy import Group, UnhealthyMembers
+
+__all__ = ["UnhealthyEntries"]
+
+MAX_CHECKS = 4
+MAX_CHECK_NAME = 80
+"""The checks of one member that a message names, and the characters of each."""
+
+
+class UnhealthyEntries:
+    """The entries of the kind `unhealthy`, all of which belong to the LAN pool."""
+
+    def __init__(self, pool: Pool, members: UnhealthyMembers, entries: OpenEntries) -> None:
+        self._pool = pool
+        self._members = members
+        self._entries = entries
+
+    def update(self, schedule: Schedule, *, knows_pool: bool) -> None:
+        """Open and end entries. An agent that `knows_pool` would list every live member."""
+        entries = self._entries
+        unrecorded = dict(self._members.groups)
+        for entry in entries.of(Kind.UNHEALTHY):
+            if group := unrecorded.pop(entry.subject, None):
+                for name in sorted(group.members.keys() - entry.down):
+                    entries.add_member(entry, name, group.members[name])
+            for name in sorted(entry.down.difference(group.members if group else ())):
+                if ending := self._ending(name, entry.subject, knows_pool=knows_pool):
+                    entries.release(entry, name, schedule.now, ending)
+        room = MAX_OPEN - len(entries.of(Kind.UNHEALTHY))  # further keys wait until one ends
+        settled = [
+            key for key, one in unrecorded.items() if not schedule.waits_until(one.settles_at)
+        ]
+        for key in settled[:room]:
+            self._open(key, unrecorded[key])
+
+    async def name_checks(self, entry: Entry) -> None:
+        """Ask the members that the message of an entry names for the names of their checks."""
+        names = [name for name in sorted(entry.down)[:MAX_NAMED] if name not in entry.checks]
+        question = Question("", wants_checks=True)
+        reports = await self._pool.cluster.internals.reports.ask_all(names, question)
+        for name, report in reports.items():
+            if isinstance(report, Report) and entry.end is None:
+                entry.checks[name] = _names_under(entry.subject, report)
+                self._entries.changed(entry)
+
+    def _open(self, key: str, group: Group) -> None:
+        entry = self._entries.begin(Kind.UNHEALTHY, identify(Kind.UNHEALTHY, key), group.seen_at)
+        entry.subject = key
+        entry.is_start_unseen = not group.is_witnessed
+        for name, at in group.members.items():
+            self._entries.add_member(entry, name, at)
+
+    def _ending(self, name: str, key: str, *, knows_pool: bool) -> Ending | None:
+        """Return why the incident is over for a member, or None if it is not known to be."""
+        member = self._pool.cluster.member(name)
+        if member and member.status is MemberStatus.ALIVE:
+            state = keys_in(member.tags).get(key)
+            if state is None:
+                return Ending.REMOVED
+            return Ending.RETURNED if state is KeyState.RECOVERED else None
+        if name == self._pool.cluster.config.name or name in self._pool.absences.expected():
+            return None
+        is_gone = member.status is MemberStatus.LEFT if member else knows_pool
+        return Ending.REMOVED if is_gone else None
+
+
+def _names_under(key: str, report: Report) -> tuple[str, ...]:
+    """Name the checks of one key as people know them: by their service, if they have one."""
+    checks = (check for check in report.failing_checks or () if check.key == key)
+    names = sorted({shorten(one.service or one.name or one.id, MAX_CHECK_NAME) for one in checks})
+    if len(names) > MAX_CHECKS:
+        return (*names[:MAX_CHECKS], "others")
+    return tuple(names)

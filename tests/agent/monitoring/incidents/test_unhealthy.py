@@ -1,0 +1,316 @@
+"""``report_checks`` from a check's result to the receiver, with whole agents in virtual time."""
+
+import asyncio
+import json
+import shutil
+from random import Random
+
+import pytest
+
+from agent.model.fail_tag import FAIL_TAG
+from simulations.selftest.incidents.fleet import RECEIVER, Fleet
+from simulations.selftest.incidents.plan import Plan
+from simulations.selftest.incidents.record import Record
+from simulations.virtual import VirtualLoop
+
+DELAY = 30
+TOLD = DELAY + 25
+"""Seconds from a failure or a repair by which its message has come."""
+
+
+class Pool:
+    """Agents whose applications have TTL checks, which a story sets."""
+
+    def __init__(self, fleet):
+        self.fleet = fleet
+
+    async def put(self, name, path, body=None):
+        data = json.dumps(body).encode() if body else b""
+        status, text = await self.fleet.request(name, "PUT", f"/v1/agent/{path}", data)
+        assert status == 200, text
+
+    async def add(self, name, check="web", status="passing"):
+        await self.put(name, "check/register", {"Name": check, "TTL": "10h", "Status": status})
+
+    async def fail(self, *names, check="web"):
+        for name in names:
+            await self.put(name, f"check/fail/{check}?note=SECRET")
+
+    async def repair(self, *names, check="web"):
+        for name in names:
+            await self.put(name, f"check/pass/{check}")
+
+    async def told(self, seconds=TOLD):
+        """Wait, and return the new messages of this kind: state or ending, and the members."""
+        await asyncio.sleep(seconds)
+        self.last = [one for one in self.fleet.inbox if one.kind == "unhealthy"]
+        self.fleet.inbox = []
+        return [" ".join((one.ending or one.state, *one.members)) for one in self.last]
+
+    async def history(self, name):
+        _, text = await self.fleet.request(name, "GET", "/v1/agent/history")
+        return [one for one in json.loads(text)["Entries"] if one["Kind"] == "unhealthy"]
+
+    def tag(self, name):
+        return self.fleet.monitor(name).agent.cluster.local_member().tags.get(FAIL_TAG)
+
+
+@pytest.fixture
+def play(tmp_path):
+    def run(story, *, names="abc", expects_back=True):
+        record = Record(Plan(1, tuple(names), (), expects_back=expects_back))
+        loop = VirtualLoop(1, limit=3600.0)
+        fleet = Fleet(loop, record, tmp_path)
+        fleet.settings["report_checks"] = DELAY
+
+        async def main():
+            pool = Pool(fleet)
+            await fleet.listen()
+            try:
+                for name in names:
+                    await fleet.start(name)
+                    await pool.add(name)
+                await asyncio.sleep(10)
+                await story(pool, fleet)
+            finally:
+                await fleet.close()
+
+        with fleet.simulated(), asyncio.Runner(loop_factory=lambda: loop) as runner:
+            runner.run(main())
+        assert not record.errors
+
+    return run
+
+
+def test_members_that_fail_together_are_one_message_and_one_recovery(play):
+    async def story(pool, fleet):
+        await pool.fail("a")
+        await asyncio.sleep(6)
+        await pool.fail("c")
+        assert await pool.told() == ["open a c"]
+        (message,) = pool.last
+        assert "a and c are unhealthy. Failing: web on a and c." in message.text
+        assert "SECRET" not in message.text
+
+        await pool.repair("a")
+        assert await pool.told() == []
+        await pool.repair("c")
+        assert await pool.told() == ["returned a c"]
+        assert pool.last[0].text.startswith("Resolved in dc1: a and c have recovered after 1 m 5")
+
+        for name in "abc":
+            (entry,) = await pool.history(name)
+            assert (entry["ID"], "web" in str(entry)) == (message.id, False)
+        await asyncio.sleep(60)
+        assert [pool.tag(name) for name in "abc"] == 3 * [None]
+        assert not list(fleet.disks.folder("a").glob("reported-checks"))
+
+    play(story)
+
+
+def test_a_crash_loop_counts_but_no_blip_and_no_check_without_a_result(play):
+    async def story(pool, _):
+        await pool.add("c", "never updated", status="critical")
+        for _ in range(3):
+            await pool.fail("a")
+            await asyncio.sleep(DELAY - 2)
+            await pool.repair("a")
+            assert await pool.told(DELAY + 1) == []
+
+        for _ in range(20):
+            await pool.fail("b")
+            await asyncio.sleep(4)
+            await pool.repair("b")
+            await asyncio.sleep(3)
+        assert await pool.told(0) == ["open b"]
+        assert "Failing: web on b" in pool.last[0].text
+
+    play(story)
+
+
+def test_a_second_check_or_a_later_member_gets_a_message_of_its_own(play):
+    async def story(pool, _):
+        await pool.add("a", "disk")
+        await pool.fail("a")
+        assert await pool.told() == ["open a"]
+        await pool.fail("a", check="disk")
+        assert await pool.told() == ["open a"]
+        assert "Failing: disk on a." in pool.last[0].text
+        await pool.fail("b")
+        assert await pool.told() == ["open b"]
+
+    play(story)
+
+
+def test_restarts_reloads_and_newcomers_send_nothing(play):
+    async def story(pool, fleet):
+        await pool.fail("a")
+        assert await pool.told() == ["open a"]
+        for end in (fleet.stop, fleet.kill):
+            for name in "abc":
+                await end(name)
+                await fleet.start(name)
+                await asyncio.sleep(3)
+        await pool.fail("a")
+        fleet.settings["tags"] = {"new": "tag"}
+        await fleet.reload("a")
+        await fleet.stop("c")
+        shutil.rmtree(fleet.disks.folder("c"))
+        await fleet.start("c")
+        assert await pool.told(120) == []
+
+        await pool.repair("a")
+        assert await pool.told() == ["returned a"]
+        assert "after at least" in (await pool.history("c"))[0]["Reason"]
+
+    play(story)
+
+
+def test_a_later_member_does_not_take_a_restored_key(play):
+    async def story(pool, fleet):
+        fleet.settings["report_checks"] = 90
+        await fleet.reload("a")
+        await pool.fail("a")
+        assert await pool.told(120) == ["open a"]
+        await fleet.stop("a")
+        await fleet.start("a")
+        await pool.fail("a")
+        await asyncio.sleep(90 - DELAY + 3)
+        await pool.fail("b")
+        assert await pool.told() == ["open b"]
+
+    play(story)
+
+
+@pytest.mark.parametrize("how", ["check", "setting", "file", "leave", "force-leave"])
+def test_only_a_recovery_that_was_seen_is_resolved(play, how):
+    async def story(pool, fleet):
+        await pool.fail("a")
+        assert await pool.told() == ["open a"]
+        if how == "check":
+            await pool.put("a", "check/deregister/web")
+        elif how == "setting":
+            fleet.own_settings["a"]["report_checks"] = 0
+            await fleet.reload("a")
+        elif how == "file":
+            await fleet.stop("a")
+            (fleet.disks.folder("a") / "reported-checks").write_text('{"version": 1, "keys": 7}')
+            await fleet.start("a")
+        elif how == "leave":
+            await fleet.stop("a", for_good=True)
+        else:
+            await fleet.kill("a")
+            assert await pool.told() == []
+            await fleet.force_leave("a", at="b", prune=False)
+
+        assert await pool.told(20) == ["removed a"]
+        assert pool.last[0].text.startswith("Closed")
+        assert "no recovery was seen" in pool.last[0].text
+
+    play(story)
+
+
+def test_a_key_that_has_lost_one_of_its_checks_does_not_recover(play):
+    async def story(pool, _):
+        await pool.add("a", "disk")
+        await pool.fail("a")
+        await pool.fail("a", check="disk")
+        assert await pool.told() == ["open a"]
+        await pool.put("a", "check/deregister/disk")
+        await pool.repair("a")
+        assert await pool.told() == ["removed a"]
+
+    play(story)
+
+
+@pytest.mark.parametrize("is_well", [True, False])
+def test_a_member_that_left_is_told_again_only_if_it_returns_unwell(play, is_well):
+    async def story(pool, fleet):
+        await pool.fail("a")
+        assert await pool.told() == ["open a"]
+        await fleet.stop("a")
+        assert await pool.told() == ["removed a"]
+        await fleet.start("a")
+        await (pool.repair if is_well else pool.fail)("a")
+        assert await pool.told() == ([] if is_well else ["open a"])
+
+    play(story, expects_back=False)
+
+
+def test_maintenance_opens_nothing_and_hides_no_recovery(play):
+    async def story(pool, _):
+        await pool.fail("a")
+        assert await pool.told() == ["open a"]
+        for name in "ab":
+            await pool.put(name, "maintenance?enable=true")
+        await pool.fail("b")
+        await pool.repair("a")
+        assert await pool.told(120) == ["returned a"]
+
+        await pool.put("b", "maintenance?enable=false")
+        assert await pool.told(DELAY) == []
+        assert await pool.told() == ["open b"]
+
+    play(story)
+
+
+def test_a_pause_of_the_agent_is_no_critical_time(play):
+    async def story(pool, fleet):
+        await pool.fail("a")
+        await asyncio.sleep(1)
+        fleet.loop.machines["a"].pause()
+        await asyncio.sleep(100)
+        fleet.loop.machines["a"].resume()
+        await asyncio.sleep(3)
+        await pool.repair("a")
+        assert await pool.told() == []
+
+    play(story)
+
+
+def test_members_with_wrong_clocks_are_one_message(play):
+    async def story(pool, fleet):
+        dice = Random(1)
+        await asyncio.sleep(30)
+        for name in "abcde":
+            fleet.clock_errors[name] = dice.uniform(-600, 600)
+            await pool.fail(name)
+            await asyncio.sleep(2)
+        assert await pool.told() == ["open a b c d e"]
+
+    play(story, names="abcde")
+
+
+def test_a_member_that_was_cut_off_takes_no_key_that_was_told_meanwhile(play):
+    async def story(pool, fleet):
+        await pool.fail("a")
+        await asyncio.sleep(DELAY - 3)
+        await pool.fail("b")
+        fleet.loop.network.partition("cut", [["b"]])
+        assert await pool.told(25) == ["open a"]
+        fleet.loop.network.mend("cut")
+        await pool.put("b", f"join/{fleet.loop.machines['a'].ip}")
+        assert await pool.told() == ["open b"]
+
+    play(story)
+
+
+def test_a_waiting_message_outlasts_a_restart_and_is_hidden_from_0_7_0(play):
+    async def story(pool, fleet):
+        fleet.loop.network.partition("chat", [[RECEIVER]])
+        await pool.fail("a")
+        await asyncio.sleep(TOLD)
+        await pool.repair("a")
+        await asyncio.sleep(TOLD)
+        await fleet.stop("a")
+        stored = json.loads((fleet.disks.folder("a") / "notifications.json").read_text())
+        (outbox,) = stored["Outboxes"].values()
+        assert (outbox["Waiting"], len(outbox["Unhealthy"])) == ([], 1)
+        assert b'"kind":"unhealthy"' not in (fleet.disks.folder("a") / "history.log").read_bytes()
+
+        fleet.loop.network.mend("chat")
+        await fleet.start("a")
+        assert await pool.told() == ["returned a"]
+        assert [one["Ending"] for one in await pool.history("a")] == ["returned"]
+
+    play(story, names="a")

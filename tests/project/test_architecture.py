@@ -234,6 +234,9 @@ SHOWS_THE_TIME = {
     "agent.monitoring.absentees": {"time"},  # shows when a member is due
     "agent.pools.absences": {"time"},  # checks the date of a hold against its countdown
     "agent.pools.own_absence": {"time"},  # a hold outlasts a reboot
+    # Dates the key of an incident, and sees that one is new. A wrong clock can split one message.
+    "agent.local.reporting.reporter": {"time"},
+    "agent.pools.unhealthy": {"time"},
     "agent.dns.records": {"time"},  # the serial number of the SOA record
     "agent.pools.history": {"time"},  # dates the journal
     # Dates events and flight records, and measures the downtime of the event log, within limits.

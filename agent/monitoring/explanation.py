@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Any
 
 from agent.monitoring.absentees import Absentees
 from agent.monitoring.incidents.listing import render, timestamp
-from agent.monitoring.outages import check_story
 from agent.monitoring.reach import Reach
 from agent.pools import witnesses
 from agent.pools.beginnings import is_refutation
@@ -32,6 +31,7 @@ from gossip.wire.address import join_host_port
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
+    from agent.monitoring.condition import Condition
     from agent.monitoring.incidents.incident import Incident
     from agent.monitoring.outages import Finding, Outages
     from agent.pools.pool import Pool
@@ -42,8 +42,6 @@ __all__ = ["explain", "explain_unlisted"]
 
 MAX_CHANGES = 12
 """Changes shown. The member's history has the earlier ones."""
-MAX_CHECKS = 5
-"""Critical checks of the member that are shown."""
 MAX_WITNESSES = 4
 """Agents asked. Their names must fit into one query."""
 LEAD = 2.0
@@ -58,6 +56,7 @@ async def explain(
     changes: Sequence[Change],
     visible: Callable[[str], bool] | None,
     outages: Outages,
+    condition: Condition,
     *,
     ask: bool,
 ) -> dict[str, Any]:
@@ -91,8 +90,9 @@ async def explain(
         notes.append(claimed)
         step = claimed.next
         shown[-1]["Next"] = step  # the stored advice does not know of the claim
-    own = [check for check in outages.checks.listed if check.node == last.member]
-    notes += [Story(check_story(check)) for check in own[:MAX_CHECKS]]
+    notes += map(Story, condition.notes())
+    if last.after is State.ALIVE:
+        step = f"{condition.next_step()} {step}".strip()
     findings = (*reach.credible(outages.severe()), *outages.lesser())
     problems = [finding.summary for finding in findings]
     return {
@@ -107,6 +107,7 @@ async def explain(
         "Flaps": episode.count if episode else 0,
         "Problems": problems,
         "Next": step or ("Run `gossip top` for the problems of the cluster." if problems else ""),
+        **condition.render(),
     }
 
 

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from agent.agent import Agent
     from agent.monitoring.feed import Feed
     from agent.monitoring.incidents.incident import Incident
+    from agent.monitoring.inquiries import Inquiries
     from agent.monitoring.member_texts import MemberTexts
     from agent.monitoring.metrics.reporter import Reporter
     from agent.monitoring.notifications.notifier import Notifier
@@ -118,6 +119,13 @@ class Monitor:
         return Survey(
             self.agent, self._tasks, lambda: self._notifier.problems() if self._notifier else {}
         )
+
+    @cached_property
+    def inquiries(self) -> Inquiries:
+        """The questions to single members for their explanations."""
+        from agent.monitoring.inquiries import Inquiries  # noqa: PLC0415 - at first use
+
+        return Inquiries(self._tasks)
 
     @cached_property
     def feeds(self) -> dict[str, Feed]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from functools import cached_property
+from shlex import quote
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from agent.acl.needs import may_read
@@ -18,7 +19,7 @@ from agent.monitoring.conclusions import (
 )
 from agent.monitoring.critical import is_maintenance, subject_of
 from agent.monitoring.incidents.incident import Kind
-from agent.pools.phrases import counted, roughly, shorten, some_names
+from agent.pools.phrases import MAX_NAMES, counted, roughly, shorten, some_names
 from gossip.stories import listing
 from gossip.swim.evidence import State
 
@@ -37,6 +38,7 @@ __all__ = ["MAX_NAMED", "Finding", "Observer", "Outages", "check_story"]
 
 MAX_QUOTED = 120
 """Characters of a check's output in a sentence."""
+_REPORTED = "and lasting failures on members with report_checks"
 _ALL_SERVICES = Need("service", Policy.READ, tree=True)
 _ALL_EVENTS = Need("event", Policy.READ, tree=True)
 
@@ -95,6 +97,14 @@ class Outages:
         }
         return self._report.catalog.critical.completed(local, gone)
 
+    @cached_property
+    def unhealthy(self) -> list[str]:
+        """The sorted names of the live members that have reported a check, and no recovery yet."""
+        if self._pool.history.wan:
+            return []
+        rights, names = self._report.rights, self._agent.unhealthy.names
+        return sorted(name for name in names if rights is None or rights.reads("node", name))
+
     def severe(self) -> list[Finding]:
         """Return the findings that outrank a failed member, the most serious first."""
         return [*self._leaderless(), *self._disk(), *self._datacenters()]
@@ -103,6 +113,7 @@ class Outages:
         """Return the findings that rank just below a failed member."""
         return [
             *self._critical(),
+            *self._unhealthy(),
             *self._deployments(),
             *self._handlers(),
             *self._aside(),
@@ -145,11 +156,12 @@ class Outages:
     def limits(self) -> Iterator[str]:
         """Yield what a calm overview does not cover."""
         if not self._agent.had_server and not self._agent.config.role:
-            yield "Only this agent's checks count."  # a pool needs no server, so none is missing
+            # A pool needs no server, so none is missing.
+            yield f"Only this agent's checks count, {_REPORTED}."
         if self._report.is_foreign:
             yield (
                 "The servers take no requests from this agent (Consul's never do), so only its "
-                "own checks are known."
+                f"own checks are known, {_REPORTED}."
             )
         if (rights := self._report.rights) and not rights.grants(_ALL_SERVICES):
             yield "Only services that the token may read count."
@@ -199,6 +211,24 @@ class Outages:
         reason = f"They concern {named}. " if named else ""
         reason += check_story(listed[0]) if listed else ""
         step = f"Look at {subjects[0]} on {listed[0].node}." if listed else ""
+        yield Finding("critical", headline, reason, step, named)
+
+    def _unhealthy(self) -> Iterator[Finding]:
+        """Name the unhealthy members whose checks are not listed. A repaired one still counts."""
+        listed = {folded(check.node) for check in self.checks.listed if not is_maintenance(check)}
+        names = [name for name in self.unhealthy if folded(name) not in listed]
+        if not names:
+            return
+        if len(names) == 1:
+            headline, subject, named = f"{names[0]} is unhealthy", "It has", ""
+        elif len(names) <= MAX_NAMES:
+            headline, subject, named = f"{listing(names)} are unhealthy", "Each has", ""
+        else:
+            named = some_names(names, MAX_NAMED)
+            headline, subject = f"{len(names)} members are unhealthy", f"They are {named}. Each has"
+        reason = f"{subject} reported a check that stayed critical, and no recovery yet."
+        argument = ("-- " if names[0].startswith("-") else "") + quote(names[0])
+        step = f"Run `gossip explain {argument}` for its checks."
         yield Finding("critical", headline, reason, step, named)
 
     def _deployments(self) -> Iterator[Finding]:

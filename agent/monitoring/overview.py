@@ -95,6 +95,7 @@ class Overview:
             ],
             "Checks": [render_check(check) for check in checks.listed],
             "ChecksOmitted": checks.failing + checks.maintenance - len(checks.listed),
+            "Unhealthy": self._outages.unhealthy,
             "Datacenters": [one.render() for one in self._datacenters],
             "Flapping": [{"Name": name, "Count": one.count} for name, one in self._flaps.items()],
             "Expected": self._absentees.render(),

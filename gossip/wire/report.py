@@ -42,6 +42,7 @@ class Question(NamedTuple):
             since the handler ended. Releases up to 0.7.0 ignore this, and go by `healthy`.
         tries_checks: like `runs_checks` for that, but a failure does not count towards a threshold.
         wants_checks: `Report.failing_checks` is wanted, and with `wants_output` their output.
+        wants_runs: `Report.last_runs` is wanted.
     """
 
     name: str
@@ -58,6 +59,7 @@ class Question(NamedTuple):
     tries_checks: bool = False
     wants_checks: bool = False
     wants_output: bool = False
+    wants_runs: bool = False
 
 
 class Run(NamedTuple):
@@ -257,6 +259,7 @@ class Report(NamedTuple):
         failing_checks: the first of `failing_count`, for `Question.wants_checks`. None from a
             library member, and from releases up to 0.7.0.
         reports_checks: it has ``report_checks``. It says so only with `failing_checks`.
+        last_runs: `last` for the few names that ran last, newest first, and without `Run.stderr`.
     """
 
     now: float
@@ -288,6 +291,7 @@ class Report(NamedTuple):
     failing_checks: tuple[FailingCheck, ...] | None = None
     failing_count: int = 0
     reports_checks: bool = False
+    last_runs: tuple[Run, ...] = ()
 
     def without_stderr(self) -> Report:
         """Return the report without what its handlers printed."""

@@ -12,6 +12,7 @@ from agent.http.api.overview import report_for
 from agent.http.endpoint import Call, Methods, Reply, Route, Rows
 from agent.http.error_responses import HttpError
 from agent.http.query import blocking
+from agent.monitoring.condition import Condition, may_read_output
 from agent.monitoring.explanation import explain, explain_unlisted
 from agent.monitoring.incidents.listing import past_of, render
 from agent.monitoring.outages import Outages
@@ -60,7 +61,8 @@ async def changes(call: Call) -> Reply:
 async def member(call: Call) -> Reply:
     """Serve ``NAME/history``, newest first, and ``NAME/explain``, where ``?ask`` asks others.
 
-    A member that the token may not read looks like an unknown one.
+    A member that the token may not read looks like an unknown one. ``explain`` also asks the member
+    for its failing checks and last runs. The output of checks needs ``agent`` read for that member.
     """
     name, _, view = call.rest.rpartition("/")
     if view not in {"history", "explain"}:
@@ -74,14 +76,20 @@ async def member(call: Call) -> Reply:
     )
     if not found and not past:
         raise HttpError(404, "Unknown member")
-    if not found:
-        return Reply(explain_unlisted(pool, name, call.shows, past, call.monitor.incidents.now()))
     if view == "history":
         return Reply(_rows(call, pool, found, pool.history.successor_of(name, call.shows)))
+    wants_output = may_read_output(call.rights, name)
+    statement = await call.monitor.inquiries.ask(pool, name, wants_output=wants_output)
+    if not found:
+        unlisted = explain_unlisted(pool, name, call.shows, past, call.monitor.incidents.now())
+        return Reply(unlisted | Condition(name, statement, call.rights).render())
     outages = Outages(call.agent, pool, await report_for(call), call.monitor)
+    condition = Condition(
+        name, statement, call.rights, outages.checks.listed, is_unhealthy=name in outages.unhealthy
+    )
     found = pool.history.of(name) or found  # it may have changed during the wait
     with call.agent.asking() if call.has("ask") else nullcontext():
-        explained = await explain(pool, found, call.shows, outages, ask=call.has("ask"))
+        explained = await explain(pool, found, call.shows, outages, condition, ask=call.has("ask"))
     return Reply(explained | {"Past": [render(one) for one in past]})
 
 

@@ -105,6 +105,30 @@ MEANINGS: dict[str, dict[str, str]] = {
         "Nacks": "The relays that had no answer either.",
         "TCP": "`refused`, `filtered`, `silent`, `closed`, `unreachable` or `untried`.",
     },
-    "Explanation": {"Past": "The member's entries in the history."},
+    "Explanation": {
+        "Past": "The member's entries in the history.",
+        "LastRuns": "The last run of up to five event names, newest first. Each needs `event` read.",
+    },
+    "MemberChecks": {
+        "Known": "The member has sent its list of failing checks.",
+        "Problem": "Otherwise, why not. An older agent may still name some in `Failing`.",
+        "Reports": "The member has `report_checks`.",
+        "Failing": "Up to 16 checks that are critical, or were reported and have not recovered.",
+        "Omitted": "The number of further ones, with those that the token may not read.",
+        "OutputHidden": "Why the checks have no `Output`, or empty.",
+        "Notes": "Those of the explanation's `Notes` that only repeat these fields.",
+    },
+    "FailingCheck": {
+        "Critical": "False during the delay after a repair.",
+        "HasResult": "False while the check only has the status with which it started.",
+        "Reported": "The member has told the pool of it.",
+        "Output": "Up to 512 characters. Null unless the member has `report_checks`, and the token "
+        "has `agent` read for it.",
+    },
+    "MemberRun": {
+        "Payload": "Its first 512 bytes, or null if the member has not kept it.",
+        "State": "As in a receipt, or `unknown` if the outcome was not stored.",
+        "Time": "When the run began, by the member's clock.",
+    },
 }
 """By the name of the schema, and then of the field. A field whose name says all has no entry."""

@@ -276,8 +276,33 @@ _SHAPES: dict[str, Schema] = {
             "Problems": TEXTS,
             "Next": TEXT,
             "Past": array(ref("HistoryEntry")),
+            "Checks": ref("MemberChecks"),
+            "LastRuns": array(ref("MemberRun")),
         }
     ),
+    "MemberChecks": _object(
+        {
+            "Known": BOOLEAN,
+            "Problem": TEXT,
+            "Reports": BOOLEAN,
+            "Failing": array(ref("FailingCheck")),
+            "Omitted": COUNT,
+            "OutputHidden": TEXT,
+            "Notes": TEXTS,
+        }
+    ),
+    "FailingCheck": _object(
+        {
+            "CheckID": TEXT,
+            "Name": TEXT,
+            "ServiceName": TEXT,
+            "Critical": BOOLEAN,
+            "HasResult": BOOLEAN,
+            "Reported": BOOLEAN,
+            "Output": _nullable(TEXT),
+        }
+    ),
+    "MemberRun": _object({"Name": TEXT, "Payload": _EVENT["Payload"], **_RECEIPT, "Time": _TIME}),
 }
 
 SCHEMAS = _SHAPES | {name: _described(_SHAPES[name], texts) for name, texts in MEANINGS.items()}

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from agent.local.reporting.troubles import Troubles
     from gossip.wire.report import Question, Report
 
-__all__ = ["add_failing_checks"]
+__all__ = ["MAX_FAILING", "MAX_NAME", "MAX_OUTPUT", "add_failing_checks"]
 
 MAX_FAILING = 16
 """Checks that a report lists. The others are counted."""

@@ -49,7 +49,7 @@ if TYPE_CHECKING:
     from gossip.wire.receipt import Receipt
     from gossip.wire.report import Question, Report
 
-__all__ = ["RunJournal"]
+__all__ = ["MAX_LAST_RUNS", "MAX_PAYLOAD", "RunJournal"]
 
 log = logging.getLogger(__name__)
 
@@ -57,6 +57,8 @@ MAX_SYNC_WAIT = 2.0
 """Seconds that a run waits for the sync of its note. A busy disk can take several tenths."""
 MAX_PAYLOAD = 512
 """Bytes that are kept of the payload of a name's last event."""
+MAX_LAST_RUNS = 5
+"""Names in `Report.last_runs`."""
 
 
 class Reader(Protocol):
@@ -255,7 +257,15 @@ class RunJournal:
             previous=self._previous(last) if last and wants_latest else None,
             asked=self._summary(self._table.of(name, question.event)),
             idle_for=min(idle_for, report.uptime),
+            last_runs=self._last_runs() if question.wants_runs else (),
         )
+
+    def _last_runs(self) -> tuple[Run, ...]:
+        """Return `Report.last_runs`. A handler for all events must not crowd out the named ones."""
+        runs = [run for run in map(self._last, self._table.names()) if run and self._counts(run)]
+        runs.sort(key=lambda run: (run.is_named, run.at), reverse=True)
+        chosen = sorted(runs[:MAX_LAST_RUNS], key=lambda run: run.at, reverse=True)
+        return tuple(run._replace(stderr="", selector=None) for run in chosen)
 
     def _previous(self, last: Run) -> Run | None:
         """Return `Report.previous`, by which receipts notice that a deployment was undone."""

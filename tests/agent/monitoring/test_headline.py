@@ -59,7 +59,10 @@ async def test_a_pool_without_servers_says_that_other_checks_are_unknown():
     async with running() as one, running("two") as two:
         await one.agent.join(two.gossip)
         reason = (await overview(one))["Reason"]
-        assert ("Only this agent's checks count." in reason, "server" in reason) == (True, False)
+        limit = (
+            "Only this agent's checks count, and lasting failures on members with report_checks."
+        )
+        assert (limit in reason, "server" in reason) == (True, False)
 
 
 async def test_a_failed_deployment_is_a_problem_until_a_run_succeeds(tmp_path):

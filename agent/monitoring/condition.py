@@ -1,0 +1,175 @@
+"""Words a member's failing checks and last runs for one reader of its explanation."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any
+
+from agent.acl.needs import may_read
+from agent.model.entries import CheckEntry, Status
+from agent.monitoring.critical import is_maintenance
+from agent.monitoring.incidents.listing import timestamp
+from agent.monitoring.outages import check_story
+from agent.pools.phrases import counted
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from agent.acl.rights import Rights
+    from agent.monitoring.inquiries import Statement
+    from gossip.wire.report import FailingCheck, Run
+
+__all__ = ["Condition", "may_read_output"]
+
+MAX_CHECKS = 5
+"""Checks of the overview that an explanation repeats."""
+
+
+def may_read_output(rights: Rights | None, member: str) -> bool:
+    """Whether a reader gets the output of those checks of a member that it may see."""
+    return rights is None or rights.reads("agent", member)
+
+
+class Condition:
+    """The checks and runs of the member `name`, without what `rights` hide.
+
+    Args:
+        listed: the overview's critical checks, which this agent or the catalog knows without asking.
+        is_unhealthy: the member's tag says so.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        statement: Statement,
+        rights: Rights | None,
+        listed: Iterable[CheckEntry] = (),
+        *,
+        is_unhealthy: bool = False,
+    ) -> None:
+        self._name = name
+        self._statement = statement
+        self._rights = rights
+        self._is_unhealthy = is_unhealthy
+        self._failing = [check for check in statement.checks if self._may_see(check)]
+        self._omitted = statement.count - len(self._failing)
+        self._listed = [check for check in listed if check.node == name][:MAX_CHECKS]
+        if not may_read_output(rights, name):
+            self._listed = [replace(check, output="") for check in self._listed]
+
+    def notes(self) -> list[str]:
+        """Return a sentence for each check. Commands of older releases print only these."""
+        return [*map(check_story, self._only_listed()), *self._stated_notes()]
+
+    def next_step(self) -> str:
+        """Return what to do about the checks, if anything."""
+        name = self._name
+        subjects = [
+            *(
+                one.service or one.name
+                for one in self._failing
+                if one.is_critical and one.has_result
+            ),
+            *(
+                one.service_name or one.name
+                for one in self._only_listed()
+                if not is_maintenance(one)
+            ),
+        ]
+        if subjects:
+            return f"Look at {subjects[0]} on {name}."
+        if self._omitted or (self._is_unhealthy and self._statement.problem):
+            return f"Run `gossip top` on {name} for its checks."
+        if any(check.is_critical for check in self._failing):
+            return f"Wait for the first result. If none comes, look at the check on {name}."
+        if self._failing or self._is_unhealthy:
+            return "Wait: it has recovered once its checks stay good for its report_checks delay."
+        return ""
+
+    def render(self) -> dict[str, Any]:
+        """Return the fields ``Checks`` and ``LastRuns``."""
+        statement, rights = self._statement, self._rights
+        runs = (run for run in statement.runs if rights is None or rights.reads("event", run.name))
+        return {
+            "Checks": {
+                "Known": not statement.problem,
+                "Problem": statement.problem,
+                "Reports": statement.reports_checks,
+                "Failing": list(map(_render_check, self._failing)),
+                "Omitted": self._omitted,
+                "OutputHidden": self._why_no_output(),
+                "Notes": self._stated_notes(),
+            },
+            "LastRuns": list(map(_render_run, runs)),
+        }
+
+    def _may_see(self, check: FailingCheck) -> bool:
+        entry = CheckEntry(
+            node=self._name,
+            check_id=check.id,
+            name=check.name,
+            status=Status.CRITICAL,
+            service_name=check.service,
+        )
+        return self._rights is None or may_read(self._rights, entry)
+
+    def _only_listed(self) -> list[CheckEntry]:
+        """Return the listed checks that add something to the statement, if only their output."""
+        stated = {check.id: check for check in self._failing}
+        return [
+            check
+            for check in self._listed
+            if check.check_id not in stated
+            or (check.output and stated[check.check_id].output is None)
+        ]
+
+    def _stated_notes(self) -> list[str]:
+        told = {check.check_id for check in self._only_listed()}
+        checks = [check for check in self._failing if check.id not in told]
+        notes = list(map(self._story, checks))
+        if self._omitted:
+            notes.append(f"Not shown: {counted(self._omitted, 'failing check')} of {self._name}.")
+        if checks and (why := self._why_no_output()):
+            notes.append(why)
+        return notes
+
+    def _story(self, check: FailingCheck) -> str:
+        service = f" of {check.service}" if check.service else ""
+        subject = f'The check "{check.name}"{service} on {self._name}'
+        if not check.has_result:
+            return f"{subject} has no result yet."
+        if not check.is_critical:
+            return f"{subject} was reported, and is not critical now."
+        output = " ".join((check.output or "").split()).rstrip(".")
+        return f"{subject} is critical: {output}." if output else f"{subject} is critical."
+
+    def _why_no_output(self) -> str:
+        if not self._failing:
+            return ""
+        if not self._statement.reports_checks:
+            return f"{self._name} sends no output of checks, because it lacks report_checks."
+        if not may_read_output(self._rights, self._name):
+            return f"The output of checks needs a token with agent read for {self._name}."
+        return ""
+
+
+def _render_check(check: FailingCheck) -> dict[str, Any]:
+    return {
+        "CheckID": check.id,
+        "Name": check.name,
+        "ServiceName": check.service,
+        "Critical": check.is_critical,
+        "HasResult": check.has_result,
+        "Reported": bool(check.key),
+        "Output": check.output,
+    }
+
+
+def _render_run(run: Run) -> dict[str, Any]:
+    return {
+        "Name": run.name,
+        "Payload": run.payload,
+        "State": "unknown" if run.is_unknown else run.state.value,
+        "Exit": run.exit,
+        "Time": timestamp(run.at),
+    }

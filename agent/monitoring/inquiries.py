@@ -1,0 +1,172 @@
+"""Asks one member for its failing checks and last runs, on behalf of all readers of this agent.
+
+An open panel or ``top`` repeats its request, so readers share an answer for a short time.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from base64 import b64decode, b64encode
+from typing import TYPE_CHECKING, NamedTuple
+
+from agent.local.maintenance import NODE_CHECK, SERVICE_CHECK
+from agent.local.reporting.failing import MAX_FAILING, MAX_NAME, MAX_OUTPUT
+from agent.model.fail_tag import FAIL_TAG
+from agent.pools.phrases import shorten
+from gossip.api.handlers.journal import MAX_LAST_RUNS, MAX_PAYLOAD
+from gossip.api.reports import MAX_ASKED, TIMEOUT, NoReport
+from gossip.swim.evidence import State
+from gossip.wire.report import FailingCheck, Question, Run
+from gossip.wire.user_event import MILLISECONDS_MAX
+
+if TYPE_CHECKING:
+    from agent.pools.pool import Pool
+    from gossip.system.tasks import Tasks
+    from gossip.wire.report import Report
+
+__all__ = ["Inquiries", "Statement"]
+
+MAX_AGE = 2.0
+"""Seconds for which an answer, or the lack of one, is used again."""
+MAX_KEPT = 64
+"""Answers that are kept."""
+MAX_OPEN = MAX_ASKED // 2
+"""Questions that wait for an answer. The other channels stay free for rollouts and receipts."""
+MAX_WAIT = TIMEOUT + 0.5
+"""Seconds for a question, with its wait for a free channel."""
+MAX_SUBJECT = 1024
+"""Characters of a service's or an event's name. Rights go by it, so a longer one is not cut but omitted."""
+MAX_COUNT = 1_000_000
+"""The largest number of checks that is believed."""
+
+
+class Statement(NamedTuple):
+    """What a member has said about itself, cut to size.
+
+    Attributes:
+        problem: a sentence that says why `checks` may be incomplete, if it may.
+        count: the number of failing checks, listed or not.
+    """
+
+    problem: str = ""
+    checks: tuple[FailingCheck, ...] = ()
+    count: int = 0
+    reports_checks: bool = False
+    runs: tuple[Run, ...] = ()
+
+    @classmethod
+    def unknown(cls, cause: str) -> Statement:
+        """Return the statement of a member that has given none."""
+        return cls(f"Its checks are unknown: {cause}.")
+
+
+class _Key(NamedTuple):
+    """A question. It has the member's `tag`, so that a new failure is never met by an old answer."""
+
+    member: str
+    tag: str
+    wants_output: bool
+
+
+class Inquiries:
+    """The recent and open questions of one agent, which run in `tasks`."""
+
+    def __init__(self, tasks: Tasks) -> None:
+        self._tasks = tasks
+        self._open: dict[_Key, asyncio.Task[Statement]] = {}
+        self._kept: dict[_Key, tuple[float, Statement]] = {}  # with the time; oldest first
+
+    async def ask(self, pool: Pool, name: str, *, wants_output: bool) -> Statement:
+        """Return a member's statement within `MAX_WAIT`."""
+        member = pool.cluster.member(name)
+        if pool.history.wan:
+            return Statement.unknown("only members of the LAN pool are asked")
+        if member is None or pool.cluster.state_of(name) is not State.ALIVE:
+            return Statement.unknown("only live members are asked")
+        key = _Key(name, member.tags.get(FAIL_TAG, ""), wants_output)
+        if key in self._kept:
+            answered_at, statement = self._kept[key]
+            if asyncio.get_running_loop().time() - answered_at < MAX_AGE:
+                return statement
+        if key not in self._open:
+            if len(self._open) >= MAX_OPEN:
+                return Statement.unknown("this agent is waiting for too many other members")
+            self._open[key] = self._tasks.spawn(self._renew(pool, key))
+        return await asyncio.shield(self._open[key])
+
+    async def _renew(self, pool: Pool, key: _Key) -> Statement:
+        try:
+            statement = await _inquire(pool, key)
+        finally:
+            del self._open[key]
+        self._kept.pop(key, None)
+        self._kept[key] = asyncio.get_running_loop().time(), statement
+        if len(self._kept) > MAX_KEPT:
+            del self._kept[next(iter(self._kept))]
+        return statement
+
+
+async def _inquire(pool: Pool, key: _Key) -> Statement:
+    question = Question("", wants_checks=True, wants_output=key.wants_output, wants_runs=True)
+    try:
+        async with asyncio.timeout(MAX_WAIT):
+            report, silence = await pool.cluster.internals.reports.inquire(key.member, question)
+    except TimeoutError:
+        return Statement.unknown("no answer came in time")
+    if isinstance(report, NoReport):
+        return Statement.unknown(silence or report.value)
+    if report.failing_checks is None:
+        return _without_list(report)
+    checks = report.failing_checks
+    return Statement(
+        checks=_bounded_checks(checks, with_output=key.wants_output and report.reports_checks),
+        count=min(max(report.failing_count, len(checks)), MAX_COUNT),
+        reports_checks=report.reports_checks,
+        runs=tuple(
+            _bounded_run(run)
+            for run in report.last_runs[:MAX_LAST_RUNS]
+            if len(run.name) <= MAX_SUBJECT
+        ),
+    )
+
+
+def _without_list(report: Report) -> Statement:
+    """Use the few IDs that an older agent reports for rollouts."""
+    checks = tuple(
+        FailingCheck(one.id, service=one.service)
+        for one in report.critical[:MAX_FAILING]
+        if one.id != NODE_CHECK and not one.id.startswith(SERVICE_CHECK)
+    )
+    problem = "It sent no list of checks: it is a library member, or of release 0.7.0 or older."
+    return Statement(problem, _bounded_checks(checks, with_output=False), len(checks))
+
+
+def _bounded_checks(
+    checks: tuple[FailingCheck, ...], *, with_output: bool
+) -> tuple[FailingCheck, ...]:
+    return tuple(
+        check._replace(
+            id=shorten(check.id, MAX_NAME),
+            name=shorten(check.name or check.id, MAX_NAME),
+            key=shorten(check.key, MAX_NAME),
+            output=shorten(check.output or "", MAX_OUTPUT) if with_output else None,
+        )
+        for check in checks[:MAX_FAILING]
+        if len(check.service) <= MAX_SUBJECT
+    )
+
+
+def _bounded_run(run: Run) -> Run:
+    """Keep only what an explanation shows."""
+    at = min(max(run.at, 0.0), MILLISECONDS_MAX / 1000)
+    payload = _bounded_payload(run.payload)
+    return Run(run.name, "", 0, at, run.state, run.exit, payload=payload, is_unknown=run.is_unknown)
+
+
+def _bounded_payload(text: str | None) -> str | None:
+    if text is None:
+        return None
+    try:
+        return b64encode(b64decode(text, validate=True)[:MAX_PAYLOAD]).decode()
+    except ValueError:
+        return None

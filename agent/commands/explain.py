@@ -8,6 +8,7 @@ import textwrap
 
 from agent.commands.support.base import HTTP_FLAGS, Command, CommandError, printable
 from agent.commands.support.client import ApiError, segment
+from agent.commands.support.last_runs import run_text
 from agent.commands.support.moments import length_of, local_moment
 from agent.commands.support.requests import heading, known, unknown
 from agent.flags import Flag, UsageError
@@ -72,10 +73,17 @@ def _lines(found: dict[str, Any]) -> Iterator[str]:
         yield _line(f"  {local_moment(change['Time'])}  ", change["Text"])
     for note in found["Notes"]:
         yield _line("  ", note)
+    # Older agents ask no member. Nobody expects checks of one that is down.
+    doubt = found["Checks"]["Problem"] if "Checks" in found and found["State"] == "alive" else ""
+    if doubt:
+        yield _line("  ", f"Its checks are unknown: {doubt}.")
+    for last in found.get("LastRuns", ()):
+        yield _line("  Last run: ", run_text(last))
     for problem in found.get("Problems", ()):  # older agents report none
         yield _line("  In the cluster: ", problem)
+    nothing = "Nothing to do, unless a check fails there." if doubt else "Nothing to do."
     # Never wrapped, so that a command in it can be copied.
-    yield printable(f"  Next: {found['Next'] or 'Nothing to do.'}")
+    yield printable(f"  Next: {found['Next'] or nothing}")
 
 
 def _line(lead: str, text: str) -> str:
@@ -91,6 +99,7 @@ COMMAND = Command(
     "explain",
     "[options] name",
     "Tells why a member has its status: who suspected it, on what evidence, and what to do next. "
+    "A live member is asked for its failing checks, and for what it ran last. "
     "The answer is one agent's view. Times are local, and UTC in JSON.",
     flags=(
         Flag("ask", "Also ask the accusers, and the member if it is back, for their evidence."),

@@ -144,7 +144,7 @@ class Condition:
         return f"{subject} is critical: {output}." if output else f"{subject} is critical."
 
     def _why_no_output(self) -> str:
-        if not self._failing:
+        if not self._failing or self._statement.problem:
             return ""
         if not self._statement.reports_checks:
             return f"{self._name} sends no output of checks, because it lacks report_checks."

@@ -44,7 +44,7 @@ class Statement(NamedTuple):
     """What a member has said about itself, cut to size.
 
     Attributes:
-        problem: a sentence that says why `checks` may be incomplete, if it may.
+        problem: why it has sent no list of `checks`, if it has not.
         count: the number of failing checks, listed or not.
     """
 
@@ -53,11 +53,6 @@ class Statement(NamedTuple):
     count: int = 0
     reports_checks: bool = False
     runs: tuple[Run, ...] = ()
-
-    @classmethod
-    def unknown(cls, cause: str) -> Statement:
-        """Return the statement of a member that has given none."""
-        return cls(f"Its checks are unknown: {cause}.")
 
 
 class _Key(NamedTuple):
@@ -80,9 +75,9 @@ class Inquiries:
         """Return a member's statement within `MAX_WAIT`."""
         member = pool.cluster.member(name)
         if pool.history.wan:
-            return Statement.unknown("only members of the LAN pool are asked")
+            return Statement("only members of the LAN pool are asked")
         if member is None or pool.cluster.state_of(name) is not State.ALIVE:
-            return Statement.unknown("only live members are asked")
+            return Statement("only live members are asked")
         key = _Key(name, member.tags.get(FAIL_TAG, ""), wants_output)
         if key in self._kept:
             answered_at, statement = self._kept[key]
@@ -90,7 +85,7 @@ class Inquiries:
                 return statement
         if key not in self._open:
             if len(self._open) >= MAX_OPEN:
-                return Statement.unknown("this agent is waiting for too many other members")
+                return Statement("this agent is waiting for too many other members")
             self._open[key] = self._tasks.spawn(self._renew(pool, key))
         return await asyncio.shield(self._open[key])
 
@@ -112,9 +107,9 @@ async def _inquire(pool: Pool, key: _Key) -> Statement:
         async with asyncio.timeout(MAX_WAIT):
             report, silence = await pool.cluster.internals.reports.inquire(key.member, question)
     except TimeoutError:
-        return Statement.unknown("no answer came in time")
+        return Statement("no answer came in time")
     if isinstance(report, NoReport):
-        return Statement.unknown(silence or report.value)
+        return Statement(_cut(silence or report.value, MAX_OUTPUT))
     if report.failing_checks is None:
         return _without_list(report)
     checks = report.failing_checks
@@ -137,7 +132,7 @@ def _without_list(report: Report) -> Statement:
         for one in report.critical[:MAX_FAILING]
         if one.id != NODE_CHECK and not one.id.startswith(SERVICE_CHECK)
     )
-    problem = "It sent no list of checks: it is a library member, or of release 0.7.0 or older."
+    problem = "it sent no list, so it is a library member, or of release 0.7.0 or older"
     return Statement(problem, _bounded_checks(checks, with_output=False), len(checks))
 
 
@@ -146,10 +141,11 @@ def _bounded_checks(
 ) -> tuple[FailingCheck, ...]:
     return tuple(
         check._replace(
-            id=shorten(check.id, MAX_NAME),
-            name=shorten(check.name or check.id, MAX_NAME),
-            key=shorten(check.key, MAX_NAME),
-            output=shorten(check.output or "", MAX_OUTPUT) if with_output else None,
+            id=_cut(check.id, MAX_NAME),
+            name=_cut(check.name or check.id, MAX_NAME),
+            service=_cut(check.service, MAX_SUBJECT),
+            key=_cut(check.key, MAX_NAME),
+            output=_cut(check.output or "", MAX_OUTPUT) if with_output else None,
         )
         for check in checks[:MAX_FAILING]
         if len(check.service) <= MAX_SUBJECT
@@ -160,7 +156,8 @@ def _bounded_run(run: Run) -> Run:
     """Keep only what an explanation shows."""
     at = min(max(run.at, 0.0), MILLISECONDS_MAX / 1000)
     payload = _bounded_payload(run.payload)
-    return Run(run.name, "", 0, at, run.state, run.exit, payload=payload, is_unknown=run.is_unknown)
+    name = _cut(run.name, MAX_SUBJECT)
+    return Run(name, "", 0, at, run.state, run.exit, payload=payload, is_unknown=run.is_unknown)
 
 
 def _bounded_payload(text: str | None) -> str | None:
@@ -170,3 +167,8 @@ def _bounded_payload(text: str | None) -> str | None:
         return b64encode(b64decode(text, validate=True)[:MAX_PAYLOAD]).decode()
     except ValueError:
         return None
+
+
+def _cut(text: str, limit: int) -> str:
+    """Shorten a member's text. Its JSON may have lone surrogates, which no response can carry."""
+    return shorten(text, limit).encode(errors="replace").decode()

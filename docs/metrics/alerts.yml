@@ -11,6 +11,14 @@ groups:
           summary: "Failed members in the {{ $labels.pool }} pool: {{ $value }}."
           description: Run `gossip members -status failed`, then `gossip explain NODE`.
 
+      # The member has already waited for its report_checks delay.
+      - alert: GossipMemberUnhealthy
+        expr: max by (job, member) (gossip_unhealthy_members) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ or $labels.member "A member" }} has reported a critical check, and no recovery yet.'
+          description: Run `gossip top` for the members, then `gossip explain NODE` for the checks.
+
       - alert: GossipAgentIsolated
         expr: gossip_isolated == 1
         for: 1m

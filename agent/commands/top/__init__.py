@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 import signal
 import sys
+import time
 from queue import Queue
 from threading import Thread
 from typing import TYPE_CHECKING
@@ -31,6 +32,8 @@ MAX_QUEUED = 1024
 """Messages that wait to be drawn. The reader then blocks."""
 FRAME_INTERVAL = 0.2
 """Seconds between frames while no key is pressed."""
+EXPLAIN_INTERVAL = 5.0
+"""Seconds between requests for the checks of the open member, which no stream carries."""
 
 
 def run(context: Context) -> int:
@@ -61,7 +64,7 @@ def _interact(model: Model, source: Source, terminal: Terminal) -> None:
     """Draw and handle keys. Requests run on threads, so a silent agent never blocks a key."""
     inbox: Queue[Message] = Queue(MAX_QUEUED)
     Thread(target=source.follow, args=(inbox.put,), daemon=True).start()
-    fetching = Thread()
+    fetching, asking = Thread(), Thread()
     while not model.done:
         for _ in range(inbox.qsize()):
             model.receive(*inbox.get())
@@ -69,6 +72,10 @@ def _interact(model: Model, source: Source, terminal: Terminal) -> None:
             model.wants_history = False
             fetching = Thread(target=source.history, args=(model.opened, inbox.put), daemon=True)
             fetching.start()
+        if model.opened and time.monotonic() >= model.explain_at and not asking.is_alive():
+            model.explain_at = time.monotonic() + EXPLAIN_INTERVAL
+            asking = Thread(target=source.explanation, args=(model.opened, inbox.put), daemon=True)
+            asking.start()
         terminal.draw(screen(model, *terminal.measure()))
         for key in terminal.keys(FRAME_INTERVAL):
             model.press(key)
@@ -80,13 +87,13 @@ COMMAND = Command(
     "Shows whether all is well and, if not, why and what to do. Below are the members, troubled "
     "ones first, and the latest changes. It reconnects if the agent goes away. Without a "
     "terminal it prints one frame and exits.\n\n"
-    "Keys: j, k or the arrows select a member, Enter shows why it has its status, / filters, "
-    "c lists changes and events, Esc goes back, q quits.",
+    "Keys: j, k or the arrows select a member, Enter shows why it has its status, and its "
+    "failing checks, / filters, c lists changes and events, Esc goes back, q quits.",
     flags=(
         Flag(
             "filter",
             "Show only members that match all of these words: part of a name, address or tag, "
-            "status:failed or path:tcp.",
+            "status:failed, status:unhealthy or path:tcp.",
             value="words",
         ),
         Flag("wan", "Show the WAN pool."),

@@ -8,10 +8,11 @@ from itertools import islice
 from math import ceil
 from typing import NamedTuple
 
+from agent.commands.support.last_runs import run_text
 from agent.commands.support.moments import absence_notes, local_moment
 from agent.commands.support.reading import host_port
 from agent.commands.top.cells import fit, width_of, wrap
-from agent.commands.top.model import Json, Model, tags_of
+from agent.commands.top.model import Json, Model, status_of, tags_of
 
 __all__ = ["Line", "plain_frame", "screen"]
 
@@ -19,8 +20,22 @@ PLAIN_WIDTH = 80
 PLAIN_NEWS = 10
 PLAIN_CHECKS = 50
 BOLD, DIM, REVERSE, RED, GREEN, YELLOW = "1", "2", "7", "31", "32", "33"
-_MARKS = {"alive": "●", "suspect": "?", "failed": "✕", "leaving": "→", "event": "◆"}
-_STYLES = {"failed": RED, "suspect": YELLOW, "leaving": YELLOW, "left": DIM, "forgotten": DIM}
+_MARKS = {
+    "alive": "●",
+    "suspect": "?",
+    "failed": "✕",
+    "leaving": "→",
+    "event": "◆",
+    "unhealthy": "✕",
+}
+_STYLES = {
+    "failed": RED,
+    "unhealthy": RED,
+    "suspect": YELLOW,
+    "leaving": YELLOW,
+    "left": DIM,
+    "forgotten": DIM,
+}
 _HEADLINES = {
     **dict.fromkeys(("well", "alone"), ("●", GREEN)),
     **dict.fromkeys(("isolated", "partition", "failed", "missing", "refused"), ("✕", RED)),
@@ -111,7 +126,7 @@ def _beyond(model: Model, limit: int) -> list[Line]:
         if check["Maintenance"]:
             lines.append(Line(f"- maintenance  {what}: {check['Notes']}", YELLOW))
         else:
-            lines.append(Line(f"✕ critical  {what}: {check['Output']}".removesuffix(": "), RED))
+            lines.append(Line(f"✕ critical  {_with_output(what, check)}", RED))
     if more := len(checks[limit:]) + view.get("ChecksOmitted", 0):
         lines.append(Line(f"  and {more} more"))
     notes = absence_notes(view)
@@ -124,6 +139,12 @@ def _beyond(model: Model, limit: int) -> list[Line]:
     if model.error:
         lines = [Line(line.text, DIM) for line in lines]
     return [*lines, Line()] if lines else []
+
+
+def _with_output(what: str, check: Json) -> str:
+    """Append a check's output on one line. That of a script ends with a line feed."""
+    output = " ".join((check["Output"] or "").split())
+    return f"{what}: {output}" if output else what
 
 
 def _members(model: Model, width: int, room: int) -> tuple[list[Line], str]:
@@ -145,15 +166,21 @@ def _members(model: Model, width: int, room: int) -> tuple[list[Line], str]:
 
 
 def _table(model: Model, rows: list[Json], width: int) -> list[Line]:
-    flaps = model.flaps()
+    flaps, unhealthy = model.flaps(), model.unhealthy()
+    statuses = [(row, status_of(row, unhealthy)) for row in rows]
     table = [["  Status", "Name", "Address", "Since", "Round trip", "Path"]]
-    table += [_cells(row, flaps.get(row["Name"], 0)) for row in rows]
+    table += [_cells(row, status, flaps.get(row["Name"], 0)) for row, status in statuses]
     widths = [max(map(width_of, column)) for column in zip(*table, strict=True)]
     widths[0], widths[3], widths[5] = 22 if flaps else 9, 6, 7  # fixed, so that columns do not jump
+    if unhealthy:
+        widths[0] += len("unhealthy") - len("suspect")
     for column in (1, 2):  # names give way first, then addresses
         excess = max(sum(widths) + 2 * (len(widths) - 1) - width, 0)
         widths[column] = max(widths[column] - excess, min(widths[column], 14))
-    styles = [BOLD, *(_STYLES.get(r["State"], YELLOW if r["Name"] in flaps else "") for r in rows)]
+    styles = [BOLD]
+    styles += (
+        _STYLES.get(status, YELLOW if row["Name"] in flaps else "") for row, status in statuses
+    )
     lines = [
         Line("  ".join(map(fit, cells, widths)), style)
         for cells, style in zip(table, styles, strict=True)
@@ -161,10 +188,9 @@ def _table(model: Model, rows: list[Json], width: int) -> list[Line]:
     return lines if rows else [*lines, Line("  No member matches.")]
 
 
-def _cells(row: Json, flaps: int) -> list[str]:
+def _cells(row: Json, status: str, flaps: int) -> list[str]:
     return [
-        f"{_MARKS.get(row['State'], '-')} {row['State']}"
-        + (f" flapping {flaps}x" if flaps else ""),
+        f"{_MARKS.get(status, '-')} {status}" + (f" flapping {flaps}x" if flaps else ""),
         row["Name"],
         host_port(row["Addr"], row["Port"]),
         _age(row["Change"]) if row["Change"] else "-",
@@ -184,6 +210,8 @@ def _latest(model: Model, count: int) -> list[Line]:
 def _why(model: Model, width: int) -> list[Line]:
     row = model.rows.get(model.opened)
     title = f"{model.opened} is {row['State'].upper() if row else 'FORGOTTEN'}"
+    if model.opened in model.unhealthy():
+        title += ", but unhealthy"
     if note := absence_notes(model.overview).get(model.opened):
         title += f" ({note})"
     if flaps := model.flaps().get(model.opened):
@@ -191,9 +219,34 @@ def _why(model: Model, width: int) -> list[Line]:
     lines = [Line(part, BOLD) for part in wrap(title, width)]
     if model.history and (step := model.history[0]["Next"]):
         lines += map(Line, wrap(f"Next: {step}", width))
+    if row and row["State"] == "alive":
+        for text, style in _condition(model.explanation):
+            lines += (Line(part, style) for part in wrap(text, width))
     lines += [Line(), *_entries(model.history, width), Line()]
     facts = f"{host_port(row['Addr'], row['Port'])} {tags_of(row)}" if row else ""
     return lines + [Line(part, DIM) for part in wrap(facts, width)]
+
+
+def _condition(explanation: Json) -> list[Line]:
+    """Return a member's failing checks and last runs. Older agents report neither."""
+    checks = explanation.get("Checks", {})
+    lines = list(map(_check_line, checks.get("Failing", ())))
+    if omitted := checks.get("Omitted"):
+        lines.append(Line(f"Failing checks that are not shown: {omitted}", RED))
+    if problem := checks.get("Problem"):
+        lines.append(Line(f"Its checks are unknown: {problem}.", YELLOW))
+    if hidden := checks.get("OutputHidden"):
+        lines.append(Line(hidden, DIM))
+    return lines + [Line(f"Last run: {run_text(run)}") for run in explanation.get("LastRuns", ())]
+
+
+def _check_line(check: Json) -> Line:
+    what = f"{check['Name']} of {check['ServiceName']}" if check["ServiceName"] else check["Name"]
+    if not check["HasResult"]:
+        return Line(f"? no result yet  {what}", YELLOW)
+    if not check["Critical"]:
+        return Line(f"? no longer critical  {what}", YELLOW)
+    return Line(f"✕ critical  {_with_output(what, check)}", RED)
 
 
 def _entries(news: list[Json], width: int) -> list[Line]:

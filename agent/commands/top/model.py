@@ -12,13 +12,13 @@ from agent.commands.support.reading import host_port
 if TYPE_CHECKING:
     from agent.commands.support.client import ApiError
 
-__all__ = ["MAX_NEWS", "Json", "Model", "tags_of"]
+__all__ = ["MAX_NEWS", "Json", "Model", "status_of", "tags_of"]
 
 Json: TypeAlias = dict[str, Any]
 
 MAX_NEWS = 200
 """Changes and events that are kept."""
-_RANK = {"failed": 0, "suspect": 1, "leaving": 2, "alive": 3}
+_RANK = {"failed": 0, "suspect": 1, "unhealthy": 2, "leaving": 3, "alive": 4}
 _FAR = 1_000_000
 _STEPS = {
     "j": 1, "down": 1, "page down": 10, "G": _FAR, "end": _FAR,
@@ -35,6 +35,7 @@ class Model:
         error: why the connection was lost at `lost_at`; None while it is open.
         selected: the member under the cursor; empty for the first one.
         opened: the member whose `history` fills the screen, if any.
+        explanation: that of this member. It is renewed at the monotonic time `explain_at`.
         scroll: the first visible line of the history or the news.
     """
 
@@ -42,6 +43,8 @@ class Model:
     rows: dict[str, Json] = field(default_factory=dict)
     news: deque[Json] = field(default_factory=lambda: deque(maxlen=MAX_NEWS))
     history: list[Json] = field(default_factory=list)
+    explanation: Json = field(default_factory=dict)
+    explain_at: float = 0.0
     error: ApiError | None = None
     lost_at: str = ""
     retry_at: float = 0.0
@@ -72,6 +75,8 @@ class Model:
                 self.news.appendleft({"Time": now, "After": "event", "Member": data["Name"]})
             case "history" if data[0] == self.opened:
                 self.history = data[1]
+            case "explanation" if data[0] == self.opened:
+                self.explanation = data[1]
             case "lost":
                 self.lost_at = self.lost_at if self.error else now
                 self.error, self.retry_at = data
@@ -92,9 +97,20 @@ class Model:
     def listed(self) -> list[Json]:
         """Return the members that match the filter, troubled ones first."""
         words = self.filter.lower().split()
-        rows = [row for row in self.rows.values() if all(w in _searched(row) for w in words)]
+        unhealthy = self.unhealthy()
+        rows = [
+            row
+            for row in self.rows.values()
+            if all(word in _searched(row, unhealthy) for word in words)
+        ]
         flaps = self.flaps()
-        return sorted(rows, key=lambda row: _order(row, is_flapping=row["Name"] in flaps))
+        return sorted(
+            rows, key=lambda row: _order(row, unhealthy, is_flapping=row["Name"] in flaps)
+        )
+
+    def unhealthy(self) -> set[str]:
+        """Return the members that have reported a critical check. Older agents name none."""
+        return set(self.overview.get("Unhealthy", ()))
 
     def flaps(self) -> dict[str, int]:
         """Return the count of each flapping member."""
@@ -126,6 +142,7 @@ class Model:
             if key == "enter":
                 self.opened, self.wants_history = self.selected, True
                 self.history = [row["Change"]] if row["Change"] else []
+                self.explanation, self.explain_at = {}, 0.0
 
     def _type(self, key: str) -> None:
         if key == "enter":
@@ -141,12 +158,20 @@ def tags_of(row: Json) -> str:
     return " ".join(f"{key}={value}" for key, value in row["Tags"].items())
 
 
-def _searched(row: Json) -> str:
+def status_of(row: Json, unhealthy: set[str]) -> str:
+    """Return a member's state, or ``unhealthy`` in place of ``alive``."""
+    state: str = row["State"]
+    return "unhealthy" if state == "alive" and row["Name"] in unhealthy else state
+
+
+def _searched(row: Json, unhealthy: set[str]) -> str:
     address = host_port(row["Addr"], row["Port"])
     text = f"name:{row['Name']} {address} status:{row['State']} path:{row['Path']} {tags_of(row)}"
+    if row["Name"] in unhealthy:
+        text += " status:unhealthy"
     return text.lower()
 
 
-def _order(row: Json, *, is_flapping: bool) -> tuple[int, bool, str]:
+def _order(row: Json, unhealthy: set[str], *, is_flapping: bool) -> tuple[int, bool, str]:
     is_calm = not is_flapping and row["Path"] not in {"tcp", "relayed"}
-    return _RANK.get(row["State"], len(_RANK)), is_calm, row["Name"]
+    return _RANK.get(status_of(row, unhealthy), len(_RANK)), is_calm, row["Name"]

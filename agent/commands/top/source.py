@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 __all__ = ["Message", "Source"]
 
 Message: TypeAlias = tuple[str, Any]
-"""Kind and data of a stream message, or of our own ``changes``, ``history`` and ``lost``."""
+"""Kind and data of a stream message, or of our own ``changes``, ``history``, ``explanation`` and ``lost``."""
 
 TIMEOUT = 20.0
 """Seconds of silence after which the agent counts as lost. It sends a comment every 15."""
@@ -63,6 +63,15 @@ class Source:
             deliver(("history", (name, self._client.get(path, self._query, TIMEOUT).objects())))
         except ApiError:
             return
+
+    def explanation(self, name: str, deliver: Callable[[Message], None]) -> None:
+        """Deliver a member's explanation. An error replaces the last one, whose checks are stale."""
+        path = f"/v1/agent/members/{segment(name)}/explain"
+        try:
+            found = self._client.get(path, self._query, TIMEOUT).json()
+        except ApiError as error:
+            found = {"Checks": {"Problem": str(error)}}
+        deliver(("explanation", (name, found)))
 
     def _changes(self) -> Message:
         query = self._query | {"since": str(int(self._id.partition(".")[0]) - MAX_NEWS)}

@@ -68,7 +68,10 @@ class JsonReport:
         """Add a series under `key`, with the values that it gained in the interval."""
         fields = {"Value": series.value} if series.kind == "gauge" else self._statistics(added)
         rows = self._rows[series.kind]
-        if (same := rows.get(key)) and same["Count"]:  # hidden accusers share one counter
+        same = rows.get(key)
+        if same and series.kind == "gauge":  # hidden members share one gauge
+            same["Value"] += series.value
+        elif same and same["Count"]:  # hidden accusers share one counter
             for name in ("Count", "Rate", "Sum"):
                 same[name] += fields[name]
         else:

@@ -28,6 +28,7 @@ FIRST_CHECK_TIMEOUT = 0.5
 """Seconds that a scrape waits for the first such check. Netdata gives up after one."""
 BATCH = 64
 """Series rendered in one turn of the loop."""
+_NODE_LABELS = {"accuser", "member"}
 
 
 class Reporter:
@@ -122,7 +123,10 @@ class Reporter:
                 if series.event is not None and not rights.reads("event", series.event):
                     continue
                 labels = tuple(
-                    (label, "" if label == "accuser" and not rights.reads("node", text) else text)
+                    (
+                        label,
+                        "" if label in _NODE_LABELS and not rights.reads("node", text) else text,
+                    )
                     for label, text in labels
                 )
             if settings.shows(name):

@@ -28,6 +28,9 @@ if TYPE_CHECKING:
 
 __all__ = ["drop_reason", "process_series", "read_series"]
 
+MAX_UNHEALTHY = 32
+"""Unhealthy members that get a series of their own."""
+
 _SUMMARIES = {
     "probe": ("memberlist.probeNode", 1000),
     "push_pull": ("memberlist.pushPullNode", 1000),
@@ -66,6 +69,7 @@ def read_series(agent: Agent, measured: Measurements) -> list[Series]:
     pools = {pool: pool.cluster.telemetry() for pool in (agent.lan, agent.wan) if pool}
     series = [*_consul_series(list(pools.values())), *_agent_series(agent, measured)]
     series += _expiry_series(agent)
+    series += _unhealthy_series(agent)
     for pool, telemetry in pools.items():
         series += _own_series(pool, telemetry)
     for stat in ("events_missed", "event_log_errors"):  # only the LAN pool carries user events
@@ -146,6 +150,14 @@ def _agent_series(agent: Agent, measured: Measurements) -> Iterator[Series]:
         resident = _resident_bytes()
         yield gauge("consul.runtime.alloc_bytes", resident)
         yield gauge("consul.runtime.sys_bytes", resident)
+
+
+def _unhealthy_series(agent: Agent) -> Iterator[Series]:
+    """Yield the first members by name, so that all agents choose the same, and count the rest."""
+    names = sorted(agent.unhealthy.names)
+    for name in names[:MAX_UNHEALTHY]:
+        yield gauge("gossip.unhealthy_members", 1, member=name)
+    yield gauge("gossip.unhealthy_members", len(names[MAX_UNHEALTHY:]), member="")
 
 
 def _expiry_series(agent: Agent) -> Iterator[Series]:

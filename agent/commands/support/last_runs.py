@@ -1,0 +1,19 @@
+"""Words the last runs in a member's explanation, for ``explain`` and ``top``."""
+
+from __future__ import annotations
+
+from agent.commands.support.moments import local_moment
+from agent.commands.support.payloads import quoted_payload
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any
+
+__all__ = ["run_text"]
+
+
+def run_text(run: dict[str, Any]) -> str:
+    """Return one of ``LastRuns`` as a line, which still has to be escaped."""
+    event = f"{run['Name']} {quoted_payload(run['Payload'])}".strip()
+    status = f", exit status {run['Exit']}" if run["Exit"] else ""
+    return f"{event} at {local_moment(run['Time'])}: {run['State']}{status}"

@@ -52,7 +52,7 @@ class Condition:
         self._rights = rights
         self._is_unhealthy = is_unhealthy
         self._failing = [check for check in statement.checks if self._may_see(check)]
-        self._omitted = statement.count - len(self._failing)
+        self._omitted = statement.total - len(self._failing)
         self._listed = [check for check in listed if check.node == name][:MAX_CHECKS]
         if not may_read_output(rights, name):
             self._listed = [replace(check, output="") for check in self._listed]

@@ -45,12 +45,12 @@ class Statement(NamedTuple):
 
     Attributes:
         problem: why it has sent no list of `checks`, if it has not.
-        count: the number of failing checks, listed or not.
+        total: the number of failing checks, listed or not.
     """
 
     problem: str = ""
     checks: tuple[FailingCheck, ...] = ()
-    count: int = 0
+    total: int = 0
     reports_checks: bool = False
     runs: tuple[Run, ...] = ()
 
@@ -115,7 +115,7 @@ async def _inquire(pool: Pool, key: _Key) -> Statement:
     checks = report.failing_checks
     return Statement(
         checks=_bounded_checks(checks, with_output=key.wants_output and report.reports_checks),
-        count=min(max(report.failing_count, len(checks)), MAX_COUNT),
+        total=min(max(report.failing_count, len(checks)), MAX_COUNT),
         reports_checks=report.reports_checks,
         runs=tuple(
             _bounded_run(run)

@@ -5,6 +5,8 @@ import json
 from contextlib import asynccontextmanager
 from urllib.parse import quote
 
+import pytest
+
 from agent.cli import main
 from agent.commands.support.client import Client
 from agent.commands.top.frames import RED, screen
@@ -128,6 +130,9 @@ async def test_explain_prints_the_reason_and_the_last_run_as_text(capsys):
         assert (await read(one, EXPLAIN, OPERATOR))["LastRuns"] == []
 
 
+@pytest.mark.promise(
+    "With `report_checks`, any member can ask for 512 characters of a failing check's output."
+)
 async def test_output_needs_agent_read_for_the_member_and_names_need_their_service():
     async with pair(report_checks=600, http_tokens=TOKENS) as (one, two):
         await fail(two)

@@ -4,6 +4,7 @@ import { short, visible } from "./format.js";
 
 export const MARKS = {
   alive: "●", suspect: "?", failed: "✕", leaving: "→", left: "–", forgotten: "–", event: "◆",
+  unhealthy: "!",
 };
 
 /** A command in backticks or at the end. Shell syntax, which a name could add, never matches. */
@@ -64,6 +65,12 @@ export const tag = (text) => html("bdi", { class: "tag" }, text);
 export function status(state, word = state) {
   const mark = html("span", { class: "mark", "aria-hidden": true }, MARKS[state]);
   return html("span", { class: `${state} toned` }, mark, word);
+}
+
+/** The output of a check or a handler, line by line. */
+export function output(text) {
+  const lines = text.replaceAll("\t", "    ").split(/\r?\n/);
+  return html("div", { class: "output" }, lines.map((line) => html("div", {}, line || " ")));
 }
 
 export function memberButton(name) {

@@ -1,6 +1,7 @@
 // Turns names, numbers and times into text.
 
 const NAME_LIMIT = 32;
+const PAYLOAD_LIMIT = 48; // characters; a commit's hash has 40
 const INVISIBLE = /[\p{Cc}\p{Cf}\p{Cs}\p{Zl}\p{Zp}]/gu;
 const DAY = 86_400;
 
@@ -61,6 +62,12 @@ export function clock(time) {
 export const absenceNote = ({ Due, Late }) =>
   Late ? ["failed", `missing, was due ${clock(Due)}`] : ["leaving", `expected back by ${clock(Due)}`];
 
+/** How a failed handler ended. */
+export function ending(exit) {
+  if (!exit) return "no exit status";
+  return exit > 0 ? `exit ${exit}` : `signal ${-exit}`;
+}
+
 /** Decode an event's payload. Binary payloads are shown by their size. */
 export function payload(event) {
   const bytes = Uint8Array.from(atob(event.Payload ?? ""), (char) => char.charCodeAt(0));
@@ -70,3 +77,5 @@ export function payload(event) {
     return `(${plural(bytes.length, "byte")})`;
   }
 }
+
+export const shortPayload = (event) => short(payload(event).trim(), PAYLOAD_LIMIT);

@@ -83,7 +83,7 @@ export function renderAgent() {
   const { Score, Stalls, StalledSeconds, Queued, Encrypted } = Health;
   fill($("viewpoint"), html("b", {}, Datacenter), muted(" · as ", bdi(short(Node)), " sees it"));
   const summary = [
-    Score ? `health score ${Score}` : "healthy",
+    Score ? `health score ${Score}` : "responsive", // the score says nothing about checks
     Stalls ? plural(Stalls, "stall") : "no stalls",
     Queued ? `${Queued} queued` : "queues empty",
     Encrypted ? "encrypted" : "not encrypted",
@@ -92,7 +92,7 @@ export function renderAgent() {
   fill($("agent-facts"), facts({
     "Gossip address": Address,
     Started: clock(Started),
-    "Health score": `${Score} (0 is healthy; a higher score makes it slower to accuse)`,
+    "Health score": `${Score} (0 is best; a higher score makes it slower to accuse)`,
     Stalls: Stalls && `The process did not run for ${StalledSeconds.toFixed(1)} s in total.`,
     Agreement: Agreement?.Text,
   }));

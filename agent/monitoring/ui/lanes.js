@@ -10,11 +10,12 @@ const THINNEST = 5; // pixels; seconds must show in a week
 const LETTER = 7.2; // pixels
 const TICK_MINUTES = [1, 2, 5, 10, 15, 30, 60, 120, 180, 360, 720, 1440, 2880];
 const TICK_ROOM = 48; // pixels
+const TONES = { flapping: "suspect", missing: "missing", partition: "leaving", unhealthy: "unhealthy" };
 
 export const isUnseen = (entry) => entry.Kind === "not seen";
 export function toneOf({ Kind, Incident }) {
   if (!Incident) return "left";
-  return { flapping: "suspect", missing: "missing", partition: "leaving" }[Kind] ?? "failed";
+  return TONES[Kind] ?? "failed";
 }
 
 /** Lanes as {names, entries}, the most urgent first. If they are many, equal ones are merged. */
@@ -123,6 +124,14 @@ export function drawLanes({ entries, events, before, from, to, selected }) {
       return svg("rect", box, svg("title", {}, `${clock(entry.start)} ${entry.Kind}: ${entry.Text}`));
     });
   };
+  /** An outage covers the lane's line. An unhealthy member still runs, so its bar lies under the line. */
+  const bars = (lane, top) => {
+    const isUnder = ({ Kind }) => Kind === "unhealthy";
+    return [
+      ...boxes(lane.entries.filter((entry) => !isUnder(entry)), top + 6, LANE - 12, toneOf),
+      ...boxes(lane.entries.filter(isUnder), top + 17, 7, toneOf),
+    ];
+  };
   const unseen = entries.filter(isUnseen);
   const axis = ticks(from, to, width).flatMap(([time, text]) => [
     svg("path", { class: "grid", d: `M${x(time)} ${LANE}V${height + 4}` }),
@@ -139,7 +148,7 @@ export function drawLanes({ entries, events, before, from, to, selected }) {
     unseen.map(span).filter((box) => box.width > 9 * LETTER).map((box) => (
       svg("text", { class: "label", x: box.x + box.width / 2, y: (LANE + height) / 2 }, "not seen")
     )),
-    lanes.flatMap((lane, n) => boxes(lane.entries, LANE * (n + 1) + 6, LANE - 12, toneOf)),
+    lanes.flatMap((lane, n) => bars(lane, LANE * (n + 1))),
     drawEvents(events, before, x, width, height),
   );
 }

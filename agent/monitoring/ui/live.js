@@ -78,7 +78,7 @@ function isNews(kind, data) {
   const differs = (old, row, keys) =>
     keys.some((key) => JSON.stringify(old?.[key]) !== JSON.stringify(row[key]));
   if (kind === "overview") {
-    return differs(state.overview, data, ["State", "Parts", "Flapping", "Expected"]);
+    return differs(state.overview, data, ["State", "Parts", "Flapping", "Expected", "Unhealthy"]);
   }
   if (kind !== "change") return kind === "members";
   if (data.Change) return true;
@@ -88,8 +88,9 @@ function isNews(kind, data) {
 /** Whether the agent's history may change because of a message. */
 function isHistoric(kind, data) {
   if (kind !== "overview") return kind === "event" || Boolean(data?.Change);
-  const gist = ({ State, Problems, Flapping, Datacenters, Health }) =>
-    JSON.stringify([State, Problems?.map((one) => one.State), Flapping, Datacenters, Health.Stalls]);
+  const gist = ({ State, Problems, Flapping, Unhealthy, Datacenters, Health }) => JSON.stringify(
+    [State, Problems?.map((one) => one.State), Flapping, Unhealthy, Datacenters, Health.Stalls],
+  );
   return Boolean(state.overview) && gist(state.overview) !== gist(data);
 }
 

@@ -9,7 +9,7 @@ import { followRange } from "./history.js";
 import { handleKey } from "./keys.js";
 import { clear, connect } from "./live.js";
 import { renderMap } from "./map.js";
-import { renderMember } from "./member.js";
+import { askMemberAgain, renderMember } from "./member.js";
 import { renderOutages } from "./outages.js";
 import { askForRuns, renderRuns } from "./runs.js";
 import { PATIENCE, hasData, readView, setView, state, view } from "./state.js";
@@ -81,6 +81,7 @@ $("pool").onchange = () => location.assign($("pool").value ? "?wan=1" : location
 $("member").oncancel = $("close-member").onclick = () => setView({ member: "" });
 $("ranges").onclick = ({ target }) => target.value && setView({ range: target.value });
 $("timeline").onclick = selectEntry;
+$("ask-member").onclick = askMemberAgain;
 $("forget").onclick = forgetMember;
 $("fire-form").onsubmit = fireEvent;
 $("runs-form").onsubmit = askForRuns;

@@ -1,9 +1,9 @@
 // "Where they are": members by round-trip time, or in groups where distances say nothing.
 
-import { $, MARKS, fill, html, svg } from "./dom.js";
+import { $, MARKS, fill, html, status, svg } from "./dom.js";
 import { compare, milliseconds, number, secondsSince, short, some } from "./format.js";
 import { boxes, project, within } from "./layout.js";
-import { isTroubled, ownTags, roundTrip, state } from "./state.js";
+import { isTroubled, isUnreachable, ownTags, roundTrip, state, statusOf } from "./state.js";
 
 const NOISE = 0.002; // seconds; shorter round trips do not reflect distance
 const SETTLING_SECONDS = 120;
@@ -29,7 +29,7 @@ function groupsOf(rows) {
   if (isCut()) {
     const lost = new Set(state.overview.Parts[1]); // an agent that is alone has no list
     const side = (row) => (!lost.size || lost.has(row.Name) ? "lost" : "others");
-    return groupBy((row) => (isTroubled(row) || lost.has(row.Name) ? side(row) : "in reach"));
+    return groupBy((row) => (isUnreachable(row) || lost.has(row.Name) ? side(row) : "in reach"));
   }
   const others = rows.length > FEW ? ownTags(rows[0]).map(([key]) => key) : [];
   for (const key of [...PREFERRED_TAGS, ...others]) {
@@ -87,13 +87,14 @@ function byDistance(rows, width, height) {
 
 function drawDot({ row, x, y, r }) {
   const inCrowd = state.members.size > FEW && !isTroubled(row);
+  const word = statusOf(row);
   return svg(
     "g",
-    { class: row.State, "data-member": row.Name }, // a transform per dot would slow scrolling
-    svg("title", {}, `${row.Name}: ${row.State}`),
+    { class: word, "data-member": row.Name }, // a transform per dot would slow scrolling
+    svg("title", {}, `${row.Name}: ${word}`),
     svg("circle", { cx: x, cy: y, r, class: inCrowd ? "crowd" : "" }),
     isSelf(row) && svg("circle", { cx: x, cy: y, r: r + 3, class: "ring" }),
-    row.State !== "alive" && r >= 6 && svg("text", { x, y, class: "glyph" }, MARKS[row.State]),
+    word !== "alive" && r >= 6 && svg("text", { x, y, class: "glyph" }, MARKS[word]),
   );
 }
 
@@ -143,12 +144,14 @@ export function renderMap() {
   const note = obstacle(rows);
   const names = new Set(rows.map((row) => row.Name));
   // If the network is cut, accusations say nothing about the accused.
-  const accusations = (isCut() ? [] : rows.filter(isTroubled))
+  const accusations = (isCut() ? [] : rows.filter(isUnreachable))
     .flatMap((row) => (row.Change?.Accusers ?? []).map((name) => [name, row.Name]))
     .filter(([accuser]) => names.has(accuser))
     .slice(0, ARROW_LIMIT);
+  const unhealthy = rows.filter((row) => statusOf(row) === "unhealthy").map((row) => row.Name);
   fill( // first, because the map gets the height that this text leaves
     $("map-note"),
+    unhealthy.length > 0 && [status("unhealthy", `Unhealthy: ${some(unhealthy)}.`), " "],
     note || "Distance is round-trip time.",
     rows.some(isSelf) && " The ring marks this agent.",
     accusations.length > 0 && " Arrows point at the accused.",

@@ -1,9 +1,14 @@
 // The panel of one member: its facts, and why it has its status.
+//
+// Each explanation makes the agent ask the member, so a calm panel asks only once.
 
 import { get } from "./api.js";
-import { $, bdi, facts, fill, html, nextStep, status, tag } from "./dom.js";
+import { $, bdi, facts, fill, html, muted, nextStep, status, tag } from "./dom.js";
 import { absenceNote, address, clock, milliseconds } from "./format.js";
-import { absences, flapCounts, hasData, roundTrip, state, version, view } from "./state.js";
+import { clearReport, showReport } from "./report.js";
+import {
+  absences, flapCounts, hasData, isUnhealthy, roundTrip, state, statusOf, version, view,
+} from "./state.js";
 
 const PATHS = {
   direct: "Answered directly",
@@ -12,7 +17,10 @@ const PATHS = {
   none: "No answer",
 };
 
-let loaded = ""; // the member and change whose history was last requested
+const PAUSE = 10_000; // milliseconds
+
+let asked = null; // the latest request: {name, news, hints, at, isOpen, isRunning}
+let timer;
 
 function entry(change) {
   const time = html("time", { title: change.Time }, clock(change.Time));
@@ -24,28 +32,78 @@ function findings({ Notes, Problems = [], Next }) {
   return [...lines, Next && nextStep(Next)].filter(Boolean).map((line) => html("li", {}, line));
 }
 
-/** Load history and findings. Accusers are asked, as often only they have probed the member. */
-function loadStory(name, last) {
-  const problems = state.overview.Problems?.map(({ Summary }) => Summary);
-  const key = JSON.stringify([name, last, !state.outage, flapCounts().get(name), problems]);
-  if (key === loaded) return;
-  loaded = key;
-  const load = async (element, path, known, build) => {
-    fill(element, known);
-    const items = await get(`agent/members/${encodeURIComponent(name)}/${path}`).then(
-      build,
-      (error) => [...known, html("li", { class: "muted" }, `Cannot load more: ${error.message}`)],
-    );
-    if (key === loaded) fill(element, items);
+/** Load the history, the findings and the member's own report. The old ones stay until the answers come. */
+async function load(name, last, causes) {
+  const known = { history: last ? [entry(last)] : [], findings: findings({ Notes: [], Next: last?.Next }) };
+  if (asked?.name !== name) {
+    fill($("history"), known.history);
+    fill($("findings"), known.findings);
+    clearReport();
+  }
+  const own = { name, ...causes, at: performance.now(), isOpen: true, isRunning: false };
+  asked = own;
+  const ask = (path) => get(`agent/members/${encodeURIComponent(name)}/${path}`);
+  const show = (id, items) => own === asked && fill($(id), items);
+  const showError = (id, { message }) =>
+    show(id, [...known[id], html("li", { class: "muted" }, `Cannot load more: ${message}`)]);
+
+  ask("history").then(
+    (changes) => show("history", changes.map(entry)),
+    (error) => showError("history", error),
+  );
+  let explanation = {};
+  try {
+    // Accusers are asked, as often only they have probed the member.
+    explanation = await ask(last?.Accusers.length ? "explain?ask" : "explain");
+    show("findings", findings(explanation));
+  } catch (error) {
+    showError("findings", error);
+  }
+  if (own !== asked) return;
+  showReport(explanation);
+  own.isOpen = false;
+  own.isRunning = Boolean(explanation.LastRuns?.some(({ State }) => State === "running"));
+  follow();
+}
+
+/** What makes the panel's answers outdated: `news` of this member, or `hints` that it may have some. */
+function causesOf(name, row) {
+  const { overview, outage, events } = state;
+  const problems = overview.Problems?.map(({ Summary }) => Summary);
+  const health = [isUnhealthy(name), row?.Tags.gfail]; // the tag also changes when a second check fails
+  return {
+    news: JSON.stringify([name, row?.Change, health, flapCounts().get(name), !outage]),
+    hints: JSON.stringify([problems, events.at(-1)?.ID]),
   };
-  const explain = last?.Accusers.length ? "explain?ask" : "explain";
-  load($("history"), "history", last ? [entry(last)] : [], (changes) => changes.map(entry));
-  load($("findings"), explain, findings({ Notes: [], Next: last?.Next }), findings);
+}
+
+/** Load at once after news. Hints can come many times a second, so they wait for `PAUSE`. */
+function follow() {
+  clearTimeout(timer);
+  if (!view.member || !hasData()) return;
+  const row = state.members.get(view.member);
+  const causes = causesOf(view.member, row);
+  if (causes.news === asked?.news) {
+    const mayHaveChanged = causes.hints !== asked.hints || asked.isRunning;
+    if (!mayHaveChanged || asked.isOpen || document.hidden) return;
+    const wait = asked.at + PAUSE - performance.now();
+    if (wait > 0) {
+      timer = setTimeout(follow, wait);
+      return;
+    }
+  }
+  load(view.member, row?.Change, causes);
+}
+
+export function askMemberAgain() {
+  if (!asked || asked.isOpen) return; // a held Enter key must not flood the member
+  asked.news = null;
+  follow();
 }
 
 export function renderMember() {
   if (!view.member || !hasData()) {
-    loaded = "";
+    asked = null;
     $("member").close();
     return;
   }
@@ -54,7 +112,9 @@ export function renderMember() {
   const absence = absences().get(view.member);
   fill($("member-name"), bdi(view.member));
   fill($("member-facts"), facts(row ? {
-    Status: status(row.State),
+    Status: statusOf(row) === "unhealthy"
+      ? [status("unhealthy"), muted(" · its agent is alive")]
+      : status(row.State),
     Absence: absence && status(...absenceNote(absence)),
     Flapping: flaps && status("suspect", `failed and returned ${flaps} times`),
     Address: address(row),
@@ -64,6 +124,6 @@ export function renderMember() {
   } : { Status: "Not in the member list" }));
   fill($("member-tags"), Object.entries(row?.Tags ?? {}).map((pair) => tag(pair.join("="))));
   $("forget").hidden = row?.State !== "failed" && row?.State !== "left";
-  loadStory(view.member, row?.Change);
+  follow();
   if (!$("member").open) $("member").showModal();
 }

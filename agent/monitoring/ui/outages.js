@@ -1,6 +1,6 @@
 // The critical checks and the other datacenters.
 
-import { $, bdi, fill, html, list, muted, status } from "./dom.js";
+import { $, bdi, fill, html, list, muted, output, status } from "./dom.js";
 import { number, plural, short } from "./format.js";
 import { state } from "./state.js";
 
@@ -16,8 +16,7 @@ function buildCheck({ Node, Name, ServiceName, Output, Notes, Maintenance }) {
     ServiceName && !Maintenance && muted(" · ", bdi(short(Name, 64))),
   ];
   const text = (Maintenance ? Notes : Output).trim();
-  const lines = text.split(/\r?\n/).map((line) => html("div", {}, line.replaceAll("\t", "  ")));
-  return html("li", {}, html("p", {}, title), text && html("div", { class: "output" }, lines));
+  return html("li", {}, html("p", {}, title), text && output(text));
 }
 
 function buildDatacenter({ Name, State, Alive, Failed, Flaps }) {

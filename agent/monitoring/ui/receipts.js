@@ -1,7 +1,7 @@
 // The receipts of the events that this tab fired, newest first. runs.js lists members in the same way.
 
-import { $, bdi, fill, html, memberButton, muted, status } from "./dom.js";
-import { clock, compare, number, plural, sentence, short } from "./format.js";
+import { $, bdi, fill, html, memberButton, muted, output, status } from "./dom.js";
+import { clock, compare, ending, number, plural, sentence, short } from "./format.js";
 import { view } from "./state.js";
 
 const KEPT = 10;
@@ -28,7 +28,8 @@ const STATES = { // the worst first: [tone, explanation]
   "no handler": ["left", "Has no handler for this name."],
   away: ["left", "Has left, so it could not be asked."],
 };
-export const isBad = (name) => ["failed", "suspect"].includes(STATES[name][0]);
+export const toneOfRun = (name) => STATES[name]?.[0] ?? "left"; // a later release may add states
+export const isBad = (name) => ["failed", "suspect"].includes(toneOfRun(name));
 const counted = (name, count, tone = STATES[name][0]) => status(tone, `${number(count)} ${name}`);
 
 const BAD_STATE = "the event failed or is unconfirmed at some members"; // a `Reason` of the agent
@@ -37,15 +38,12 @@ const JOINING = " This agent has not joined its pool yet.";
 const waiting = new Set(); // the AbortControllers of open requests, oldest first
 
 function member([name, { State, Exit, Stderr, Remark, Newer, Problem, Critical, NotReached }]) {
-  const ending = Exit > 0 ? `exit ${Exit}` : Exit < 0 ? `signal ${-Exit}` : "no exit status";
   const label = view.wan ? bdi(short(name)) : memberButton(name); // receipts are from the LAN
-  const lines = Stderr?.replaceAll("\t", "    ").split("\n").map((line) => html("div", {}, line || " "));
-  const output = lines && html("div", { class: "output" }, lines);
-  const remark = State === "failed" ? ending : Remark || (Newer && `by ${Newer}`);
+  const remark = State === "failed" ? ending(Exit) : Remark || (Newer && `by ${Newer}`);
   const note = (text, look) => html("div", { class: look }, sentence(text));
   const problem = Problem && Problem !== remark && note(Problem, NotReached ? "muted" : "problem");
   const critical = Critical && Critical !== Problem && note(Critical, "problem");
-  return html("li", {}, label, remark && muted(` ${remark}`), output, problem, critical);
+  return html("li", {}, label, remark && muted(` ${remark}`), Stderr && output(Stderr), problem, critical);
 }
 
 /** Group [name, receipt] pairs into [state, pairs], the worst state first. */

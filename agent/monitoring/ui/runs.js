@@ -1,21 +1,21 @@
 // "Last runs": the last event of a name that each member ran, as in `gossip receipts`.
 //
-// A request makes the agent ask every member over TCP, so the page sends only the first one unasked.
+// A request makes the agent ask every member over TCP, so the page sends only the first one unasked,
+// and one after a recovery.
 // The summary and the result have fixed heights, so that an answer moves nothing.
 // The agent judges: `Complete` and each member's `Right` are only shown here.
 
 import { request } from "./api.js";
 import { $, bdi, fill, html, list, muted, status, wordsIn } from "./dom.js";
-import { clock, number, payload, plural, sentence, short } from "./format.js";
+import { clock, number, plural, sentence, short, shortPayload } from "./format.js";
 import { renderHeadline } from "./headline.js";
 import { byState, group, isBad, tally } from "./receipts.js";
-import { state } from "./state.js";
+import { isUnhealthy, state } from "./state.js";
 import { routineNames } from "./timeline.js";
 
 const TIMEOUT = 120_000; // milliseconds; 1,000 silent members take the agent 96 s
 const SUGGESTED = 50; // names
 const FIRST_SHOWN = 10; // events, until the reader asks for all
-const PAYLOAD_LIMIT = 48; // characters; a commit's hash has 40
 
 // `Reason`s of the agent
 const BLAMES_MEMBERS = /^(some members|the members last|the last rollout) /;
@@ -24,10 +24,9 @@ const NEVER_RAN = "no member has run this event";
 const NOT_RETAINED = "The newest event is not retained, so new machines will get an older one.";
 const MIXED = "The members last ran different payloads. To require one, use gossip receipts -expect.";
 
-let asked = null; // the latest request: {name, tags, at, controller, gist}
+let asked = null; // the latest request: {name, tags, at, controller, gist, critical, wasUnhealthy}
 let drawn = []; // what the summary and the suggestions were last drawn from
 
-const version = (event) => short(payload(event).trim(), PAYLOAD_LIMIT);
 const isWrong = ([, { Right }]) => !Right;
 const isNotReached = ([, { NotReached }]) => Boolean(NotReached);
 const isCritical = ([, { Critical }]) => Boolean(Critical);
@@ -44,7 +43,7 @@ function period(members) {
 /** The members that last ran one event, or those without a run. */
 function card(members) {
   const [, run] = members.find(([, { Payload }]) => Payload) ?? members[0];
-  const name = run.ID ? version(run) || (run.Size ? "Payload not kept" : "No payload") : "No known run";
+  const name = run.ID ? shortPayload(run) || (run.Size ? "Payload not kept" : "No payload") : "No known run";
   const id = run.ID && muted(run.Rollout ? " rollout " : " event ", run.ID);
   const groups = (chosen, tone) =>
     byState(chosen).map(([word, same]) => group(word, same, run.ID && period(same), tone));
@@ -105,7 +104,7 @@ function alarm(answer, members) {
 
 function retained(event) {
   const whom = event.Flags ? html("code", {}, bdi(event.Flags)) : "all members";
-  return html("p", {}, "Retained for ", whom, ": ", html("b", {}, bdi(version(event) || "no payload")));
+  return html("p", {}, "Retained for ", whom, ": ", html("b", {}, bdi(shortPayload(event) || "no payload")));
 }
 
 function rolloutDetails({ ID, Flags, Reason }) {
@@ -123,7 +122,7 @@ function result(answer) {
   const reason = explanation(answer, members);
   const rollout = Unfinished?.Settled ? null : Unfinished;
   const critical = criticalChecks(answer, members);
-  const subject = rollout?.Payload ? `The rollout of "${version(rollout)}"` : "The last rollout";
+  const subject = rollout?.Payload ? `The rollout of "${shortPayload(rollout)}"` : "The last rollout";
   const unfinished = rollout && `${subject} has not finished.`;
   const bad = problems(members);
 
@@ -134,6 +133,7 @@ function result(answer) {
   return {
     gist: [...verdict, notes || (Complete && Warnings[0]) || reason],
     alarm: alarm(answer, members),
+    critical: members.filter(isCritical).map(([name]) => name),
     content: [
       html("p", {}, reason),
       rollout && html("p", {}, unfinished, rolloutDetails(rollout)),
@@ -157,19 +157,20 @@ function obstacle({ status, message }) {
 async function ask(name, tags) {
   asked?.controller.abort();
   const controller = new AbortController();
-  const own = { name, tags, at: Date.now(), controller, gist: null };
+  const own = { name, tags, at: Date.now(), controller, gist: null, critical: [], wasUnhealthy: false };
   asked = own;
   fill($("runs-result"), muted("Asking the members…"));
   renderRuns();
   const query = new URLSearchParams(tags.map((tag) => ["where", tag]));
   const timer = setTimeout(() => controller.abort(), TIMEOUT);
   const path = `event/receipts/${encodeURIComponent(name)}?${query}`;
-  const { gist, content, alarm: text } = await request(path, { signal: controller.signal })
+  const { gist, content, alarm: text, critical = [] } = await request(path, { signal: controller.signal })
     .then(async (response) => result(await response.json()))
     .catch(obstacle);
   clearTimeout(timer);
   if (own !== asked) return;
   own.gist = gist;
+  own.critical = critical;
   state.runsAlarm = text ? { text, name, at: own.at } : null;
   fill($("runs-result"), content);
   renderRuns();
@@ -223,7 +224,15 @@ function renderSummary(events) {
   fill($("runs-time"), `asked ${clock(at)}`);
 }
 
+/** Ask again once the answer's critical members are no longer unhealthy, or its alarm would outlast them. */
+function followRecovery() {
+  if (!asked) return;
+  if (asked.critical.some(isUnhealthy)) asked.wasUnhealthy = true;
+  else if (asked.wasUnhealthy) ask(asked.name, asked.tags);
+}
+
 export function renderRuns() {
+  followRecovery();
   const inputs = [state.history, state.events, asked, asked?.gist, asked && clock(asked.at)];
   if (inputs.every((input, index) => input === drawn[index])) return;
   drawn = inputs;

@@ -1,6 +1,7 @@
 // What the page knows (`state`) and what the reader chose (`view`, kept in the URL).
 
-export const STATES = ["failed", "suspect", "leaving", "alive", "left"]; // the worst first
+/** The results of `statusOf`, the worst first. */
+export const STATUSES = ["failed", "unhealthy", "suspect", "leaving", "alive", "left"];
 
 /** Tags that agents set for each other. Only a member's own panel shows them. */
 const INTERNAL_TAGS = new Set([
@@ -24,7 +25,20 @@ export const state = {
 export const view = {}; // the filter is `find`, because the agent itself reads ?filter=
 
 export const hasData = () => Boolean(state.overview && state.members);
-export const isTroubled = (row) => row.State === "failed" || row.State === "suspect";
+
+const unhealthyNames = new WeakMap(); // overview -> its `Unhealthy` as a Set, as each row looks it up
+
+/** Whether a member has told the pool of a critical check. The opposite does not mean that checks pass. */
+export function isUnhealthy(name) {
+  const { overview } = state;
+  if (!unhealthyNames.has(overview)) unhealthyNames.set(overview, new Set(overview.Unhealthy));
+  return unhealthyNames.get(overview).has(name);
+}
+
+/** The word for a member: its state in the pool, or "unhealthy" in place of "alive". */
+export const statusOf = (row) => (row.State === "alive" && isUnhealthy(row.Name) ? "unhealthy" : row.State);
+export const isUnreachable = (row) => row.State === "failed" || row.State === "suspect";
+export const isTroubled = (row) => isUnreachable(row) || statusOf(row) === "unhealthy";
 export const flapCounts = () =>
   new Map(state.overview.Flapping?.map(({ Name, Count }) => [Name, Count]));
 export const absences = () => new Map(state.overview.Expected?.map((one) => [one.Name, one]));

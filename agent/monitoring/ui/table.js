@@ -3,19 +3,21 @@
 import { $, bdi, fill, html, list, memberButton, muted, status, tag } from "./dom.js";
 import { absenceNote, address, age, compare, milliseconds, number, plural, short } from "./format.js";
 import {
-  STATES, absences, flapCounts, isTroubled, ownTags, roundTrip, setView, state, version, view,
+  STATUSES, absences, flapCounts, isTroubled, ownTags, roundTrip, setView, state, statusOf, version, view,
 } from "./state.js";
 
 const ROW_LIMIT = 2000; // troubled members are shown beyond it
 
 const tags = (row) => ownTags(row).map((pair) => pair.join("="));
 const path = (row) => (row.Name === state.overview.Node ? "" : (row.Path ?? ""));
+/** When the status began. The journal knows that of all but "unhealthy". */
+const began = (row) => (statusOf(row) === "unhealthy" ? undefined : row.Change?.Since);
 
 const COLUMNS = { // `text` is what the filter searches; `rank` replaces it for sorting
-  status: { title: "Status", text: (row) => row.State, rank: (row) => STATES.indexOf(row.State) },
+  status: { title: "Status", text: statusOf, rank: (row) => STATUSES.indexOf(statusOf(row)) },
   name: { title: "Name", text: (row) => row.Name },
   address: { title: "Address", text: address },
-  since: { title: "Since", rank: (row) => -Date.parse(row.Change?.Since) || 0 },
+  since: { title: "Since", rank: (row) => -Date.parse(began(row)) || 0 },
   rtt: { title: "Round trip", rank: (row) => roundTrip(row) ?? Infinity },
   path: { title: "Path", text: path },
   version: { title: "Version", text: version },
@@ -41,11 +43,11 @@ function sorted(rows) {
   return rows.sort((a, b) => direction * difference(a, b) || compare(a.Name, b.Name));
 }
 
-function buildRow([row, since, rtt, flaps, absence]) {
+function buildRow([row, word, since, rtt, flaps, absence]) {
   const [tone, note] = absence ? absenceNote(absence) : [];
   const isDetour = row.Path === "relayed" || row.Path === "tcp";
   const cells = [
-    status(row.State),
+    status(word),
     [
       memberButton(row.Name),
       row.Name === state.overview.Node && muted(" this agent"),
@@ -59,7 +61,7 @@ function buildRow([row, since, rtt, flaps, absence]) {
     muted(bdi(short(version(row)) || "–")),
     tags(row).map((text) => tag(short(text))),
   ];
-  return html("tr", { class: row.State }, cells.map((cell) => html("td", {}, cell)));
+  return html("tr", { class: word }, cells.map((cell) => html("td", {}, cell)));
 }
 
 function buildHeading([key, direction]) {
@@ -78,9 +80,9 @@ function buildCount({ name, count, pressed }) {
 
 export function renderTable() {
   const all = [...state.members.values()];
-  const counts = STATES.map((name) => ({
+  const counts = STATUSES.map((name) => ({
     name,
-    count: all.filter((row) => row.State === name).length,
+    count: all.filter((row) => statusOf(row) === name).length,
     pressed: view.find === `status:${name}`,
   }));
   list($("counts"), counts.filter(({ count, pressed }) => count || pressed), buildCount);
@@ -93,11 +95,11 @@ export function renderTable() {
   const found = sorted(all.filter((row) => terms.every((term) => matches(row, term))));
   const flaps = flapCounts();
   const away = absences();
-  const since = (row) => (row.Change ? age(row.Change.Since) : "–");
+  const since = (row) => (began(row) ? age(began(row)) : "–");
   const shown = found
     .filter((row, index) => index < ROW_LIMIT || isTroubled(row) || flaps.has(row.Name))
     .map((row) => [
-      row, since(row), milliseconds(roundTrip(row)), flaps.get(row.Name), away.get(row.Name),
+      row, statusOf(row), since(row), milliseconds(roundTrip(row)), flaps.get(row.Name), away.get(row.Name),
     ]);
   list($("rows"), shown, buildRow);
   fill(

@@ -21,6 +21,7 @@ async def test_an_open_page_follows_a_failure_and_its_recovery(page, monkeypatch
     check = {"ID": "app", "Name": f"<b>app</b>{MARKUP}", "TTL": "1h", "Status": "passing"}
     failure = {"Status": "critical", "Output": f"{MARKUP}\u202e\n" + "W" * 300}
     async with running() as agent, handling("web", "true", report_checks=1.0) as web:
+        await agent.monitor.start()
         await join(agent, web)
         await web.put("/v1/agent/check/register", json.dumps(check).encode())
         await agent.put("/v1/event/fire/deploy?wait=30s", b"<i>v2</i>")
@@ -32,6 +33,7 @@ async def test_an_open_page_follows_a_failure_and_its_recovery(page, monkeypatch
         await web.put("/v1/agent/check/update/app", json.dumps(failure).encode())
         await shows(page, "#member-checks", f"critical {check['Name']}{MARKUP}U+202EWWW")
         await shows(page, "#member-facts", "unhealthy")
+        await expect(page.locator("#findings")).not_to_contain_text("WWW")
         await shows(page, UNHEALTHY, ["unhealthyweb"])
         await shows(page, "#lanes .unhealthy", "web is unhealthy")
         assert await page.evaluate("member.scrollWidth <= member.clientWidth")
@@ -74,13 +76,15 @@ async def test_an_unhealthy_member_comes_first_and_is_not_drawn_as_down(page):
 
 async def test_the_panel_says_what_it_cannot_see_and_asks_rarely(page):
     failing = [{"Name": "app", "Critical": True, "HasResult": True, "Output": None}]
-    known = {"Known": True, "Reports": True, "Failing": failing}
+    known = {"Known": True, "Reports": True, "Failing": [], "Notes": []}
+    unknown = known | {"Known": False, "Problem": "no answer came in time"}
     cases = (
-        (known | {"OutputHidden": True}, "This token may not read the output."),
-        (known | {"Reports": False, "OutputHidden": True}, "It has no report_checks"),
-        (known | {"Failing": [], "Omitted": 2}, "Not shown: 2 more."),
+        (unknown | {"Failing": failing}, "critical appUnknown: "),
+        (known | {"Failing": failing, "OutputHidden": "No right."}, "critical appNo right."),
+        (known | {"Reports": False}, "It lacks report_checks"),
+        (known | {"Omitted": 2}, "Not shown: 2 failing checks."),
     )
-    checks, requests = {"Known": False, "Problem": "it did not answer"}, []
+    checks, requests = unknown, []
 
     async def explain(route):
         requests.append(route.request.url)
@@ -90,7 +94,7 @@ async def test_the_panel_says_what_it_cannot_see_and_asks_rarely(page):
         await page.route("**/explain", explain)
         await page.add_init_script("window.now = 0; performance.now = () => now")
         await page.goto(f"{pool.url}?member=web-1")
-        await shows(page, "#member-checks", "Unknown. It did not answer.")
+        await shows(page, "#member-checks", "Unknown: no answer came in time.")
         await shows(page, "#member-runs", "Unknown.")
         for answer, text in cases:
             checks = answer

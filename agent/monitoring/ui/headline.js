@@ -60,6 +60,12 @@ function buildProblem({ State, Summary, Next }) {
   return html("li", {}, status(tone, "Also: "), Summary, " ", muted(...nextStep(Next).slice(1)));
 }
 
+/** Keep a name such as "web-3" on one line, if it fits. */
+function unbroken(text) {
+  const words = text.split(/( )/);
+  return words.map((word) => (word.includes("-") ? html("span", { class: "word" }, word) : word));
+}
+
 export function renderHeadline() {
   const { overview, outage } = state;
   const { State, Headline, Reason, Next, Problems = [] } = verdict(state);
@@ -69,7 +75,7 @@ export function renderHeadline() {
   document.title = visible(`${mark} ${Headline}${more} · ${overview?.Datacenter ?? "gossip-agent"}`);
   $("verdict").className = tone;
   fill($("mark"), mark);
-  fill($("headline"), Headline);
+  fill($("headline"), unbroken(Headline));
   fill($("reason"), first?.Reason ?? Reason);
   fill($("problems"), others.map(buildProblem));
   fill($("next"), nextStep(Next));

@@ -17,9 +17,10 @@ const PATHS = {
   none: "No answer",
 };
 
-const PAUSE = 10_000; // milliseconds
+const PAUSE = 10_000; // milliseconds between requests without news
+const SPREAD = 3000; // milliseconds in which an event reaches the member, and the agent's cache expires
 
-let asked = null; // the latest request: {name, news, hints, at, isOpen, isRunning}
+let asked = null; // the latest request: {name, news, hints, at, dueAt, isOpen, isUnsettled}
 let timer;
 
 function entry(change) {
@@ -27,9 +28,16 @@ function entry(change) {
   return html("li", {}, html("p", {}, status(change.After), time), html("p", {}, change.Text));
 }
 
-function findings({ Notes, Problems = [], Next }) {
-  const lines = [...Notes, ...Problems.map((text) => `In the cluster: ${text}`)];
+function findings({ Notes, Checks, Problems = [], Next }) {
+  const notes = Notes.filter((text) => !Checks?.Notes.includes(text)); // those have their own section
+  const lines = [...notes, ...Problems.map((text) => `In the cluster: ${text}`)];
   return [...lines, Next && nextStep(Next)].filter(Boolean).map((line) => html("li", {}, line));
+}
+
+/** Whether an answer can change without a sign in the stream, as by a repair or the end of a run. */
+function isUnsettled(name, { Checks, LastRuns = [] }) {
+  const isRunning = LastRuns.some(({ State }) => State === "running");
+  return isRunning || isUnhealthy(name) || Checks?.Failing.length > 0;
 }
 
 /** Load the history, the findings and the member's own report. The old ones stay until the answers come. */
@@ -40,7 +48,7 @@ async function load(name, last, causes) {
     fill($("findings"), known.findings);
     clearReport();
   }
-  const own = { name, ...causes, at: performance.now(), isOpen: true, isRunning: false };
+  const own = { name, ...causes, at: performance.now(), dueAt: null, isOpen: true, isUnsettled: false };
   asked = own;
   const ask = (path) => get(`agent/members/${encodeURIComponent(name)}/${path}`);
   const show = (id, items) => own === asked && fill($(id), items);
@@ -59,10 +67,10 @@ async function load(name, last, causes) {
   } catch (error) {
     showError("findings", error);
   }
-  if (own !== asked) return;
+  if (own !== asked || !hasData()) return;
   showReport(explanation);
   own.isOpen = false;
-  own.isRunning = Boolean(explanation.LastRuns?.some(({ State }) => State === "running"));
+  own.isUnsettled = isUnsettled(name, explanation);
   follow();
 }
 
@@ -84,9 +92,10 @@ function follow() {
   const row = state.members.get(view.member);
   const causes = causesOf(view.member, row);
   if (causes.news === asked?.news) {
-    const mayHaveChanged = causes.hints !== asked.hints || asked.isRunning;
+    const mayHaveChanged = causes.hints !== asked.hints || asked.isUnsettled;
     if (!mayHaveChanged || asked.isOpen || document.hidden) return;
-    const wait = asked.at + PAUSE - performance.now();
+    asked.dueAt ??= Math.max(asked.at + PAUSE, performance.now() + SPREAD);
+    const wait = asked.dueAt - performance.now();
     if (wait > 0) {
       timer = setTimeout(follow, wait);
       return;
@@ -113,7 +122,7 @@ export function renderMember() {
   fill($("member-name"), bdi(view.member));
   fill($("member-facts"), facts(row ? {
     Status: statusOf(row) === "unhealthy"
-      ? [status("unhealthy"), muted(" · its agent is alive")]
+      ? [status("unhealthy"), muted(", but alive")]
       : status(row.State),
     Absence: absence && status(...absenceNote(absence)),
     Flapping: flaps && status("suspect", `failed and returned ${flaps} times`),

@@ -1,7 +1,7 @@
 // What a member says of itself, in its panel: its failing checks, and what it ran last.
 
 import { $, bdi, fill, html, muted, output, status } from "./dom.js";
-import { clock, ending, number, sentence, short, shortPayload } from "./format.js";
+import { clock, ending, plural, short, shortPayload } from "./format.js";
 import { toneOfRun } from "./receipts.js";
 
 const NAME_LIMIT = 64; // characters
@@ -10,7 +10,7 @@ const note = (text) => html("li", { class: "muted" }, text);
 
 function statusOfCheck({ Critical, HasResult }) {
   if (!HasResult) return status("suspect", "no result yet");
-  return Critical ? status("failed", "critical") : status("suspect", "recovering");
+  return Critical ? status("failed", "critical") : status("suspect", "no longer critical");
 }
 
 function buildCheck(check) {
@@ -21,13 +21,15 @@ function buildCheck(check) {
   return html("li", {}, html("p", {}, statusOfCheck(check), " ", name, service), text && output(text));
 }
 
-function checks({ Known, Problem, Reports, Failing, Omitted, OutputHidden }) {
-  if (!Known) return [note(`Unknown. ${Problem ? sentence(Problem) : "The agent did not say."}`)];
+/** An older member sends no list, but may still name some checks. */
+function checks({ Known, Problem, Reports, Failing = [], Omitted, OutputHidden }) {
+  const isCalm = Known && !Failing.length && !Omitted;
   const notes = [
-    Omitted > 0 && `Not shown: ${number(Omitted)} more.`,
-    !Failing.length && !Omitted && "It lists no failing check.",
-    !Reports && "It has no report_checks, so it neither tells the pool of a failure nor sends output.",
-    Reports && OutputHidden && "This token may not read the output.",
+    !Known && `Unknown: ${Problem || "this agent gave no answer"}.`,
+    isCalm && "It lists no failing check.",
+    isCalm && !Reports && "It lacks report_checks, so it would not tell the pool of one.",
+    Omitted > 0 && `Not shown: ${plural(Omitted, "failing check")}.`,
+    OutputHidden,
   ];
   return [...Failing.map(buildCheck), ...notes.filter(Boolean).map(note)];
 }

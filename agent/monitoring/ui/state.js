@@ -1,7 +1,7 @@
 // What the page knows (`state`) and what the reader chose (`view`, kept in the URL).
 
 /** The results of `statusOf`, the worst first. */
-export const STATUSES = ["failed", "unhealthy", "suspect", "leaving", "alive", "left"];
+export const STATUSES = ["failed", "suspect", "unhealthy", "leaving", "alive", "left"];
 
 /** Tags that agents set for each other. Only a member's own panel shows them. */
 const INTERNAL_TAGS = new Set([

@@ -50,6 +50,6 @@ export function clearReport() {
 export function showReport({ Checks = {}, LastRuns }) {
   const runs = LastRuns?.map(buildRun) ?? [];
   fill($("member-checks"), checks(Checks));
-  fill($("member-runs"), runs.length ? runs : note(Checks.Known ? "It lists no run." : "Unknown."));
+  fill($("member-runs"), runs.length ? runs : note(Checks.Known ? "No run is known." : "Unknown."));
   fill($("member-time"), `Asked at ${clock(Date.now())}.`);
 }

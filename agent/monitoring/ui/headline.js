@@ -60,6 +60,12 @@ function buildProblem({ State, Summary, Next }) {
   return html("li", {}, status(tone, "Also: "), Summary, " ", muted(...nextStep(Next).slice(1)));
 }
 
+/** Keep a name such as "web-3" on one line, if it fits. */
+function unbroken(text) {
+  const words = text.split(/( )/);
+  return words.map((word) => (word.includes("-") ? html("span", { class: "word" }, word) : word));
+}
+
 export function renderHeadline() {
   const { overview, outage } = state;
   const { State, Headline, Reason, Next, Problems = [] } = verdict(state);
@@ -69,7 +75,7 @@ export function renderHeadline() {
   document.title = visible(`${mark} ${Headline}${more} · ${overview?.Datacenter ?? "gossip-agent"}`);
   $("verdict").className = tone;
   fill($("mark"), mark);
-  fill($("headline"), Headline);
+  fill($("headline"), unbroken(Headline));
   fill($("reason"), first?.Reason ?? Reason);
   fill($("problems"), others.map(buildProblem));
   fill($("next"), nextStep(Next));
@@ -83,7 +89,7 @@ export function renderAgent() {
   const { Score, Stalls, StalledSeconds, Queued, Encrypted } = Health;
   fill($("viewpoint"), html("b", {}, Datacenter), muted(" · as ", bdi(short(Node)), " sees it"));
   const summary = [
-    Score ? `health score ${Score}` : "healthy",
+    Score ? `health score ${Score}` : "responsive", // the score says nothing about checks
     Stalls ? plural(Stalls, "stall") : "no stalls",
     Queued ? `${Queued} queued` : "queues empty",
     Encrypted ? "encrypted" : "not encrypted",
@@ -92,7 +98,7 @@ export function renderAgent() {
   fill($("agent-facts"), facts({
     "Gossip address": Address,
     Started: clock(Started),
-    "Health score": `${Score} (0 is healthy; a higher score makes it slower to accuse)`,
+    "Health score": `${Score} (0 is best; a higher score makes it slower to accuse)`,
     Stalls: Stalls && `The process did not run for ${StalledSeconds.toFixed(1)} s in total.`,
     Agreement: Agreement?.Text,
   }));

@@ -67,7 +67,7 @@ test-system: $(BROWSER)  ## All other tests: the slow ones, and those with peers
 	@$(MAKE) --no-print-directory -s $(CACHED)
 	$(TESTS) -n 6 --tier=system $(PYTEST)
 
-test-systemd: $(READY)  ## Follow docs/guide/fleet.md and docs/guide/operate.md, and install by hand, in Debian containers; needs root, debootstrap and systemd-nspawn
+test-systemd: $(BROWSER)  ## Follow docs/guide/fleet.md and docs/guide/operate.md, and install by hand, in Debian containers; needs root, debootstrap, systemd-nspawn and Chromium
 	@MIRROR="$(MIRROR)" tests/docs/systemd/run.sh $(PY) .systemd $(PYTEST)
 
 lowest: | $(VENV)/bin/pip  ## Test with the lowest allowed versions of the dependencies

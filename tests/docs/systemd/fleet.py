@@ -4,6 +4,8 @@
 The tests are the steps of one story, so each needs those before it.
 """
 
+import asyncio
+import json
 import re
 import shlex
 import shutil
@@ -12,7 +14,15 @@ import pytest
 
 from agent.config.parse import parse
 from tests import ROOT
-from tests.docs.systemd.machines import CHECKOUT, MAIN_PID, RUNNING, booted_machines, host
+from tests.docs.systemd.machines import (
+    CHECKOUT,
+    MAIN_PID,
+    RUNNING,
+    booted_machines,
+    host,
+    tunnel_to,
+)
+from tests.support.browser import chromium, counts
 from tests.support.howto import receiver
 from tests.support.pages import blocks, section
 
@@ -37,6 +47,8 @@ STATE = f"{MAIN_PID}; find /etc -path '*gossip*' -type f -printf '%p %C@\\n'"
 RESTARTS = "systemctl show --value --property=NRestarts web"
 LONG_START_LIMIT = "etc/systemd/system/web.service.d/limit.conf"
 UNIT_CHECK = "etc/gossip-agent/check-web.service.hcl"
+APPLICATION_IS_DOWN = "Get told when the application is down"
+EXPLAIN = "sudo gossip explain web-3"
 CHAT = "journalctl -u chat"
 
 
@@ -178,6 +190,61 @@ def test_the_chat_hears_of_a_failure(machines):
     three.run("systemctl kill --signal=CONT gossip-agent")
     ci.until(f"{CHAT} | grep 'Resolved in prod: web-3'")
     two.until(alive(3))
+
+
+def messages(ci, kind):
+    """Return the bodies of one kind that the chat has got."""
+    lines = ci.run(f"{CHAT} --output=cat").splitlines()
+    bodies = (json.loads(line) for line in lines if line.startswith("{"))
+    return [body for body in bodies if body["kind"] == kind]
+
+
+async def test_a_stopped_application_is_one_message_a_red_row_and_one_recovery(machines, tmp_path):
+    one, two, three, _, ci = machines
+    opened, resolved = blocks("text", section("guide/fleet", APPLICATION_IS_DOWN))
+    # The bad versions were down for a while too. A restart forgets what was not reported.
+    two.until("! gossip top | grep unhealthy && ! gossip history | grep ongoing")
+    for machine in (one, two, three):
+        machine.run("systemctl restart gossip-agent")
+    two.until(alive(3))
+    before = len(messages(ci, "unhealthy"))
+
+    async with tunnel_to(two) as url, chromium() as browser:
+        page = await browser.new_page()
+        await page.goto(f"{url}/ui/")
+        await counts(page, "#rows tr.alive", 3)
+
+        for machine in (one, three):
+            machine.run("systemctl stop web")
+        await asyncio.to_thread(ci.until, f"{CHAT} | grep 'web-1 and web-3 are unhealthy'")
+        await counts(page, "#rows tr.unhealthy", 2)
+        await page.screenshot(path=tmp_path / "unhealthy.png", full_page=True)
+        assert re.search(r'"web.service" on web-3 is critical: inactive', two.run(EXPLAIN))
+
+        for machine in (one, three):
+            machine.run("systemctl start web")
+        await asyncio.to_thread(ci.until, f"{CHAT} | grep 'web-1 and web-3 have recovered'")
+        await counts(page, "#rows tr.alive", 3)
+
+    first, last = (body["text"].replace("`", "") for body in messages(ci, "unhealthy")[before:])
+    assert first == opened.strip()
+    assert last.startswith(resolved.partition(" after ")[0])
+
+
+def test_the_guides_check_sees_a_full_disk(machines):
+    two = machines[1]
+    (check,) = blocks("hcl", section("guide/fleet", APPLICATION_IS_DOWN))
+    path = two.root / "etc/gossip-agent/disk.hcl"
+    two.run("mkdir /srv/small; mount -t tmpfs -o size=1m small /srv/small")
+    path.write_text(check.replace("pcent /", "pcent /srv/small"))
+    two.run("gossip reload")
+    two.until("journalctl -u gossip-agent | grep 'check is passing id=disk'")
+
+    two.run("head -c 1M /dev/zero >/srv/small/file")
+
+    two.until("gossip explain web-2 | grep 'disk.*100% used'")
+    path.unlink()
+    two.run("gossip reload")
 
 
 def test_the_key_is_rotated(machines):

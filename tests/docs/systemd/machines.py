@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import shlex
 import shutil
@@ -10,14 +11,14 @@ import subprocess
 import threading
 import time
 import uuid
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, asynccontextmanager, closing, contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from tests import ROOT
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import AsyncIterator, Iterator
 
 CHECKOUT = "root/checkout"
 ENVIRONMENT = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
@@ -75,6 +76,25 @@ def booted_machines(
             stack.callback(machine.shut_down)
             machine.build()
         yield machines
+
+
+@asynccontextmanager
+async def tunnel_to(machine: Machine) -> AsyncIterator[str]:
+    """Yield a URL on this side that leads to the socket of a machine's agent, as `ssh -L` would."""
+
+    async def copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with closing(writer), suppress(OSError):
+            while data := await reader.read(65536):
+                writer.write(data)
+
+    async def forward(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        path = machine.root / "var/lib/gossip-agent/http.sock"
+        agent_reader, agent_writer = await asyncio.open_unix_connection(path)
+        await asyncio.gather(copy(reader, agent_writer), copy(agent_reader, writer))
+
+    host("ip", "link", "set", "lo", "up")
+    async with await asyncio.start_server(forward, "127.0.0.1", 0) as server:
+        yield f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
 
 
 def _copy_checkout(target: Path) -> None:

@@ -1,5 +1,6 @@
 """Makes faults among real agents in virtual time, and compares their notifications with the truth.
 
 `plan` draws the faults of a seed, `faults` applies them to a `fleet`, and `rules` judges the `record`.
+With `applications` that fail around the faults, `application_rules` judges those by their `truth`.
 The rules must not know the agent: they see only what was done and what the receiver got.
 """

@@ -12,11 +12,12 @@ from dataclasses import replace
 from statistics import median
 from typing import TYPE_CHECKING
 
+from simulations.selftest.incidents.application_rules import SITUATIONS, situations
 from simulations.selftest.incidents.faults import run
-from simulations.selftest.incidents.plan import MIN_SIZE, Fault, Kind, Plan, draw
+from simulations.selftest.incidents.plan import MIN_SIZE, Fault, Kind, Plan, draw, with_applications
 from simulations.selftest.incidents.record import Record
 from simulations.selftest.incidents.rules import is_lasting, judge, time_to_chat
-from simulations.selftest.search import Outcome, Search, new_parser, parse
+from simulations.selftest.search import Outcome, Search, new_parser, parse, print_situations
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -26,7 +27,8 @@ MAX_SEEDS_SHOWN = 8
 
 class _Incidents(Search[Plan, Fault, Record]):
     def draw(self, seed: int) -> Plan:
-        return draw(seed, self.options.kind or list(Kind), self.options.faults, self.options.size)
+        plan = draw(seed, self.options.kind or list(Kind), self.options.faults, self.options.size)
+        return with_applications(plan) if self.options.applications else plan
 
     def play(self, story: Plan) -> Outcome[Record]:
         record = run(story)
@@ -41,6 +43,9 @@ class _Incidents(Search[Plan, Fault, Record]):
 
     def summarize(self, facts: Sequence[Record]) -> None:
         _print_faults(facts)
+        if self.options.applications:
+            counts = (situations(run.plan, one) for run in facts for one in run.episodes)
+            print_situations(SITUATIONS, counts)
         _print_violations(facts)
 
     def title(self, seed: int) -> str:
@@ -51,6 +56,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     """Run the command; returns its exit status."""
     parser = new_parser("simulations.selftest.incidents", __doc__)
     parser.add_argument("-views", action="store_true", help="add each agent's changes and history")
+    parser.add_argument("-applications", action="store_true", help="let applications fail too")
     parser.add_argument("-faults", type=int, default=3, metavar="N", help="per seed (default 3)")
     parser.add_argument("-size", type=int, metavar="N", help="members (default 5 to 9)")
     parser.add_argument(
@@ -70,9 +76,11 @@ def _actions(record: Record, *, views: bool) -> list[tuple[float, str]]:
     plan = record.plan
     expects_back = "on" if plan.expects_back else "off"
     pool = f"{len(plan.names)} members, server {plan.server or 'none'}, expect_back {expects_back}"
+    if plan.report_delay:
+        pool += f", report_checks {plan.report_delay:g} s"
     lines = [(0.0, pool), *record.actions]
     for episode in record.episodes:
-        for one in episode.messages:
+        for one in (*episode.messages, *episode.course.messages):
             ending = "" if one.lasted is None else f" ({one.ending}, {one.lasted:.0f} s)"
             lines.append((one.at, f"  > {one}{ending}\n{'':14}{one.text}"))
     if views and record.episodes:
@@ -104,7 +112,7 @@ def _print_violations(records: Sequence[Record]) -> None:
             found[one.rule, one.fault][record.plan.seed] += 1
     for (rule, fault), seeds in sorted(found.items()):
         shown = " ".join(map(str, list(seeds)[:MAX_SEEDS_SHOWN]))
-        print(f"WRONG  {rule:9}{fault:12}{seeds.total():4}  seeds {shown}")
+        print(f"WRONG  {rule:8} {fault:12}{seeds.total():4}  seeds {shown}")
 
 
 if __name__ == "__main__":

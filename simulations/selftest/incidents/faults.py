@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 from math import inf
 from pathlib import Path
 from random import Random
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
 
+from simulations.selftest.incidents.applications import Applications
 from simulations.selftest.incidents.fleet import EXPECT_BACK, REAP_TIMEOUT, RECEIVER, Fleet
 from simulations.selftest.incidents.plan import CUTS, Ending, Kind, Twist
 from simulations.selftest.incidents.record import Episode, Record
@@ -49,14 +51,20 @@ def run(plan: Plan) -> Record:
 
 async def _run(fleet: Fleet, plan: Plan) -> None:
     rng = Random(f"faults {plan.seed}")
+    applications = Applications(fleet) if plan.report_delay else None
     await fleet.listen()
     try:
         for name in plan.names:
             await fleet.start(name)
+            if applications:
+                await applications.install(name)
             await asyncio.sleep(rng.random())
         await asyncio.sleep(WARM_UP)
         for fault in plan.faults:
-            await make_fault(fleet, fault, rng)
+            if applications:
+                await applications.fail_around(fault, partial(make_fault, fleet, fault, rng))
+            else:
+                await make_fault(fleet, fault, rng)
     finally:
         await fleet.close()
 
@@ -240,6 +248,10 @@ class _Round:
         elif fault.kind is not Kind.ROLLING:
             for name in fault.members:
                 await self._fleet.start(name)
+        if fault.kind is Kind.MAINTENANCE and self._plan.report_delay:
+            await self._fleet.end_maintenance(
+                fault.members[0]
+            )  # or it would excuse all that follows
 
     async def _calm(self) -> None:
         fleet = self._fleet

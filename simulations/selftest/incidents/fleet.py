@@ -10,11 +10,14 @@ import uuid
 from collections import defaultdict
 from contextlib import ExitStack, closing, contextmanager, suppress
 from functools import partial
+from http import HTTPStatus
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, TypeVar
 from unittest.mock import patch
 
+from agent.check_runners.periodic import Result
 from agent.config.schema import AgentConfig
+from agent.model.entries import Status as CheckStatus
 from agent.model.receivers import Format, Receiver
 from simulations.selftest.incidents.disks import Disks
 from simulations.selftest.incidents.process import AgentProcess
@@ -67,6 +70,7 @@ class Fleet:
         tuning: further fields of their pool's `Config`.
         reap_timeout: their reconnect timeout.
         on_status: called when an agent starts, begins to stop, or is killed.
+        broken: the addresses at which a TCP check fails, each with its output. All others pass.
     """
 
     def __init__(self, loop: VirtualLoop, record: Record, folder: Path) -> None:
@@ -80,6 +84,7 @@ class Fleet:
         self.tuning: dict[str, Any] = {}
         self.reap_timeout = REAP_TIMEOUT
         self.on_status: Callable[[str, Status], None] = lambda _name, _status: None
+        self.broken: dict[str, str] = {}
         self.disks = Disks(loop, folder)
         self._running: dict[str, AgentProcess] = {}
         self._ips = {name: loop.machine_called(name).ip for name in (*record.plan.names, RECEIVER)}
@@ -118,6 +123,8 @@ class Fleet:
             "os.urandom": random.Random(f"urandom {self.record.plan.seed}").randbytes,
             "logging.root.handlers": [_Errors(self.record.errors)],
         }
+        if self.record.plan.report_delay:
+            replacements["agent.check_runners.probes.connect"] = self._probe
         with ExitStack() as stack:
             stack.callback(random.setstate, random.getstate())
             random.seed(self.record.plan.seed)
@@ -173,6 +180,18 @@ class Fleet:
         self.note(f"maintenance of {name} for {seconds:g} s")
         await self._on(name, self._running[name].maintain(seconds))
 
+    async def end_maintenance(self, name: str) -> None:
+        """Do what ``gossip maint -disable`` does, as soon as the agent runs."""
+        await self.put(name, "/v1/agent/maintenance?enable=false")
+        self.note(f"maintenance of {name} ends")
+
+    async def put(self, name: str, target: str, body: bytes = b"") -> None:
+        """Repeat a request until the agent runs and accepts it."""
+        while (response := await self.request(name, "PUT", target, body))[0] != HTTPStatus.OK:
+            if response[0]:
+                raise RuntimeError(f"{name} refuses {target}: {response}")
+            await asyncio.sleep(1)
+
     async def reload(self, name: str) -> None:
         """Let a running agent follow its changed settings."""
         await self._on(name, self._running[name].reload(self._config(name)))
@@ -190,6 +209,11 @@ class Fleet:
             return 0, b"connection closed"
         return response.result()
 
+    async def _probe(self, target: str, *_: object) -> Result:
+        if target in self.broken:
+            return Result(CheckStatus.CRITICAL, self.broken[target])
+        return Result(CheckStatus.PASSING, "")
+
     def _on(self, name: str, work: Coroutine[Any, Any, _T]) -> asyncio.Task[_T]:
         with self.loop.on_machine(self.loop.machine_called(name)):
             return self.loop.create_task(work)
@@ -199,6 +223,7 @@ class Fleet:
         defaults: dict[str, Any] = {
             "node_name": name,
             "node_id": str(uuid.uuid5(uuid.NAMESPACE_DNS, name)),
+            "report_checks": plan.report_delay,
             "retry_join": tuple(self._ips[one] for one in plan.names),
         }
         return AgentConfig(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from random import Random
 from typing import TYPE_CHECKING
@@ -10,12 +10,30 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-__all__ = ["CUTS", "MIN_SIZE", "Ending", "Fault", "Kind", "Plan", "Twist", "draw"]
+__all__ = [
+    "CHECKS",
+    "CHECK_INTERVAL",
+    "CUTS",
+    "MIN_SIZE",
+    "Care",
+    "Ending",
+    "Failure",
+    "Fault",
+    "Kind",
+    "Pattern",
+    "Plan",
+    "Twist",
+    "draw",
+    "with_applications",
+]
 
 MIN_SIZE = 5
 MAX_SIZE = 9
 _LENGTHS = (1, 12), (12, 40), (45, 90), (45, 90)
 """Ranges of seconds: hardly noticed, over while it is being told, and lasting."""
+CHECKS = "web", "queue"
+"""The applications of each member, by the names of their checks."""
+CHECK_INTERVAL = 3.0
 
 
 class Kind(StrEnum):
@@ -57,9 +75,42 @@ class Twist(StrEnum):
     CLOCKS = "all clocks are set"
 
 
+class Pattern(StrEnum):
+    """How an application fails. Blips are too short to be told, and too far apart to add up."""
+
+    DEATH = "death"
+    CRASH_LOOP = "crash loop"
+    BLIPS = "blips"
+
+
+class Care(StrEnum):
+    """When the first member of a `Failure` is in maintenance."""
+
+    NONE = "none"
+    THROUGHOUT = "maintenance throughout"
+    AT_FIRST = "maintenance at first"
+    HOLD = "a hold midway"
+
+
 CUTS = frozenset({Kind.CABLE, Kind.FIREWALL, Kind.SPLIT, Kind.SWITCH, Kind.LONE_START})
 _REAPED = frozenset({Kind.KILL, Kind.POWER, Kind.RACK, Kind.BLACKOUT, Kind.CRASH_LOOP})
 _REMOVED = _REAPED | {Kind.STOP, Kind.SHUTDOWN}
+
+
+@dataclass(frozen=True, slots=True)
+class Failure:
+    """One application fails on some members, within a few seconds. Their agents are not touched.
+
+    Attributes:
+        offset: seconds from the beginning of its fault to its own. It may be negative.
+    """
+
+    pattern: Pattern
+    members: tuple[str, ...]
+    check: str
+    offset: float
+    seconds: float
+    care: Care = Care.NONE
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,6 +121,7 @@ class Fault:
         members: the victims. Of a cut, the smaller side; after a restart of all, who stays off.
         seconds: its length, unless it ends by reaping.
         is_muted: the members cannot reach the receiver while they are cut off.
+        failures: what applications do around it. No two are about one application of one member.
     """
 
     kind: Kind
@@ -78,17 +130,24 @@ class Fault:
     ending: Ending = Ending.RETURNED
     twist: Twist = Twist.NONE
     is_muted: bool = False
+    failures: tuple[Failure, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """One run. With `expects_back`, every agent has the setting ``expect_back``."""
+    """One run.
+
+    Attributes:
+        expects_back: every agent has the setting ``expect_back``.
+        report_delay: their ``report_checks``. Without it, the members have no applications.
+    """
 
     seed: int
     names: tuple[str, ...]
     faults: tuple[Fault, ...]
     server: str | None = None
     expects_back: bool = False
+    report_delay: float = 0.0
 
 
 def draw(seed: int, kinds: Sequence[Kind], count: int, size: int | None = None) -> Plan:
@@ -100,6 +159,46 @@ def draw(seed: int, kinds: Sequence[Kind], count: int, size: int | None = None) 
     expects_back = rng.random() < 0.5
     faults = tuple(_fault(rng, rng.choice(kinds), names) for _ in range(count))
     return Plan(seed, names, faults, server, expects_back)
+
+
+def with_applications(plan: Plan) -> Plan:
+    """Return the plan with the same faults, and with applications that fail around each."""
+    rng = Random(f"applications {plan.seed}")
+    plan = replace(plan, report_delay=rng.choice((20.0, 30.0, 30.0, 60.0)))
+    faults = (replace(one, failures=_failures(rng, plan, one)) for one in plan.faults)
+    return replace(plan, faults=tuple(faults))
+
+
+def _failures(rng: Random, plan: Plan, fault: Fault) -> tuple[Failure, ...]:
+    first = _failure(rng, plan, fault, CHECKS[0], rng.choice(fault.members or plan.names))
+    if rng.random() < 0.5:
+        return (first,)
+    second = _failure(rng, plan, fault, CHECKS[1], first.members[0])
+    return first, replace(second, care=Care.NONE)  # two would end each other's maintenance
+
+
+def _failure(rng: Random, plan: Plan, fault: Fault, check: str, likely: str) -> Failure:
+    """Draw a failure that mostly includes the member `likely`, so that troubles meet."""
+    names = rng.sample(plan.names, len(plan.names))
+    if rng.random() < 0.6:
+        names.remove(likely)
+        names.insert(0, likely)
+    members = tuple(names[: rng.choice((1, 1, 1, 2, 2, 3, len(names)))])
+    pattern = rng.choice([Pattern.DEATH] * 4 + [Pattern.CRASH_LOOP] * 2 + [Pattern.BLIPS])
+    # The fault begins after the message, while it is being made, or before the failure.
+    offset = rng.uniform(*rng.choice(((-100, -70), (-25, 0), (-plan.report_delay, 60))))
+    seconds = rng.uniform(*rng.choice(((0, 70), (70, 140), (140, 260))))
+    # A hold would excuse a victim of the fault too. The fault `maintenance` does that on purpose.
+    cares = [Care.NONE] if members[0] in fault.members else [Care.NONE, *Care]
+    delay = plan.report_delay
+    return Failure(
+        pattern,
+        members,
+        check,
+        round(offset - delay, 1),
+        round(seconds + delay, 1),
+        rng.choice(cares),
+    )
 
 
 def _fault(rng: Random, kind: Kind, names: tuple[str, ...]) -> Fault:

@@ -5,12 +5,15 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from datetime import datetime
 from enum import StrEnum
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 if TYPE_CHECKING:
-    from simulations.selftest.incidents.plan import Fault, Plan
+    from simulations.selftest.incidents.plan import Failure, Fault, Plan
 
-__all__ = ["Episode", "Message", "Record", "Status"]
+__all__ = ["OUTPUT", "Case", "Course", "Episode", "Message", "Record", "Span", "Status"]
+
+OUTPUT = "hunter2"
+"""The output of every failing check. It stands for a secret."""
 
 
 class Status(StrEnum):
@@ -34,6 +37,7 @@ class Message:
     text: str
     ending: str | None
     lasted: float | None
+    body: str = field(default="", repr=False)
 
     @classmethod
     def of(cls, body: dict[str, Any], at: float) -> Message:
@@ -44,7 +48,9 @@ class Message:
             lasted = span.total_seconds()
         texts = {key: body[key] for key in ("id", "state", "kind", "sender", "text")}
         members = tuple(body["members"])
-        return cls(at, members=members, ending=body.get("ending"), lasted=lasted, **texts)
+        return cls(
+            at, members=members, ending=body.get("ending"), lasted=lasted, body=str(body), **texts
+        )
 
     @property
     def is_open(self) -> bool:
@@ -53,6 +59,39 @@ class Message:
 
     def __str__(self) -> str:
         return f"{self.sender}'s {self.state} {self.kind} [{' '.join(self.members)}] {self.id[:6]}"
+
+
+class Span(NamedTuple):
+    """A stretch of time."""
+
+    start: float
+    end: float
+
+
+@dataclass(slots=True)
+class Case:
+    """When the application of a `Failure` was down on one member."""
+
+    failure: Failure
+    member: str
+    down: list[Span] = field(default_factory=list)
+
+
+@dataclass(slots=True)
+class Course:
+    """What the applications did around one fault, and the messages of the kind `unhealthy`.
+
+    Attributes:
+        stops: by member, when its agent did not run, and why.
+        maintenance: by member, other than that of the fault.
+        holds: the same, if it was announced with ``-for``.
+    """
+
+    cases: list[Case] = field(default_factory=list)
+    stops: dict[str, list[tuple[Span, Status]]] = field(default_factory=dict)
+    maintenance: dict[str, Span] = field(default_factory=dict)
+    holds: dict[str, Span] = field(default_factory=dict)
+    messages: list[Message] = field(default_factory=list)
 
 
 @dataclass(slots=True)
@@ -64,6 +103,7 @@ class Episode:
         ended_at: the repair, the force-leave, or the earliest time of reaping.
         whole_at: when all agents ran again, also those that were removed or reaped.
         crashes: the beginning and end of each failure of a crash loop before its last.
+        messages: all but those of the `course`.
     """
 
     fault: Fault
@@ -73,6 +113,7 @@ class Episode:
     whole_at: float = 0.0
     crashes: list[tuple[float, float]] = field(default_factory=list)
     messages: list[Message] = field(default_factory=list)
+    course: Course = field(default_factory=Course)
 
 
 @dataclass(slots=True)

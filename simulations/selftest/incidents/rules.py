@@ -6,6 +6,7 @@ import re
 from collections import defaultdict
 from typing import TYPE_CHECKING, NamedTuple
 
+from simulations.selftest.incidents import application_rules
 from simulations.selftest.incidents.plan import CUTS, Ending, Kind
 
 if TYPE_CHECKING:
@@ -55,6 +56,7 @@ def judge(record: Record) -> list[Violation]:
             "ended": _unended(episode),
             "ending": _wrong_endings(episode, true),
             "duration": _wrong_durations(episode, true),
+            **application_rules.judge(record.plan, episode),
         }
         for rule, texts in found.items():
             wrong += (Violation(rule, episode.fault.kind, text) for text in texts)

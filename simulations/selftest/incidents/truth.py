@@ -1,0 +1,148 @@
+"""What the applications of an episode did, and when an agent could see and tell it. Pure."""
+
+from __future__ import annotations
+
+from math import inf
+from typing import TYPE_CHECKING
+
+from simulations.selftest.incidents.plan import CHECK_INTERVAL, CUTS, Ending, Kind
+from simulations.selftest.incidents.record import Span, Status
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+    from simulations.selftest.incidents.plan import Plan
+    from simulations.selftest.incidents.record import Case, Episode
+
+__all__ = ["Truth", "overlap"]
+
+REUNION_TIME = 35.0
+"""Seconds after a cut or a pause in which the sides may not have met again."""
+START_TIME = 5.0
+"""Seconds in which an agent that starts joins its pool, and runs its checks."""
+UNNOTICED_PAUSE = 10.0
+"""Seconds of a pause that an agent may take for time in which it ran."""
+
+
+def overlap(spans: Iterable[Span], within: Span) -> float:
+    """Return the seconds of the spans that lie within another."""
+    return sum(max(min(one.end, within.end) - max(one.start, within.start), 0) for one in spans)
+
+
+def _without(span: Span, holes: Iterable[Span]) -> Iterator[Span]:
+    start = span.start
+    for hole in sorted(holes):
+        if start < min(hole.start, span.end):
+            yield Span(start, min(hole.start, span.end))
+        start = max(start, hole.end)
+    if start < span.end:
+        yield Span(start, span.end)
+
+
+class Truth:
+    """The facts of one episode. A check only samples, so lengths are known to its interval."""
+
+    def __init__(self, plan: Plan, episode: Episode) -> None:
+        self.delay = plan.report_delay
+        self.course = episode.course
+        self._plan = plan
+        self._episode = episode
+        self._fault = episode.fault
+        self._fault_span = Span(episode.began_at, episode.whole_at)
+
+    # The members
+
+    def maintenance(self, name: str) -> list[Span]:
+        """Return when a member was in maintenance."""
+        spans = [self.course.maintenance[name]] if name in self.course.maintenance else []
+        return spans + self._suffered(name, Kind.MAINTENANCE)
+
+    def blind(self, name: str) -> list[Span]:
+        """Return when an agent ran no checks."""
+        stops = (span for span, _ in self.course.stops.get(name, ()))
+        spans = [Span(one.start, one.end + START_TIME) for one in stops]
+        return spans + self._suffered(name, Kind.PAUSE)
+
+    def apart(self, name: str) -> list[Span]:
+        """Return when an agent may not have been in touch with the larger part of its pool."""
+        cuts = self._suffered(name, Kind.PAUSE, *CUTS)
+        return self.blind(name) + [Span(one.start, one.end + REUNION_TIME) for one in cuts]
+
+    def silenced(self, name: str) -> list[Span]:
+        """Return when nothing need be told of a member's applications."""
+        is_unheard = self._fault.is_muted or self._fault.kind is Kind.PAUSE
+        return (self.apart(name) if is_unheard else self.blind(name)) + self.maintenance(name)
+
+    def was_apart(self, names: Iterable[str], within: Span) -> bool:
+        """Whether one of these agents was `apart` at some time."""
+        return any(overlap(self.apart(name), within) for name in names)
+
+    def is_whole(self, within: Span) -> bool:
+        """Whether all agents ran and were in touch."""
+        return not self.was_apart(self._plan.names, within)
+
+    def has_left(self, name: str, at: float) -> bool:
+        """Whether a member had left without a promise to return, or was removed or reaped."""
+        is_abandoned = name in self._fault.members and self._fault.ending is not Ending.RETURNED
+        if is_abandoned and self._episode.ended_at <= at:
+            return True
+        stops = () if self._plan.expects_back else self.course.stops.get(name, ())
+        return any(status is Status.LEFT and span.start <= at for span, status in stops)
+
+    def _suffered(self, name: str, *kinds: Kind) -> list[Span]:
+        is_victim = self._fault.kind in kinds and name in self._fault.members
+        return [self._fault_span] if is_victim else []
+
+    # Their applications
+
+    def may_be_reported(self, case: Case, at: float) -> bool:
+        """Whether an application may have been critical for the delay, outside of maintenance."""
+        pauses = self._suffered(case.member, Kind.PAUSE)
+        excused = self.maintenance(case.member) + pauses
+        seconds = 0.0
+        good_since = -inf
+        for span in case.down:
+            seen = Span(span.start, min(span.end + CHECK_INTERVAL, at))
+            good = _without(Span(good_since, span.start), self.blind(case.member))
+            if any(one.end - one.start > self.delay + CHECK_INTERVAL for one in good):
+                seconds = 0.0
+            seconds += overlap(_without(seen, excused), seen)
+            if any(seen.start <= one.start <= seen.end for one in pauses):
+                seconds += UNNOTICED_PAUSE + CHECK_INTERVAL
+            if seconds >= self.delay:
+                return True
+            good_since = span.end
+        return False
+
+    def due_spans(self, case: Case) -> Iterator[Span]:
+        """Yield from when to when an application had surely lasted, and its agent could say so."""
+        whole = Span(case.down[0].start, case.down[-1].end)
+        for stretch in _without(whole, self.silenced(case.member)):
+            seconds = 0.0
+            good_since = stretch.start
+            for span in case.down:
+                if span.start - good_since > self.delay - 2 * CHECK_INTERVAL:
+                    seconds = 0.0
+                good_since = span.end
+                seconds += max(overlap([span], stretch) - CHECK_INTERVAL, 0)
+                if seconds >= self.delay:
+                    yield Span(min(span.end, stretch.end) - (seconds - self.delay), stretch.end)
+                    break
+
+    def may_have_recovered(self, case: Case, since: float, at: float) -> bool:
+        """Whether an application was up for the delay, at some time between two others."""
+        # A check can miss what is shorter than its interval, and all that happens while it does not run.
+        seen = (part for one in case.down for part in _without(one, self.blind(case.member)))
+        down = [one for one in seen if one.end - one.start > CHECK_INTERVAL]
+        return any(
+            good.end >= since
+            and overlap(_without(good, case.down), good) >= self.delay - CHECK_INTERVAL
+            for good in _without(Span(case.down[0].start, at), down)
+        )
+
+    def known_recovered_at(self, case: Case, observer: str) -> float:
+        """Return by when an application had recovered for good, in the sight of an agent."""
+        holes = self.apart(case.member) + self.apart(observer)
+        needed = self.delay + CHECK_INTERVAL
+        stretches = _without(Span(case.down[-1].end, inf), holes)
+        return next(one.start + needed for one in stretches if one.end - one.start >= needed)

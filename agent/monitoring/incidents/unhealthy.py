@@ -55,8 +55,10 @@ class UnhealthyEntries:
         settled = [
             key for key, one in unrecorded.items() if not schedule.waits_until(one.settles_at)
         ]
-        for key in settled[:room]:
-            self._open(key, unrecorded[key])
+        if opening := settled[:room]:
+            carriers = self._carriers()
+            for key in opening:
+                self._open(key, unrecorded[key], carriers.get(key, []))
 
     async def name_checks(self, entry: Entry) -> None:
         """Ask the members that the message of an entry names for the names of their checks."""
@@ -68,12 +70,25 @@ class UnhealthyEntries:
                 entry.checks[name] = _names_under(entry.subject, report)
                 self._entries.changed(entry)
 
-    def _open(self, key: str, group: Group) -> None:
+    def _carriers(self) -> dict[str, list[str]]:
+        """Return by key the members whose last tags have it, in whatever state they are."""
+        found: dict[str, list[str]] = {}
+        for member in self._pool.cluster.members():
+            for key, state in keys_in(member.tags).items():
+                if state is not KeyState.RECOVERED:
+                    found.setdefault(key, []).append(member.name)
+        return found
+
+    def _open(self, key: str, group: Group, carriers: list[str]) -> None:
         entry = self._entries.begin(Kind.UNHEALTHY, identify(Kind.UNHEALTHY, key), group.seen_at)
         entry.subject = key
         entry.is_start_unseen = not group.is_witnessed
         for name, at in group.members.items():
             self._entries.add_member(entry, name, at)
+        # One that has rebooted or failed since it took the key would get no message of its own.
+        for name in carriers:
+            if name not in group.members and not self._ending(name, key, knows_pool=True):
+                self._entries.add_member(entry, name, group.seen_at)
 
     def _ending(self, name: str, key: str, *, knows_pool: bool) -> Ending | None:
         """Return why the incident is over for a member, or None if it is not known to be."""

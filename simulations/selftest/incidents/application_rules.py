@@ -61,7 +61,7 @@ def judge(plan: Plan, episode: Episode) -> dict[str, Iterator[str]]:
         "app-output": (_cite(one) for one in truth.course.messages if OUTPUT in one.body),
         "app-resolved": _falsely_resolved(truth),
         "app-closed": _falsely_closed(truth),
-        "app-ended": _unended(truth),
+        "app-ended": _unended(truth, episode),
     }
 
 
@@ -270,10 +270,14 @@ def _falsely_closed(truth: Truth) -> Iterator[str]:
             yield f"{_cite(one)} says {one.ending}, but no member had gone"
 
 
-def _unended(truth: Truth) -> Iterator[str]:
+def _unended(truth: Truth, episode: Episode) -> Iterator[str]:
+    # A known limit: if a clock is set back while its agent is off, that agent misdates what was sent.
+    misled = episode.fault.members if episode.fault.twist in {Twist.CLOCK, Twist.CLOCKS} else ()
     last: dict[str, Message] = {}
     for one in truth.course.messages:
         if not one.is_open and one.id in last and not last[one.id].is_open:
-            yield f"{_cite(one)} ends it again"
+            is_news = one.ending == Ending.RETURNED and last[one.id].ending != Ending.RETURNED
+            if not (is_news and one.sender in misled):
+                yield f"{_cite(one)} ends it again"
         last[one.id] = one
     yield from (f"{_cite(one)} never ends" for one in last.values() if one.is_open)

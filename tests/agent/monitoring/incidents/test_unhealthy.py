@@ -314,3 +314,16 @@ def test_a_waiting_message_outlasts_a_restart_and_is_hidden_from_0_7_0(play):
         assert [one["Ending"] for one in await pool.history("a")] == ["returned"]
 
     play(story, names="a")
+
+
+@pytest.mark.parametrize("is_back", [True, False])
+def test_a_member_that_reboots_while_its_group_gathers_is_named(play, is_back):
+    async def story(pool, fleet):
+        await pool.fail("a", "b")
+        await asyncio.sleep(DELAY + 3)
+        await fleet.stop("a")
+        if is_back:
+            await fleet.start("a")
+        assert await pool.told(25) == ["open a b"]
+
+    play(story)

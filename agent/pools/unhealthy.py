@@ -61,11 +61,13 @@ class UnhealthyMembers:
 
     Attributes:
         groups: by key.
+        restored: by key, the live members that carry it from before their start.
         listeners: called after each change.
     """
 
     def __init__(self, pool: Pool) -> None:
         self.groups: dict[str, Group] = {}
+        self.restored: dict[str, set[str]] = {}
         self.listeners: list[Callable[[], None]] = []
         self._pool = pool
         self._keys: dict[str, dict[str, KeyState]] = {}  # by member; none has recovered
@@ -100,6 +102,12 @@ class UnhealthyMembers:
             del self.groups[key].members[name]
             if not self.groups[key].members:
                 del self.groups[key]
+        for key in before.keys() - _failing(before):
+            self.restored[key].remove(name)
+            if not self.restored[key]:
+                del self.restored[key]
+        for key in keys.keys() - _failing(keys):
+            self.restored.setdefault(key, set()).add(name)
         now = time.monotonic()
         for key in sorted(_failing(keys) - _failing(before)):
             if key not in self.groups:

@@ -48,6 +48,8 @@ class UnhealthyEntries:
             if group := unrecorded.pop(entry.subject, None):
                 for name in sorted(group.members.keys() - entry.down):
                     entries.add_member(entry, name, group.members[name])
+            for name in sorted(self._members.restored.get(entry.subject, set()) - entry.down):
+                entries.add_member(entry, name, schedule.now)  # it had left, and has not recovered
             for name in sorted(entry.down.difference(group.members if group else ())):
                 if ending := self._ending(name, entry.subject, knows_pool=knows_pool):
                     entries.release(entry, name, schedule.now, ending)

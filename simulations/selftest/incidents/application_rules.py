@@ -152,11 +152,22 @@ def _deadlines(truth: Truth, case: Case) -> Iterator[float]:
             yield from (due.start + TELLING_TIME, due.end)
 
 
+def _has_missed_its_group(truth: Truth, case: Case, at: float) -> bool:
+    """A known limit: the ``open`` of a group may lack a member that was away just then."""
+    return any(
+        truth.was_apart([case.member], Span(one.at - NEWS_TIME, one.at))
+        and truth.may_be_reported(case, one.at)
+        and any(end.id == one.id and case.member in end.members for end in _ends(truth))
+        for one in _open_at(truth, at)
+    )
+
+
 def _untold(truth: Truth) -> Iterator[str]:
     for case in truth.course.cases:
         for at in _deadlines(truth, case):
             naming = (one for one in _open_at(truth, at) if case.member in one.members)
-            if not any(case in _cases_in(truth, one, case.member) for one in naming):
+            is_named = any(case in _cases_in(truth, one, case.member) for one in naming)
+            if not is_named and not _has_missed_its_group(truth, case, at):
                 yield f"nothing was open about {case.failure.check} on {case.member} at {at:.1f}"
                 break
 

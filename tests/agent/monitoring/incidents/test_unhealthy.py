@@ -327,3 +327,15 @@ def test_a_member_that_reboots_while_its_group_gathers_is_named(play, is_back):
         assert await pool.told(25) == ["open a b"]
 
     play(story)
+
+
+def test_a_member_that_returns_to_the_open_incident_of_its_group_can_recover(play):
+    async def story(pool, fleet):
+        await pool.fail("a", "b")
+        assert await pool.told() == ["open a b"]
+        await fleet.stop("a")
+        await fleet.start("a")
+        await pool.repair("a", "b")
+        assert await pool.told() == ["returned a b"]
+
+    play(story, expects_back=False)

@@ -337,5 +337,6 @@ def test_a_member_that_returns_to_the_open_incident_of_its_group_can_recover(pla
         await fleet.start("a")
         await pool.repair("a", "b")
         assert await pool.told() == ["returned a b"]
+        assert [one["Ending"] for one in await pool.history("c")] == ["returned"]
 
     play(story, expects_back=False)

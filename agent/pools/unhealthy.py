@@ -102,12 +102,7 @@ class UnhealthyMembers:
             del self.groups[key].members[name]
             if not self.groups[key].members:
                 del self.groups[key]
-        for key in before.keys() - _failing(before):
-            self.restored[key].remove(name)
-            if not self.restored[key]:
-                del self.restored[key]
-        for key in keys.keys() - _failing(keys):
-            self.restored.setdefault(key, set()).add(name)
+        self._follow_restored(name, before, keys)
         now = time.monotonic()
         for key in sorted(_failing(keys) - _failing(before)):
             if key not in self.groups:
@@ -117,6 +112,16 @@ class UnhealthyMembers:
         if keys != before:
             for listener in self.listeners:
                 listener()
+
+    def _follow_restored(
+        self, name: str, before: dict[str, KeyState], keys: dict[str, KeyState]
+    ) -> None:
+        for key in before.keys() - _failing(before):
+            self.restored[key].remove(name)
+            if not self.restored[key]:
+                del self.restored[key]
+        for key in keys.keys() - _failing(keys):
+            self.restored.setdefault(key, set()).add(name)
 
     def _is_new(self, key: str, now: float) -> bool:
         """Whether a key that has just arrived was also just made.

@@ -249,9 +249,9 @@ class _Round:
             for name in fault.members:
                 await self._fleet.start(name)
         if fault.kind is Kind.MAINTENANCE and self._plan.report_delay:
-            await self._fleet.end_maintenance(
-                fault.members[0]
-            )  # or it would excuse all that follows
+            # It would excuse all later failures. An earlier end would cut the hold short.
+            await asyncio.sleep(self._episode.due_at - self._fleet.now)
+            await self._fleet.end_maintenance(fault.members[0])
 
     async def _calm(self) -> None:
         fleet = self._fleet

@@ -155,10 +155,10 @@ class WebhookOutbox(Outbox):
         if message.is_open:
             return self._was_opened(message)
         earliest = max(
-            message.started_at - START_SLACK,
-            self._delivered_at(message, "open"),
-            self._delivered_at(message, _OVER) + SAME_DELIVERY,
+            self._delivered_at(message, "open"), self._delivered_at(message, _OVER) + SAME_DELIVERY
         )
+        if message.incident.kind is not Kind.UNHEALTHY:  # whose ID recurs only for the same failure
+            earliest = max(earliest, message.started_at - START_SLACK)
         return self._delivered_at(message, "resolved") > earliest or self._is_covered(message)
 
     def _was_opened(self, message: Waiting) -> bool:

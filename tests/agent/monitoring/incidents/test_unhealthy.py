@@ -340,3 +340,16 @@ def test_a_member_that_returns_to_the_open_incident_of_its_group_can_recover(pla
         assert [one["Ending"] for one in await pool.history("c")] == ["returned"]
 
     play(story, expects_back=False)
+
+
+def test_an_agent_whose_clock_was_set_back_while_it_was_off_repeats_no_end(play):
+    async def story(pool, fleet):
+        await pool.fail("a")
+        assert await pool.told() == ["open a"]
+        await fleet.stop("c")
+        fleet.clock_errors["c"] = -3600
+        await fleet.start("c")
+        await pool.repair("a")
+        assert await pool.told() == ["returned a"]
+
+    play(story)

@@ -61,11 +61,13 @@ class UnhealthyMembers:
 
     Attributes:
         groups: by key.
+        restored: by key, the live members that carry it from before their start.
         listeners: called after each change.
     """
 
     def __init__(self, pool: Pool) -> None:
         self.groups: dict[str, Group] = {}
+        self.restored: dict[str, set[str]] = {}
         self.listeners: list[Callable[[], None]] = []
         self._pool = pool
         self._keys: dict[str, dict[str, KeyState]] = {}  # by member; none has recovered
@@ -100,6 +102,7 @@ class UnhealthyMembers:
             del self.groups[key].members[name]
             if not self.groups[key].members:
                 del self.groups[key]
+        self._follow_restored(name, before, keys)
         now = time.monotonic()
         for key in sorted(_failing(keys) - _failing(before)):
             if key not in self.groups:
@@ -109,6 +112,16 @@ class UnhealthyMembers:
         if keys != before:
             for listener in self.listeners:
                 listener()
+
+    def _follow_restored(
+        self, name: str, before: dict[str, KeyState], keys: dict[str, KeyState]
+    ) -> None:
+        for key in before.keys() - _failing(before):
+            self.restored[key].remove(name)
+            if not self.restored[key]:
+                del self.restored[key]
+        for key in keys.keys() - _failing(keys):
+            self.restored.setdefault(key, set()).add(name)
 
     def _is_new(self, key: str, now: float) -> bool:
         """Whether a key that has just arrived was also just made.

@@ -48,6 +48,8 @@ class UnhealthyEntries:
             if group := unrecorded.pop(entry.subject, None):
                 for name in sorted(group.members.keys() - entry.down):
                     entries.add_member(entry, name, group.members[name])
+            for name in sorted(self._members.restored.get(entry.subject, set()) - entry.down):
+                entries.add_member(entry, name, schedule.now)  # it had left, and has not recovered
             for name in sorted(entry.down.difference(group.members if group else ())):
                 if ending := self._ending(name, entry.subject, knows_pool=knows_pool):
                     entries.release(entry, name, schedule.now, ending)
@@ -55,8 +57,10 @@ class UnhealthyEntries:
         settled = [
             key for key, one in unrecorded.items() if not schedule.waits_until(one.settles_at)
         ]
-        for key in settled[:room]:
-            self._open(key, unrecorded[key])
+        if opening := settled[:room]:
+            carriers = self._carriers()
+            for key in opening:
+                self._open(key, unrecorded[key], carriers.get(key, []))
 
     async def name_checks(self, entry: Entry) -> None:
         """Ask the members that the message of an entry names for the names of their checks."""
@@ -68,12 +72,25 @@ class UnhealthyEntries:
                 entry.checks[name] = _names_under(entry.subject, report)
                 self._entries.changed(entry)
 
-    def _open(self, key: str, group: Group) -> None:
+    def _carriers(self) -> dict[str, list[str]]:
+        """Return by key the members whose last tags have it, in whatever state they are."""
+        found: dict[str, list[str]] = {}
+        for member in self._pool.cluster.members():
+            for key, state in keys_in(member.tags).items():
+                if state is not KeyState.RECOVERED:
+                    found.setdefault(key, []).append(member.name)
+        return found
+
+    def _open(self, key: str, group: Group, carriers: list[str]) -> None:
         entry = self._entries.begin(Kind.UNHEALTHY, identify(Kind.UNHEALTHY, key), group.seen_at)
         entry.subject = key
         entry.is_start_unseen = not group.is_witnessed
         for name, at in group.members.items():
             self._entries.add_member(entry, name, at)
+        # One that has rebooted or failed since it took the key would get no message of its own.
+        for name in carriers:
+            if name not in group.members and not self._ending(name, key, knows_pool=True):
+                self._entries.add_member(entry, name, group.seen_at)
 
     def _ending(self, name: str, key: str, *, knows_pool: bool) -> Ending | None:
         """Return why the incident is over for a member, or None if it is not known to be."""

@@ -314,3 +314,42 @@ def test_a_waiting_message_outlasts_a_restart_and_is_hidden_from_0_7_0(play):
         assert [one["Ending"] for one in await pool.history("a")] == ["returned"]
 
     play(story, names="a")
+
+
+@pytest.mark.parametrize("is_back", [True, False])
+def test_a_member_that_reboots_while_its_group_gathers_is_named(play, is_back):
+    async def story(pool, fleet):
+        await pool.fail("a", "b")
+        await asyncio.sleep(DELAY + 3)
+        await fleet.stop("a")
+        if is_back:
+            await fleet.start("a")
+        assert await pool.told(25) == ["open a b"]
+
+    play(story)
+
+
+def test_a_member_that_returns_to_the_open_incident_of_its_group_can_recover(play):
+    async def story(pool, fleet):
+        await pool.fail("a", "b")
+        assert await pool.told() == ["open a b"]
+        await fleet.stop("a")
+        await fleet.start("a")
+        await pool.repair("a", "b")
+        assert await pool.told() == ["returned a b"]
+        assert [one["Ending"] for one in await pool.history("c")] == ["returned"]
+
+    play(story, expects_back=False)
+
+
+def test_an_agent_whose_clock_was_set_back_while_it_was_off_repeats_no_end(play):
+    async def story(pool, fleet):
+        await pool.fail("a")
+        assert await pool.told() == ["open a"]
+        await fleet.stop("c")
+        fleet.clock_errors["c"] = -3600
+        await fleet.start("c")
+        await pool.repair("a")
+        assert await pool.told() == ["returned a"]
+
+    play(story)

@@ -67,7 +67,7 @@ class Lab:
     """Connects machines. None unless a figure needs them."""
 
     def read_traffic(self, receivers: Iterable[Participant] | None = None) -> Traffic | None:
-        """Return the traffic so far, or None without a counter. `receivers` filters UDP."""
+        """Return the traffic so far, or None without a counter. `receivers` filters by port."""
         if self.traffic is None:
             return None
         ports = None if receivers is None else [agent.gossip[1] for agent in receivers]
@@ -82,11 +82,13 @@ class Lab:
         joined: bool = True,
         beside: str = "",
         machines: bool = False,
+        prefix: str = "",
     ) -> AsyncIterator[Pool]:
         """Start agents of kind `system`. If `joined`, join them and let the pool settle.
 
         `size` overrides the lab's size. If `beside` is given, odd-numbered agents are of that kind.
         With `machines`, each Serf agent or `AgentParticipant` gets a network namespace of its own.
+        Names begin with `prefix`, or else with the kind.
         """
         participants: list[Participant] = []
         with (
@@ -97,7 +99,7 @@ class Lab:
             try:
                 for number in range(1, (size or self.size) + 1):
                     kind = beside if beside and number % 2 else system
-                    name = f"{kind}-{number}"
+                    name = f"{prefix or kind}-{number}"
                     machine = await self._machine(stack) if machines else None
                     participant = self._participant(kind, name, ports, Path(folder), machine)
                     participants.append(participant)

@@ -41,11 +41,14 @@ EXAMPLES = """examples:
   python -m simulations.bench.peers -figures event -systems release,agent -release 6367c54
   python -m simulations.bench.peers -small                           30 agents as users run them
   python -m simulations.bench.peers -small -systems release,agent -rounds 1
+  python -m simulations.bench.peers -figures healthy -systems release,agent -release 540ab1c5
   python -m simulations.bench.peers -n 10 -format json > result.json
 
 The binaries are found through SERF_BIN and CONSUL_BIN or the search path. Above about 60 agents on
 two cores the machine is measured, not the protocol.
 """
+ON_REQUEST = ("small", "healthy")
+"""Figures that are meant to be compared with a release."""
 SMALL = (
     "-figures small -n 30 -systems serf,release,agent -release 6367c54 -loop asyncio -seconds 10"
     " -rounds 2"
@@ -84,7 +87,7 @@ def parse_with(
         "-figures",
         "--figures",
         default=",".join(
-            name for name, one in figures.items() if name != "small" and not one.machines
+            name for name, one in figures.items() if name not in ON_REQUEST and not one.machines
         ),
         metavar="A,B",
         help=f"any of {', '.join(figures)} (default %(default)s)",
@@ -166,9 +169,13 @@ async def compare(
             for name in options.figures:
                 order = options.systems if turn % 2 == 0 else options.systems[::-1]
                 turn += 1
-                for system in order:
-                    to_stderr(f"round {number} of {options.rounds}: {name}: {system}")
-                    report.add(name, system, await figures[name].measure(lab, system))
+                batches = [order] if figures[name].together else [[system] for system in order]
+                for systems in batches:
+                    to_stderr(f"round {number} of {options.rounds}: {name}: {', '.join(systems)}")
+                    measuring = (figures[name].measure(lab, system) for system in systems)
+                    results = await asyncio.gather(*measuring)
+                    for system, samples in zip(systems, results, strict=True):
+                        report.add(name, system, samples)
         if traffic is not None and (lost := traffic.read().lost):
             to_stderr(
                 f"the packet counter missed {lost} packets: packet figures are lower bounds\n"

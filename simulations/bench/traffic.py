@@ -49,7 +49,8 @@ class TrafficCounter:
     """
 
     def __init__(self) -> None:
-        self._tcp_bytes = self._lost = 0
+        self._lost = 0
+        self._tcp_bytes: Counter[int] = Counter()
         self._udp_packets: Counter[int] = Counter()
         self._udp_bytes: Counter[int] = Counter()
         self._ports: set[int] = set()
@@ -79,13 +80,13 @@ class TrafficCounter:
         self._ports.add(port)
 
     def read(self, ports: Iterable[int] | None = None) -> Traffic:
-        """Return the counts so far. `ports` restricts UDP to those destinations."""
+        """Return the counts so far. `ports` restricts them to what those ports received or served."""
         self._drain()
-        ports = self._udp_packets if ports is None else list(ports)
+        ports = {*self._udp_packets, *self._tcp_bytes} if ports is None else set(ports)
         return Traffic(
             sum(self._udp_packets[port] for port in ports),
             sum(self._udp_bytes[port] for port in ports),
-            self._tcp_bytes,
+            sum(self._tcp_bytes[port] for port in ports),
             self._lost,
         )
 
@@ -109,7 +110,7 @@ class TrafficCounter:
                     self._udp_packets[target] += 1
                     self._udp_bytes[target] += length
                 elif protocol == _TCP and (source in ports or target in ports):
-                    self._tcp_bytes += length
+                    self._tcp_bytes[source if source in ports else target] += length
         # Reading the statistics resets them.
         statistics = self._socket.getsockopt(_SOL_PACKET, _PACKET_STATISTICS, 8)
         self._lost += struct.unpack("II", statistics)[1]

@@ -18,11 +18,13 @@ from typing import TYPE_CHECKING
 
 from simulations.bench.comparison import run_comparison
 from simulations.bench.crowd.figures import FIGURES, measure
+from simulations.bench.crowd.incidents import INCIDENTS, OUTAGE
 from simulations.bench.crowd.members import FAILED_SHARE_MAX, MEMBERS_MAX, SEED
 from simulations.bench.crowd.subject import SYSTEMS, Stage
 from simulations.bench.installation import add_installation_options, installed
 from simulations.bench.lab import to_stderr
 from simulations.bench.options import chosen
+from simulations.bench.participant import RELEASE
 from simulations.bench.report import Report
 from simulations.local.agent import LocalAgent
 from simulations.local.namespace import isolate
@@ -38,6 +40,7 @@ EXAMPLES = """examples:
   python -m simulations.bench.crowd -n 1000,10000 -systems serf,consul,agent
   python -m simulations.bench.crowd -figures join,list -systems release,agent -release 37a7845
   python -m simulations.bench.crowd -figures rollout -n 100,1000 -systems agent
+  python -m simulations.bench.crowd -figures outage,unhealthy -systems release,agent -release 540ab1c5
   python -m simulations.bench.crowd -keep -churn -arguments=-ui  keep an agent running until Ctrl-C
   python -m simulations.bench.crowd -keep -- sh -c 'py-spy top -p $AGENT_PID'
 
@@ -67,7 +70,8 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     add = parser.add_argument
     add("-n", type=_sizes, default="5000", metavar="N,M", help="members (default %(default)s)")
     add("-failed", type=float, default=0.0, metavar="SHARE", help="failed before the agent joins")
-    add("-figures", default=",".join(FIGURES), metavar="A,B", help="any of %(default)s")
+    figures = f"any of %(default)s; only on request: {', '.join(INCIDENTS)}"
+    add("-figures", default=",".join(FIGURES), metavar="A,B", help=figures)
     add("-systems", metavar="A,B", help=f"any of {', '.join(SYSTEMS)} (default consul,agent)")
     add_installation_options(parser)
     add("-arguments", type=shlex.split, default="", metavar="FLAGS", help="for our agent")
@@ -83,7 +87,7 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     add("-churn", action="store_true", help="let a member join or fail every second")
     add("command", nargs="*", help="run this beside them, and end when it ends")
     options = parser.parse_args(arguments)
-    options.figures = chosen(parser, "figures", options.figures, FIGURES)
+    options.figures = chosen(parser, "figures", options.figures, FIGURES | INCIDENTS)
     systems = options.systems or ("agent" if options.keep else "consul,agent")
     options.systems = chosen(parser, "systems", systems, SYSTEMS)
     if not 0 <= options.failed <= FAILED_SHARE_MAX:
@@ -109,7 +113,7 @@ async def compare(options: argparse.Namespace) -> Report:
     groups = {
         f"{name} at {size}": replace(group, name=f"{name} at {size}")
         for size in options.n
-        for name, group in FIGURES.items()
+        for name, group in (FIGURES | INCIDENTS).items()
     }
     about = {"members": options.n, "rounds": options.rounds, "loop": options.loop}
     about |= {"failed": options.failed} if options.failed else {}
@@ -125,6 +129,7 @@ async def compare(options: argparse.Namespace) -> Report:
                 async for name, samples in measure(stage, system, names, say):
                     report.add(f"{name} at {size}", system, samples)
             _add_shares(report, size)
+            _add_relative_pauses(report, size)
     return report
 
 
@@ -139,6 +144,14 @@ def _add_shares(report: Report, size: int) -> None:
             for system in report.systems:
                 if (pause := report.value(group, "pause", system)) is not None:
                     report.add(group, system, {"share": [pause / unit]})
+
+
+def _add_relative_pauses(report: Report, size: int) -> None:
+    """Compare our pause in each incident with that of the release in an outage."""
+    if unit := report.value(f"{OUTAGE} at {size}", "pause", RELEASE):
+        for group in (f"{name} at {size}" for name in INCIDENTS):
+            if (pause := report.value(group, "pause", "agent")) is not None:
+                report.add(group, "agent", {"relative": [pause / unit]})
 
 
 async def keep(options: argparse.Namespace) -> int:

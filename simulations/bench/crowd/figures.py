@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from gossip.swim.push_pull import SETTLE_TIME
 from gossip.wire.limits import LIST_MAX
+from simulations.bench.crowd.incidents import INCIDENTS, OUTAGE, measure_incident
 from simulations.bench.crowd.subject import WITHIN
 from simulations.bench.figure import Goal, Group, Quantity, Samples
 from simulations.bench.load import connected, encode
@@ -330,6 +331,11 @@ async def measure(
     if "rollout" in names and system in {"agent", RELEASE}:
         say("rollout")
         yield "rollout", await _rollout(stage, system)
+    for name in INCIDENTS:
+        # A release is the baseline, and may know nothing of unhealthy members.
+        if name in names and (system == "agent" or (system, name) == (RELEASE, OUTAGE)):
+            say(name)
+            yield name, await measure_incident(stage, system, name)
     if steps := [(name, step) for name, step in _ON_ONE_AGENT if name in names]:
         say("joining")
         async with stage.subject(system) as subject:

@@ -18,7 +18,7 @@ from gossip.serf.event_log.latest import rank_of
 from gossip.system.records import from_data, to_data
 from gossip.wire.ask import AskAnswer, AskRequest, AskState
 from gossip.wire.receipt import Receipt, ReceiptAnswer, ReceiptState
-from gossip.wire.report import Question, Report, Run
+from gossip.wire.report import FailingCheck, Question, Report, Run
 
 if TYPE_CHECKING:
     from gossip.wire.messages import Ping
@@ -34,10 +34,14 @@ class Handlers:
 
     Attributes:
         runs: the run of each member that has had its event.
+        keys: those of each unhealthy member. It has one failing check for each.
+        reports: how many the agent has asked for.
     """
 
     def __init__(self, codec: StreamCodec) -> None:
         self.runs: dict[str, Run] = {}
+        self.keys: dict[str, list[str]] = {}
+        self.reports = 0
         self._codec = codec
         self._receivers: dict[tuple[bytes | None, int | None], str] = {}  # by series and number
         self._started_at = time.monotonic()
@@ -88,7 +92,9 @@ class Handlers:
             channel.write(AskAnswer(session, request.number, AskState.ANSWERED, answer))
 
     def _report(self, member: str, question: Question) -> Report:
+        self.reports += 1
         run = self.runs.get(member)
+        failing = tuple(FailingCheck("web", key=key) for key in self.keys.get(member, ()))
         return Report(
             now=time.time(),
             healthy_for=time.monotonic() - self._started_at,
@@ -97,4 +103,5 @@ class Handlers:
             has_service=not question.service,
             last=run,
             asked=run if run and run.id == question.event else None,
+            failing_checks=failing if question.wants_checks else None,
         )

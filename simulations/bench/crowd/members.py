@@ -1,8 +1,8 @@
 """The crowd: members at 127.1.x.y that share one UDP socket and one TCP listener.
 
 Both are bound to every address, so the crowd needs a network namespace of its own. Its members have
-the tags of Consul clients. They register no services and answer no queries. For a rollout they also
-have the mark of our members, and `simulations.bench.crowd.handlers` answers for them.
+the tags of Consul clients. They register no services and answer no queries. For a rollout or an
+incident they have the mark of our members, and `simulations.bench.crowd.handlers` answers for them.
 
 Some may have failed before the agent joins. The crowd then tells of them as our members do.
 """
@@ -22,6 +22,7 @@ from functools import cache
 from itertools import count
 from typing import TYPE_CHECKING
 
+from agent.model.fail_tag import FAIL_TAG, KeyState, tag_for
 from gossip.errors import WireError
 from gossip.serf.failure_table import Entry
 from gossip.serf.tags import encode_own_tags
@@ -228,6 +229,18 @@ class Crowd:
         for number in numbers:
             self._failed.add(_address(number))
             self._news.append(Dead(1, _name(number), _name(0)).encode())
+
+    def turn_unhealthy(self, number: int, keys: list[str]) -> None:
+        """Gossip that a member reports critical checks under these keys. Each can do so once."""
+        name = _name(number)
+        tag = tag_for(dict.fromkeys(keys, KeyState.FAILING))
+        meta = encode_own_tags({**decode_tags(_meta(number)), FAIL_TAG: tag})
+        self._handlers.keys[name] = keys
+        self._news.append(Alive(2, name, _address(number), PORT, meta, VERSIONS).encode())
+
+    def count_reports(self) -> int:
+        """Return the number of reports that the agent has asked members for."""
+        return self._handlers.reports
 
     def all_sent(self) -> bool:
         """Whether all news has been sent."""

@@ -8,6 +8,7 @@ from simulations.bench.figures import (
     burst,
     detect,
     event,
+    healthy,
     idle,
     join,
     leave,
@@ -27,5 +28,6 @@ FIGURES: dict[str, Figure] = {
     module.FIGURE.name: module.FIGURE
     for module in (
         start, restart, idle, join, event, rate, watch, burst, leave, detect, pause, mixed, small,
+        healthy,
     )
 } | {figure.name: figure for figure in (outage.POWER, outage.CUT)}  # fmt: skip

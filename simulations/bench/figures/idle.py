@@ -28,11 +28,11 @@ async def window(pool: Pool) -> Samples:
     """Observe a pool for one window."""
     lab = pool.lab
     pids = [agent.process.pid for agent in pool.agents]
-    traffic, started = lab.read_traffic(), time.monotonic()
+    traffic, started = lab.read_traffic(pool.agents), time.monotonic()
     before = {pid: cpu_seconds(pid) for pid in pids}
     await pool.quiet(lab.seconds, "idle")
     spent = [cpu_seconds(pid) - before[pid] for pid in pids]
-    after, seconds = lab.read_traffic(), time.monotonic() - started
+    after, seconds = lab.read_traffic(pool.agents), time.monotonic() - started
     held = [memory(pid) for pid in pids]
     samples: Samples = {
         "cpu": [60 * sum(spent) / len(pids) / seconds],

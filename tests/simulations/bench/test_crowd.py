@@ -7,6 +7,7 @@ import subprocess
 
 import pytest
 
+from agent.monitoring.conclusions import MAX_NAMED
 from simulations.bench.crowd.__main__ import parse
 from simulations.bench.crowd.figures import FIGURES
 from simulations.local.python import python_module
@@ -32,6 +33,18 @@ def test_every_quantity_is_measured_of_our_agent():
         for quantity in figure.quantities
         if quantity.key != "share"  # needs Consul
     }
+
+
+@pytest.mark.system
+@pytest.mark.timeout(240)
+def test_an_unhealthy_crowd_is_one_message_and_few_members_are_asked():
+    require_namespaces()
+    result = crowd("-n", "50", "-systems", "agent", "-figures", "unhealthy", "-format", "json")
+
+    assert result.returncode == 0, result.stderr
+    ours = {row["quantity"]: row["median"]["agent"] for row in json.loads(result.stdout)["figures"]}
+    assert ours["messages"] == 1
+    assert MAX_NAMED <= ours["requests"] <= 2 * MAX_NAMED  # at most once for each receiver
 
 
 @pytest.mark.parametrize(

@@ -28,6 +28,8 @@ __all__ = ["INCIDENTS", "OUTAGE", "measure_incident"]
 
 OUTAGE, ONE_KEY, MANY_KEYS = "outage", "unhealthy", "unhealthy-keys"
 TOLD_WITHIN = 900.0
+NO_RECORDER = "-hcl=record_size = 0"
+"""Our pings would fill the flight recorder, and its checkpoint would be the longest pause by chance."""
 
 _QUANTITIES = (
     Quantity("pause", "longest pause", "ms"),
@@ -94,7 +96,7 @@ async def measure_incident(stage: Stage, system: str, name: str) -> Samples:
     """Measure one of `INCIDENTS` on a new agent. One further member stays well, and brings the news."""
     receivers = _Receivers()
     async with receivers.listening() as flag:
-        arguments = [*stage.arguments, flag]
+        arguments = [NO_RECORDER, *stage.arguments, flag]
         stage = replace(stage, size=stage.size + 1, failed=0, ours=True, arguments=arguments)
         async with stage.subject(system) as subject:
             await subject.join()

@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING
 
 from aiohttp import web
 
-from agent.model.fail_tag import MAX_KEYS
 from simulations.bench.figure import Goal, Group, Quantity, Samples
 from simulations.local.agent import HOST
 from simulations.local.wait import eventually
@@ -27,6 +26,8 @@ if TYPE_CHECKING:
 __all__ = ["INCIDENTS", "OUTAGE", "measure_incident"]
 
 OUTAGE, ONE_KEY, MANY_KEYS = "outage", "unhealthy", "unhealthy-keys"
+MAX_KEYS = 3
+"""The most that an agent reports at a time."""
 TOLD_WITHIN = 900.0
 NO_RECORDER = "-hcl=record_size = 0"
 """Our pings would fill the flight recorder, and its checkpoint would be the longest pause by chance."""
@@ -131,5 +132,5 @@ def _begin(name: str, crowd: Crowd) -> None:
     now = int(time.time())
     for member in members:
         numbers = [0] if name == ONE_KEY else range(MAX_KEYS * member, MAX_KEYS * (member + 1))
-        # Unlike `new_key`, this never repeats a key by chance.
+        # A key is a Unix time and two bytes. Random ones would repeat by chance.
         crowd.turn_unhealthy(member, [f"{(now << 16) + number:012x}" for number in numbers])

@@ -22,7 +22,6 @@ from functools import cache
 from itertools import count
 from typing import TYPE_CHECKING
 
-from agent.model.fail_tag import FAIL_TAG, KeyState, tag_for
 from gossip.errors import WireError
 from gossip.serf.failure_table import Entry
 from gossip.serf.tags import encode_own_tags
@@ -233,8 +232,7 @@ class Crowd:
     def turn_unhealthy(self, number: int, keys: list[str]) -> None:
         """Gossip that a member reports critical checks under these keys. Each can do so once."""
         name = _name(number)
-        tag = tag_for(dict.fromkeys(keys, KeyState.FAILING))
-        meta = encode_own_tags({**decode_tags(_meta(number)), FAIL_TAG: tag})
+        meta = encode_own_tags({**decode_tags(_meta(number)), "gfail": ",".join(keys)})
         self._handlers.keys[name] = keys
         self._news.append(Alive(2, name, _address(number), PORT, meta, VERSIONS).encode())
 

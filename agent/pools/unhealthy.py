@@ -94,7 +94,9 @@ class UnhealthyMembers:
     def _look_at(self, name: str) -> None:
         member = self._pool.cluster.member(name)
         found = keys_in(member.tags) if member and member.status is MemberStatus.ALIVE else {}
-        keys = {key: state for key, state in found.items() if state is not KeyState.RECOVERED}
+        keys: dict[str, KeyState] = {
+            key: state for key, state in found.items() if state is not KeyState.RECOVERED
+        }
         before = self._keys.pop(name, {})
         if keys:
             self._keys[name] = keys

@@ -154,7 +154,7 @@ class Tracker:
             return True  # from before this start; the pool has yet to confirm it
         if entry.kind is Kind.UNHEALTHY:
             await self._unhealthy.name_checks(entry)
-            self.refresh()
+            self._tell_listeners()  # a whole update for each of a batch would pause the agent
             return False
         # A partition is over for the most part even if a member has died meanwhile.
         names = sorted(entry.members if entry.kind is Kind.PARTITION else entry.down)
@@ -224,7 +224,6 @@ class Tracker:
             grouping.update(schedule)
         self._leaderless.update(schedule)
         self._unhealthy.update(schedule, knows_pool=self._groupings[0].knows_pool(schedule))
-        news, self._news = self._news, {}
         if now >= self._expire_at:
             self._expire_at = now + EXPIRY_INTERVAL
             self.ledger.expire()
@@ -232,6 +231,11 @@ class Tracker:
         if now >= self._save_at:
             self._save_at = now + HEARTBEAT
             self.ledger.save(self._seen())
+        self._tell_listeners()
+        return min(schedule.due_at, self._save_at)
+
+    def _tell_listeners(self) -> None:
+        news, self._news = self._news, {}
         for entry in news.values() if self.listeners else ():
             incident = describe(entry, self.own, self.now())
             for listener in list(self.listeners):
@@ -239,7 +243,6 @@ class Tracker:
                     listener(incident)
                 except Exception:
                     log.exception("a listener to incidents failed")
-        return min(schedule.due_at, self._save_at)
 
     def _seen(self) -> float:
         """Return the time up to which the entries are complete."""

@@ -54,6 +54,8 @@ class UnhealthyEntries:
                 if ending := self._ending(name, entry.subject, knows_pool=knows_pool):
                     entries.release(entry, name, schedule.now, ending)
         room = MAX_OPEN - len(entries.of(Kind.UNHEALTHY))  # further keys wait until one ends
+        if room <= 0:
+            return  # thousands of keys may wait
         settled = [
             key for key, one in unrecorded.items() if not schedule.waits_until(one.settles_at)
         ]

@@ -30,6 +30,7 @@ def run(context: Context) -> int:
         raise UsageError(["a single node name must be specified"])
     name = context.args[0]
     query = {key: "1" for key in ("ask", "wan") if context.flags.on(key)}
+    query["wait"] = "5s"  # for the member's checks
     with heading("Error explaining"):
         client = context.client()
         try:
@@ -81,7 +82,7 @@ def _lines(found: dict[str, Any]) -> Iterator[str]:
         yield _line("  Last run: ", run_text(last))
     for problem in found.get("Problems", ()):  # older agents report none
         yield _line("  In the cluster: ", problem)
-    nothing = "Nothing to do, unless a check fails there." if doubt else "Nothing to do."
+    nothing = "Nothing to do. But a check may be failing there." if doubt else "Nothing to do."
     # Never wrapped, so that a command in it can be copied.
     yield printable(f"  Next: {found['Next'] or nothing}")
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from agent.acl.needs import may_read
@@ -52,10 +51,10 @@ class Condition:
         self._rights = rights
         self._is_unhealthy = is_unhealthy
         self._failing = [check for check in statement.checks if self._may_see(check)]
-        self._omitted = statement.total - len(self._failing)
+        # Only a member that tells the pool of its failures reveals that a hidden check has one.
+        hidden = 0 if statement.reports_checks else len(statement.checks) - len(self._failing)
+        self._omitted = statement.total - len(self._failing) - hidden
         self._listed = [check for check in listed if check.node == name][:MAX_CHECKS]
-        if not may_read_output(rights, name):
-            self._listed = [replace(check, output="") for check in self._listed]
 
     def notes(self) -> list[str]:
         """Return a sentence for each check. Commands of older releases print only these."""

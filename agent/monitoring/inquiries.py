@@ -71,8 +71,8 @@ class Inquiries:
         self._open: dict[_Key, asyncio.Task[Statement]] = {}
         self._kept: dict[_Key, tuple[float, Statement]] = {}  # with the time; oldest first
 
-    async def ask(self, pool: Pool, name: str, *, wants_output: bool) -> Statement:
-        """Return a member's statement within `MAX_WAIT`."""
+    async def ask(self, pool: Pool, name: str, seconds: float, *, wants_output: bool) -> Statement:
+        """Return a member's statement within these `seconds`, and within `MAX_WAIT`."""
         member = pool.cluster.member(name)
         if pool.history.wan:
             return Statement("only members of the LAN pool are asked")
@@ -87,7 +87,9 @@ class Inquiries:
             if len(self._open) >= MAX_OPEN:
                 return Statement("this agent is waiting for too many other members")
             self._open[key] = self._tasks.spawn(self._renew(pool, key))
-        return await asyncio.shield(self._open[key])
+        asking = self._open[key]
+        await asyncio.wait([asking], timeout=seconds)
+        return asking.result() if asking.done() else Statement("no answer has come yet")
 
     async def _renew(self, pool: Pool, key: _Key) -> Statement:
         try:

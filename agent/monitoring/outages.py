@@ -38,7 +38,7 @@ __all__ = ["MAX_NAMED", "Finding", "Observer", "Outages", "check_story"]
 
 MAX_QUOTED = 120
 """Characters of a check's output in a sentence."""
-_REPORTED = "and lasting failures on members with report_checks"
+_REPORTED = "Members with report_checks also tell of lasting failures."
 _ALL_SERVICES = Need("service", Policy.READ, tree=True)
 _ALL_EVENTS = Need("event", Policy.READ, tree=True)
 
@@ -157,11 +157,11 @@ class Outages:
         """Yield what a calm overview does not cover."""
         if not self._agent.had_server and not self._agent.config.role:
             # A pool needs no server, so none is missing.
-            yield f"Only this agent's checks count, {_REPORTED}."
+            yield f"Only this agent's checks count. {_REPORTED}"
         if self._report.is_foreign:
             yield (
                 "The servers take no requests from this agent (Consul's never do), so only its "
-                f"own checks are known, {_REPORTED}."
+                f"own checks are known. {_REPORTED}"
             )
         if (rights := self._report.rights) and not rights.grants(_ALL_SERVICES):
             yield "Only services that the token may read count."

@@ -91,7 +91,7 @@ async def test_the_panel_says_what_it_cannot_see_and_asks_rarely(page):
         await route.fulfill(json={"Notes": [], "Checks": checks, "LastRuns": []})
 
     async with staged(2) as pool:
-        await page.route("**/explain", explain)
+        await page.route("**/explain?*", explain)
         await page.add_init_script("window.now = 0; performance.now = () => now")
         await page.goto(f"{pool.url}?member=web-1")
         await shows(page, "#member-checks", "Unknown: no answer came in time.")

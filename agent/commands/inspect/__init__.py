@@ -17,6 +17,7 @@ from agent.commands.support.base import FORMAT, Command, CommandError, columns, 
 from agent.commands.support.keys import POOL_FLAGS, read_keys
 from agent.durations import parse_duration
 from agent.flags import Flag, UsageError
+from agent.model.fail_tag import FAIL_TAG, keys_in
 from gossip.errors import ConfigError, WireError
 from gossip.wire.address import parse_seed
 from gossip.wire.values import decode_tags
@@ -38,7 +39,7 @@ _PROGRESS_WIDTH = 60
 _INTERNAL_TAGS = frozenset({
     "acls", "bootstrap", "build", "expect", "ft_fs", "ft_si", "gapi", "glead", "grpc_port",
     "grpc_tls_port", "id", "port", "raft_vsn", "rc_tm", "use_tls", "vsn", "vsn_max", "vsn_min",
-    "wan_join_port", "gback", "ghold", "gfail",
+    "wan_join_port", "gback", "ghold",
 })  # fmt: skip
 """Tags that agents set for each other. The web UI hides the same ones."""
 
@@ -145,7 +146,8 @@ def _member(member: Record, survey: Survey) -> dict[str, Any]:
 
 def _tags_text(tags: dict[str, str]) -> str:
     if "vsn" in tags:  # an agent; in a Serf pool, a tag such as `port` is the user's
-        tags = {key: value for key, value in tags.items() if value and key not in _INTERNAL_TAGS}
+        internal = _INTERNAL_TAGS | {FAIL_TAG} if keys_in(tags) else _INTERNAL_TAGS
+        tags = {key: value for key, value in tags.items() if value and key not in internal}
     return ",".join(f"{key}={value}" for key, value in sorted(tags.items()))
 
 

@@ -68,7 +68,7 @@ class Source:
         """Deliver a member's explanation. An error replaces the last one, whose checks are stale."""
         path = f"/v1/agent/members/{segment(name)}/explain"
         try:
-            found = self._client.get(path, self._query, TIMEOUT).json()
+            found = self._client.get(path, self._query | {"wait": "5s"}, TIMEOUT).json()
         except ApiError as error:
             found = {"Checks": {"Problem": str(error)}}
         deliver(("explanation", (name, found)))

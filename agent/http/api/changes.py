@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import nullcontext
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from agent.http.access import lists
@@ -27,6 +28,8 @@ __all__ = ["routes"]
 
 GAP = "X-Changes-Gap"
 """Response header: the journal does not reach back to ``?since=``, so all of it is returned."""
+MEMBER_WAIT = 1.0
+"""Seconds for a member's answer. Clients of earlier releases expect a quick explanation."""
 
 
 def routes() -> tuple[Route, ...]:
@@ -62,7 +65,8 @@ async def member(call: Call) -> Reply:
     """Serve ``NAME/history``, newest first, and ``NAME/explain``, where ``?ask`` asks others.
 
     A member that the token may not read looks like an unknown one. ``explain`` also asks the member
-    for its failing checks and last runs. The output of checks needs ``agent`` read for that member.
+    for its failing checks and last runs, and waits for them for 1 s, or for ``?wait=`` up to 3.5 s.
+    The output of checks needs ``agent`` read for that member.
     """
     name, _, view = call.rest.rpartition("/")
     if view not in {"history", "explain"}:
@@ -79,13 +83,17 @@ async def member(call: Call) -> Reply:
     if view == "history":
         return Reply(_rows(call, pool, found, pool.history.successor_of(name, call.shows)))
     wants_output = may_read_output(call.rights, name)
-    statement = await call.monitor.inquiries.ask(pool, name, wants_output=wants_output)
+    wait = blocking(call.parameters, default=MEMBER_WAIT).wait
+    statement = await call.monitor.inquiries.ask(pool, name, wait, wants_output=wants_output)
     if not found:
         unlisted = explain_unlisted(pool, name, call.shows, past, call.monitor.incidents.now())
         return Reply(unlisted | Condition(name, statement, call.rights).render())
     outages = Outages(call.agent, pool, await report_for(call), call.monitor)
+    listed = outages.checks.listed
+    if not (wants_output or may_read_output(call.rights, call.agent.config.node_name)):
+        listed = tuple(replace(check, output="") for check in listed)  # as for the token of CI
     condition = Condition(
-        name, statement, call.rights, outages.checks.listed, is_unhealthy=name in outages.unhealthy
+        name, statement, call.rights, listed, is_unhealthy=name in outages.unhealthy
     )
     found = pool.history.of(name) or found  # it may have changed during the wait
     with call.agent.asking() if call.has("ask") else nullcontext():

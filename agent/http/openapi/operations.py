@@ -159,7 +159,16 @@ OPERATIONS: dict[str, list[Operation]] = {
         Operation("listMemberChanges", (_NODE, _WAN), _CHANGES, rest="{node}/history"),
         Operation(
             "explainMember",
-            (_NODE, _WAN, parameter("ask", FLAG, "Ask other members for their view.")),
+            (
+                _NODE,
+                _WAN,
+                parameter("ask", FLAG, "Ask other members for their view."),
+                parameter(
+                    "wait",
+                    TEXT,
+                    "How long to wait for the member's checks: 1s by default, 3.5s at most.",
+                ),
+            ),
             {JSON: ref("Explanation")},
             rest="{node}/explain",
         ),

@@ -62,7 +62,7 @@ async function load(name, last, causes) {
   let explanation = {};
   try {
     // Accusers are asked, as often only they have probed the member.
-    explanation = await ask(last?.Accusers.length ? "explain?ask" : "explain");
+    explanation = await ask(last?.Accusers.length ? "explain?wait=5s&ask" : "explain?wait=5s");
     show("findings", findings(explanation));
   } catch (error) {
     showError("findings", error);

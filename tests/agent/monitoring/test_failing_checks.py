@@ -65,7 +65,7 @@ async def announce(two, *observers):
 
 
 async def read(agent, path, reader=None):
-    answer = await agent.get(f"{path}?token={reader.secret if reader else ''}")
+    answer = await agent.get(f"{path}?wait=5s&token={reader.secret if reader else ''}")
     assert answer.status == 200, answer.text
     return answer.json
 
@@ -151,6 +151,21 @@ async def test_output_needs_agent_read_for_the_member_and_names_need_their_servi
         assert found["Next"] == "Run `gossip top` on two for its checks."
 
 
+async def test_a_hidden_check_is_not_counted_without_the_setting_and_listed_output_stays():
+    async with pair(http_tokens=TOKENS) as (one, two):
+        await fail(two)
+        found = await read(one, EXPLAIN, NO_SERVICE)
+        assert (found["Checks"]["Omitted"], found["Next"]) == (0, "")
+        assert "SECRET" in str(await read(two, EXPLAIN, OPERATOR))
+
+
+@pytest.mark.virtual_time
+async def test_a_client_that_names_no_wait_gets_a_quick_answer():
+    async with pair() as (one, two):
+        two.agent.cluster.internals.reports.answer(REPORT_QUERY, lambda _: asyncio.Event().wait())
+        assert (await one.get(EXPLAIN)).json["Checks"]["Problem"] == "no answer has come yet"
+
+
 async def test_without_the_setting_the_output_stays_on_the_member():
     async with pair() as (one, two):
         await fail(two)
@@ -177,7 +192,7 @@ async def test_readers_share_one_question_and_a_silent_member_is_not_called_well
         answers = await asyncio.gather(*(read(one, EXPLAIN) for _ in range(5)))
         assert not any(found["Checks"]["Known"] for found in answers)
         text = await printed(one, capsys)
-        assert ("Its checks are unknown" in text, "Nothing to do." in text) == (True, False)
+        assert ("Its checks are unknown" in text, "may be failing" in text) == (True, True)
         assert len(questions) <= 1
 
 

@@ -59,9 +59,7 @@ async def test_a_pool_without_servers_says_that_other_checks_are_unknown():
     async with running() as one, running("two") as two:
         await one.agent.join(two.gossip)
         reason = (await overview(one))["Reason"]
-        limit = (
-            "Only this agent's checks count, and lasting failures on members with report_checks."
-        )
+        limit = "Only this agent's checks count. Members with report_checks also tell of lasting failures."
         assert (limit in reason, "server" in reason) == (True, False)
 
 

@@ -65,6 +65,7 @@ class Check:
         passed: the number of consecutive non-critical results.
         failed: the number of consecutive critical results.
         ran: whether any result has been applied yet.
+        keeps_status: it is a TTL check that has its status from before its start.
         good_at: the loop time at which its last run began or its last update came, unless that
             was critical.
         last_good_at: like `good_at` for a check that is run, but a later failure keeps it.
@@ -80,9 +81,17 @@ class Check:
     passed: int = 0
     failed: int = 0
     ran: bool = False
+    keeps_status: bool = False
     good_at: float = -inf
     last_good_at: float = -inf
     added_at: float = -inf
+
+    @property
+    def has_result(self) -> bool:
+        """Whether its status says something about the application."""
+        # The status of a registration is kept too, so only another one proves an update.
+        was_updated = (self.entry.status, self.entry.output) != (self.definition.status, "")
+        return self.ran or (self.keeps_status and was_updated)
 
     @property
     def trace(self) -> Trace:
@@ -169,6 +178,9 @@ class Checks:
             )
         if isinstance(check.runner, TtlClock) and state.left is not None:
             check.runner.restart(min(state.left, definition.ttl))
+            check.keeps_status = True
+        elif isinstance(check.runner, TtlClock) and old is not None:
+            check.keeps_status = old.ran or old.keeps_status
         if old is None or old.entry != entry:
             self._changes.note(Kind.CHECK, definition.id)
         self.on_status()

@@ -58,7 +58,13 @@ class Condition:
 
     def notes(self) -> list[str]:
         """Return a sentence for each check. Commands of older releases print only these."""
-        return [*map(check_story, self._only_listed()), *self._stated_notes()]
+        notes = [*map(check_story, self._only_listed()), *self._stated_notes()]
+        if self._failing and self._statement.in_maintenance and self._statement.reports_checks:
+            notes.append(
+                f"{self._name} or one of its services is in maintenance, whose checks it does not"
+                " report. `gossip maint -disable` there ends that."
+            )
+        return notes
 
     def next_step(self) -> str:
         """Return what to do about the checks, if anything."""

@@ -9,6 +9,7 @@ import asyncio
 from base64 import b64decode, b64encode
 from typing import TYPE_CHECKING, NamedTuple
 
+from agent.events.observer import is_in_maintenance
 from agent.local.maintenance import NODE_CHECK, SERVICE_CHECK
 from agent.local.reporting.failing import MAX_FAILING, MAX_NAME, MAX_OUTPUT
 from agent.model.fail_tag import FAIL_TAG
@@ -46,6 +47,7 @@ class Statement(NamedTuple):
     Attributes:
         problem: why it has sent no list of `checks`, if it has not.
         total: the number of failing checks, listed or not.
+        in_maintenance: the member is, or one of its services.
     """
 
     problem: str = ""
@@ -53,6 +55,7 @@ class Statement(NamedTuple):
     total: int = 0
     reports_checks: bool = False
     runs: tuple[Run, ...] = ()
+    in_maintenance: bool = False
 
 
 class _Key(NamedTuple):
@@ -119,6 +122,7 @@ async def _inquire(pool: Pool, key: _Key) -> Statement:
         checks=_bounded_checks(checks, with_output=key.wants_output and report.reports_checks),
         total=min(max(report.failing_count, len(checks)), MAX_COUNT),
         reports_checks=report.reports_checks,
+        in_maintenance=is_in_maintenance(report),
         runs=tuple(
             _bounded_run(run)
             for run in report.last_runs[:MAX_LAST_RUNS]

@@ -37,5 +37,7 @@ def blocks(language: str, text: str) -> list[str]:
 
 def commands(start: str, text: str) -> list[list[str]]:
     """The command lines that begin with a word, as their arguments."""
-    lines = [line for block in blocks("sh", text) for line in block.splitlines()]
+    lines = [
+        line for block in blocks("sh", text) for line in block.replace("\\\n", "").splitlines()
+    ]
     return [shlex.split(line, comments=True) for line in lines if line.startswith(start)]

@@ -57,6 +57,6 @@ def _described(check: Check, key: str, *, with_output: bool) -> FailingCheck:
         service=entry.service_name,  # whole, because rights go by it
         key=key,
         is_critical=check.critical_since is not None,
-        has_result=check.ran,
+        has_result=check.has_result or bool(key and check.keeps_status),
         output=shorten(entry.output, MAX_OUTPUT) if with_output else None,
     )

@@ -147,7 +147,9 @@ class CheckReporter:
         }
 
     def _reading(self, check: Check, *, has_maintenance: bool) -> Reading:
-        if not check.ran:
+        # A check that was reported has had updates, so any status that it has kept is from one.
+        trouble = self.troubles.by_check.get(check.definition.id)
+        if not (check.has_result or (check.keeps_status and trouble and trouble.key)):
             return Reading.NO_RESULT
         if check.critical_since is None:
             return Reading.GOOD

@@ -178,6 +178,11 @@ class Tracker:
             return []
         return [name for name in incident.members if pool.cluster.state_of(name) is State.FAILED]
 
+    def still_unhealthy(self, incident: Incident) -> list[str]:
+        """Return the members of an ended `unhealthy` incident that report another check."""
+        names = self._agent.unhealthy.names if incident.kind is Kind.UNHEALTHY else ()
+        return [name for name in incident.members if name in names]
+
     def is_held(self, incident: Incident) -> bool:
         """Tell whether announced maintenance covers all members of an incident."""
         if (pool := self._pool_of(incident)) is None or not incident.members:

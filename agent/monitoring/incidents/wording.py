@@ -224,7 +224,10 @@ def _unhealthy(entry: Entry, names: list[str]) -> _Texts:
         text = f"{_with_verb(down, 'is', 'are', MAX_NAMED)} unhealthy"
         reason = "A check has stayed critical there, while the agent runs."
         step = f"For the check's output, run `gossip explain {_argument(down[0])}`."
-        return _Texts(text, reason, step, f"{text}. {_failing_checks(entry, down)}")
+        news = f"{text}. {_failing_checks(entry, down)}"
+        if former := sorted(set(names) - set(down)):
+            text += f"; earlier also {some_names(former)}"
+        return _Texts(text, reason, step, news)
     sentences = []
     if recovered := [name for name in names if name not in entry.gone]:
         subject = _with_verb(recovered, "has", "have", MAX_NAMED)

@@ -28,6 +28,7 @@ __all__ = [
     "trial_alert",
     "trial_message",
     "trial_note",
+    "with_other_checks",
     "with_other_sides",
     "with_relapse",
 ]
@@ -94,6 +95,15 @@ def with_relapse(incident: Incident, failed: list[str]) -> Incident:
         return incident
     news = f"{some_names(failed)} failed again. An earlier outage had lasted {_length(incident)}."
     return replace(incident, news=news)
+
+
+def with_other_checks(incident: Incident, unhealthy: list[str]) -> Incident:
+    """Return the end of an incident with the members that are still `unhealthy`."""
+    if not unhealthy:
+        return incident
+    verb = "are" if len(unhealthy) > 1 else "is"
+    remark = f"But {some_names(unhealthy)} {verb} still unhealthy, in another incident."
+    return replace(incident, news=f"{incident.news} {remark}")
 
 
 def note(incident: Incident, config: AgentConfig) -> Note:

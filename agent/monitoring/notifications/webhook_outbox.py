@@ -122,6 +122,8 @@ class WebhookOutbox(Outbox):
             incident = bodies.with_other_sides(incident, self.election.sharers)
         if incident.ending is Ending.RETURNED:
             incident = bodies.with_relapse(incident, self._tracker.failed_again(incident))
+        if incident.ending:
+            incident = bodies.with_other_checks(incident, self._tracker.still_unhealthy(incident))
         return incident
 
     async def _send(self, incident: Incident, connected: Connected) -> None:

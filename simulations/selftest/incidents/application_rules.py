@@ -239,7 +239,7 @@ def _repeated(truth: Truth, episode: Episode) -> Iterator[str]:
 def _unnamed_checks(truth: Truth) -> Iterator[str]:
     for one in _opens(truth):
         for name in _called_unhealthy(one):
-            could_ask = not truth.was_apart([name, one.sender], Span(one.at - NEWS_TIME, one.at))
+            could_ask = truth.could_talk(name, one.sender, Span(one.at - NEWS_TIME, one.at))
             if could_ask and not _named_checks(one, name):
                 yield f"{_cite(one)} names no check of {name}"
 
@@ -284,11 +284,15 @@ def _falsely_closed(truth: Truth) -> Iterator[str]:
 def _unended(truth: Truth, episode: Episode) -> Iterator[str]:
     # A known limit: if a clock is set back while its agent is off, that agent misdates what was sent.
     misled = episode.fault.members if episode.fault.twist in {Twist.CLOCK, Twist.CLOCKS} else ()
+    side = episode.fault.members if episode.fault.kind in CUTS else ()
     last: dict[str, Message] = {}
     for one in truth.course.messages:
         if not one.is_open and one.id in last and not last[one.id].is_open:
             is_news = one.ending == Ending.RETURNED and last[one.id].ending != Ending.RETURNED
-            if not (is_news and one.sender in misled):
+            # As with an `open`, the two sides of a cut cannot agree on one sender.
+            is_across = (one.sender in side) != (last[one.id].sender in side)
+            is_duplicate = is_across and not truth.is_whole(Span(last[one.id].at, one.at))
+            if not (is_duplicate or (is_news and one.sender in misled)):
                 yield f"{_cite(one)} ends it again"
         last[one.id] = one
     yield from (f"{_cite(one)} never ends" for one in last.values() if one.is_open)

@@ -77,6 +77,14 @@ class Truth:
         """Whether one of these agents was `apart` at some time."""
         return any(overlap(self.apart(name), within) for name in names)
 
+    def could_talk(self, one: str, other: str, within: Span) -> bool:
+        """Whether a request between two agents was sure to be answered in time."""
+        is_bad_link = self._fault.kind in {Kind.LINK, Kind.LOSS} and one != other
+        is_hit = is_bad_link and {one, other} <= set(self._fault.members)
+        return not (
+            self.was_apart([one, other], within) or (is_hit and overlap([self._fault_span], within))
+        )
+
     def is_whole(self, within: Span) -> bool:
         """Whether all agents ran and were in touch."""
         return not self.was_apart(self._plan.names, within)

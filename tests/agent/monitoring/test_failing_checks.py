@@ -166,6 +166,13 @@ async def test_a_client_that_names_no_wait_gets_a_quick_answer():
         assert (await one.get(EXPLAIN)).json["Checks"]["Problem"] == "no answer has come yet"
 
 
+async def test_maintenance_is_named_as_the_reason_for_silence():
+    async with pair(report_checks=600) as (one, two):
+        await fail(two)
+        await two.put("/v1/agent/maintenance?enable=true")
+        assert "is in maintenance" in (await read(one, EXPLAIN))["Notes"][-1]
+
+
 async def test_without_the_setting_the_output_stays_on_the_member():
     async with pair() as (one, two):
         await fail(two)

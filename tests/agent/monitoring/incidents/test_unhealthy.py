@@ -94,6 +94,7 @@ def test_members_that_fail_together_are_one_message_and_one_recovery(play):
 
         await pool.repair("a")
         assert await pool.told() == []
+        assert (await pool.history("b"))[0]["Text"] == "c is unhealthy; earlier also a"
         await pool.repair("c")
         assert await pool.told() == ["returned a c"]
         assert pool.last[0].text.startswith("Resolved in dc1: a and c have recovered after 1 m 5")
@@ -138,6 +139,21 @@ def test_a_second_check_or_a_later_member_gets_a_message_of_its_own(play):
         assert "Failing: disk on a." in pool.last[0].text
         await pool.fail("b")
         assert await pool.told() == ["open b"]
+        await pool.repair("a", check="disk")
+        assert await pool.told() == ["returned a"]
+        assert pool.last[0].text.endswith("But a is still unhealthy, in another incident.")
+
+    play(story)
+
+
+def test_a_ttl_checks_last_update_counts_after_a_restart(play):
+    async def story(pool, fleet):
+        await pool.add("a", "never updated", status="critical")
+        for update, message in ((pool.fail, "open a"), (pool.repair, "returned a")):
+            await update("a")
+            await fleet.stop("a")
+            await fleet.start("a")
+            assert await pool.told() == [message]
 
     play(story)
 

@@ -148,14 +148,15 @@ class Tracker:
         entries = (e for e in self.ledger.entries.values() if e.id == incident.id and e.end is None)
         if pool is None or (entry := next(entries, None)) is None or entry.kind is Kind.FLAPPING:
             return False
+        if entry.kind is Kind.UNHEALTHY:
+            await self._unhealthy.name_checks(entry)
+            self._tell_listeners()  # a whole update for each of a batch would pause the agent
+            # After this agent's restart, any one member that it has met again confirms it.
+            return all(pool.cluster.state_of(name) is State.NONE for name in entry.down)
         if entry.kind is not Kind.MISSING and any(
             pool.cluster.state_of(name) is State.NONE for name in entry.down
         ):
             return True  # from before this start; the pool has yet to confirm it
-        if entry.kind is Kind.UNHEALTHY:
-            await self._unhealthy.name_checks(entry)
-            self._tell_listeners()  # a whole update for each of a batch would pause the agent
-            return False
         # A partition is over for the most part even if a member has died meanwhile.
         names = sorted(entry.members if entry.kind is Kind.PARTITION else entry.down)
         if entry.kind is Kind.LEADERLESS and not entry.count:

@@ -56,7 +56,7 @@ def judge(plan: Plan, episode: Episode) -> dict[str, Iterator[str]]:
         "app-stale": _stale(truth),
         "app-held": _unheld(truth),
         "app-together": _scattered(truth),
-        "app-once": _repeated(truth, episode),
+        "app-once": _repeated(truth),
         "app-check": _unnamed_checks(truth),
         "app-output": (_cite(one) for one in truth.course.messages if OUTPUT in one.body),
         "app-resolved": _falsely_resolved(truth),
@@ -223,16 +223,14 @@ def _scattered(truth: Truth) -> Iterator[str]:
             yield f"no message has {cases[0].failure.check} on all of {names}"
 
 
-def _repeated(truth: Truth, episode: Episode) -> Iterator[str]:
-    """Only the two sides of a cut may each tell of one application."""
-    side = episode.fault.members if episode.fault.kind in CUTS else ()
+def _repeated(truth: Truth) -> Iterator[str]:
+    """Only during a cut may two agents tell of one application."""
     for one in _opens(truth):
         for other in _open_at(truth, one.at):
             is_same = one.id == other.id or any(
                 _named_checks(one, name) & _named_checks(other, name) for name in one.members
             )
-            is_across = (one.sender in side) != (other.sender in side)
-            if is_same and not (is_across and not truth.is_whole(Span(other.at, one.at))):
+            if is_same and not truth.may_both_send(other, one):
                 yield f"{_cite(other)} and {_cite(one)}"
 
 
@@ -284,15 +282,11 @@ def _falsely_closed(truth: Truth) -> Iterator[str]:
 def _unended(truth: Truth, episode: Episode) -> Iterator[str]:
     # A known limit: if a clock is set back while its agent is off, that agent misdates what was sent.
     misled = episode.fault.members if episode.fault.twist in {Twist.CLOCK, Twist.CLOCKS} else ()
-    side = episode.fault.members if episode.fault.kind in CUTS else ()
     last: dict[str, Message] = {}
     for one in truth.course.messages:
         if not one.is_open and one.id in last and not last[one.id].is_open:
             is_news = one.ending == Ending.RETURNED and last[one.id].ending != Ending.RETURNED
-            # As with an `open`, the two sides of a cut cannot agree on one sender.
-            is_across = (one.sender in side) != (last[one.id].sender in side)
-            is_duplicate = is_across and not truth.is_whole(Span(last[one.id].at, one.at))
-            if not (is_duplicate or (is_news and one.sender in misled)):
+            if not (truth.may_both_send(last[one.id], one) or (is_news and one.sender in misled)):
                 yield f"{_cite(one)} ends it again"
         last[one.id] = one
     yield from (f"{_cite(one)} never ends" for one in last.values() if one.is_open)

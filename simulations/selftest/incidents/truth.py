@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
     from simulations.selftest.incidents.plan import Plan
-    from simulations.selftest.incidents.record import Case, Episode
+    from simulations.selftest.incidents.record import Case, Episode, Message
 
 __all__ = ["Truth", "overlap"]
 
@@ -84,6 +84,16 @@ class Truth:
         return not (
             self.was_apart([one, other], within) or (is_hit and overlap([self._fault_span], within))
         )
+
+    def may_both_send(self, first: Message, second: Message) -> bool:
+        """Whether a cut has kept two senders from agreeing.
+
+        Within the smaller side too, because most copies of their query go to the far side.
+        """
+        side = self._fault.members if self._fault.kind in CUTS else ()
+        is_cut_off = first.sender in side or second.sender in side
+        is_whole = self.is_whole(Span(first.at, second.at))
+        return first.sender != second.sender and is_cut_off and not is_whole
 
     def is_whole(self, within: Span) -> bool:
         """Whether all agents ran and were in touch."""

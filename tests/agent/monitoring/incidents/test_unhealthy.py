@@ -182,6 +182,22 @@ def test_restarts_reloads_and_newcomers_send_nothing(play):
     play(story)
 
 
+def test_a_member_that_stays_off_does_not_hold_up_the_message_of_its_group(play):
+    async def story(pool, fleet):
+        fleet.loop.network.partition("chat", [[RECEIVER]])
+        await pool.fail("a", "b")
+        await asyncio.sleep(DELAY + 15)
+        for name in "abc":
+            await fleet.stop(name)
+        fleet.loop.network.mend("chat")
+        for name in "bc":
+            await fleet.start(name)
+        assert await pool.told(30) == ["open a b"]
+        assert "Failing: web on b." in pool.last[0].text
+
+    play(story)
+
+
 def test_a_later_member_does_not_take_a_restored_key(play):
     async def story(pool, fleet):
         fleet.settings["report_checks"] = 90

@@ -144,7 +144,8 @@ class Stored:
 
 
 def _entry(data: dict[str, Any]) -> Entry:
-    if data["kind"] == Kind.LEFT and data.get("subject"):
+    # An `impaired` entry has a subject too, but also its member in `side`.
+    if data["kind"] == Kind.LEFT and data.get("subject") and not data.get("side"):
         data = json.loads(data["subject"])
     entry = Entry(**data)
     entry.kind = Kind(entry.kind)

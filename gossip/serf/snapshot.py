@@ -85,6 +85,9 @@ class Snapshot:
         skipped: number of invalid lines and lines in damaged blocks.
     """
 
+    _inherited = 0
+    """The reservation of earlier starts, until `settle`. Flight records up to 0.7.0 lack it."""
+
     def __init__(self) -> None:
         self.alive: dict[str, Address] = {}
         self.failed: dict[str, Address] = {}
@@ -204,6 +207,7 @@ class Snapshot:
         event_gap = gap
         if gap and self._reserved - self.event_clock <= MAX_RESERVED:
             event_gap = max(gap, self._reserved - self.event_clock)
+            self._inherited = self._reserved  # this start may be killed before it makes its own
         self.closed = False
         self._reserved = 0
         refused = 0
@@ -218,6 +222,7 @@ class Snapshot:
 
     def settle(self) -> None:
         """Stop skipping ahead, now that the pool's clocks are known."""
+        self._inherited = 0
         for clock in self._clocks:
             clock.settle()
 
@@ -318,7 +323,8 @@ class Snapshot:
         lines += self.failures.peer_lines()
         self._saved()
         blocks = [lines[at : at + BLOCK_LINES] for at in range(0, len(lines), BLOCK_LINES)]
-        reserved = [b"#reserved: %d" % self._reserved] if self._reserved > self.event_clock else []
+        highest = max(self._reserved, self._inherited)
+        reserved = [b"#reserved: %d" % highest] if highest > self.event_clock else []
         blocks.append([*clocks, *reserved, *self._last_line()])
         return b"".join(checksummed(block) for block in blocks if block)
 

@@ -416,3 +416,17 @@ def test_a_reservation_that_is_absurd_is_not_accepted() -> None:
     snapshot.resume(LamportClock(2**32), clock, LamportClock(2**32))
 
     assert clock.upcoming == 1 + CLOCK_GAP
+
+
+def test_a_reservation_outlasts_a_start_that_is_killed_before_it_fires() -> None:
+    """That start rewrites the file, and the event at 257 never reached it."""
+    snapshot = Snapshot.replay(b"#reserved: 512\n")
+    snapshot.closed = False
+    snapshot.resume(*(LamportClock(2**32) for _ in range(3)))
+
+    clock = LamportClock(2**32)
+    Snapshot.replay(snapshot.image()).resume(LamportClock(2**32), clock, LamportClock(2**32))
+
+    assert clock.upcoming == 513
+    snapshot.settle()
+    assert b"#reserved" not in snapshot.image()

@@ -1,6 +1,6 @@
 """The tag by which a member with ``report_checks`` says that it is unhealthy.
 
-    tag `gfail`   6953a1f0c2d4,6953a2117b09+
+    tag `gfail`   unhealthy:6953a1f0c2d4,6953a2117b09+
 
 Each *key* stands for one incident. It is a Unix time and two random bytes, and members that fail
 together choose the same one. So all agents derive the same ID, whenever they start. A key has one of
@@ -38,7 +38,9 @@ __all__ = [
 FAIL_TAG = "gfail"
 MAX_KEYS = 3
 """Keys of one member that have not recovered. As many recovered ones may follow them."""
-LONGEST_FAIL_TAG = ",".join(2 * MAX_KEYS * ["0123456789ab+"])
+_PREFIX = "unhealthy:"
+"""Earlier releases left the tag to users, whose value might look like a key, as a commit's ID does."""
+LONGEST_FAIL_TAG = _PREFIX + ",".join(2 * MAX_KEYS * ["0123456789ab+"])
 """The longest possible value, used to check in advance that all tags fit."""
 
 _KEY = re.compile(r"[0-9a-f]{12}")
@@ -69,13 +71,14 @@ def made_at(key: str) -> int:
 
 
 def tag_for(keys: Mapping[str, KeyState]) -> str:
-    """Return the value of `FAIL_TAG`. It is empty without keys."""
-    return ",".join(key + state for key, state in keys.items())
+    """Return the value of `FAIL_TAG` for one or more keys."""
+    return _PREFIX + ",".join(key + state for key, state in keys.items())
 
 
 def keys_in(tags: Mapping[str, str]) -> dict[str, KeyState]:
     """Return the keys in a member's tags. A user's own tag of this name has none."""
-    if FAIL_TAG not in tags:
+    value = tags.get(FAIL_TAG, "")
+    if not value.startswith(_PREFIX):
         return {}
-    words = map(_WORD.fullmatch, tags[FAIL_TAG].split(",")[: 2 * MAX_KEYS])
+    words = map(_WORD.fullmatch, value.removeprefix(_PREFIX).split(",")[: 2 * MAX_KEYS])
     return {word[1]: KeyState(word[2]) for word in words if word}

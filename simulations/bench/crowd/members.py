@@ -232,7 +232,9 @@ class Crowd:
     def turn_unhealthy(self, number: int, keys: list[str]) -> None:
         """Gossip that a member reports critical checks under these keys. Each can do so once."""
         name = _name(number)
-        meta = encode_own_tags({**decode_tags(_meta(number)), "gfail": ",".join(keys)})
+        meta = encode_own_tags(
+            {**decode_tags(_meta(number)), "gfail": f"unhealthy:{','.join(keys)}"}
+        )
         self._handlers.keys[name] = keys
         self._news.append(Alive(2, name, _address(number), PORT, meta, VERSIONS).encode())
 

@@ -8,7 +8,7 @@ from agent.model.fail_tag import KeyState, keys_in
 
 
 def test_it_is_off_by_default_and_leaves_the_tag_to_the_user():
-    config = parse(["-dev", "-tag=gfail=mine"])
+    config = parse(["-dev", "-tag=gfail=3f9a1c07b2de"])
 
     assert (config.report_checks, keys_in(config.tags)) == (0, {})
 
@@ -33,7 +33,7 @@ def test_only_well_formed_keys_are_read_and_only_so_many():
     keys = [f"{number:012x}" for number in range(9)]
     value = ",".join([keys[0], f"{keys[1]}?", f"{keys[2]}+", f"{keys[3]}!", "", *keys[4:]])
 
-    assert keys_in({"gfail": value}) == {
+    assert keys_in({"gfail": f"unhealthy:{value}"}) == {
         keys[0]: KeyState.FAILING,
         keys[1]: KeyState.RESTORED,
         keys[2]: KeyState.RECOVERED,

@@ -59,7 +59,9 @@ async def fail(agent):
 
 async def announce(two, *observers):
     """Set the tag without the delay. The tests of incidents cover the way there."""
-    await two.agent.cluster.set_tags({**two.agent.cluster.local_member().tags, FAIL_TAG: 12 * "a"})
+    await two.agent.cluster.set_tags(
+        {**two.agent.cluster.local_member().tags, FAIL_TAG: f"unhealthy:{12 * 'a'}"}
+    )
     for agent in (two, *observers):
         await eventually(lambda agent=agent: "two" in agent.agent.unhealthy.names)
 

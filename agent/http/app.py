@@ -1,7 +1,7 @@
 """The HTTP interface, on which an agent serves its clients.
 
 A request passes the gate (connection limits and timeouts) and then goes to the dispatcher. Every
-response carries the security headers for browsers.
+response carries the security headers for browsers, and some carry those of `agent.http.cors`.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from agent.config.addresses import UNIX
 from agent.forward.messages import TOKEN_HEADER, Answer
 from agent.http import keep_alive
 from agent.http.api.routes import new_router
+from agent.http.cors import cors_headers
 from agent.http.dispatcher import Dispatcher
 from agent.http.endpoint import Call
 from agent.http.gate import GateLimits
@@ -135,16 +136,17 @@ class HttpServer(Listener):
         if self._https and request.get_extra_info(ACCEPTED) is not None:  # set by `tls_layer`
             caller.over_tls = True
             caller.certified_names = self._https.names
+        cors = cors_headers(call, self.dispatcher.guard)
         answering = self.dispatcher.dispatch(call, caller)
         if keep_alive.HEADER in headers and call.target.startswith("/v1/event/fire/"):
-            answer = await keep_alive.kept_alive(request, self._headers, answering)
+            answer = await keep_alive.kept_alive(request, self._headers | cors, answering)
             if not isinstance(answer, Answer):
                 return answer
         else:
             answer = await answering
         if answer.lines is not None:
-            return await self._send_lines(request, answer.lines, answer.headers)
-        return self._respond(answer.status, answer.body, answer.headers)
+            return await self._send_lines(request, answer.lines, answer.headers, cors)
+        return self._respond(answer.status, answer.body, answer.headers | cors)
 
     async def ask(self, target: str, token: str = "") -> Answer:
         """Answer a GET made by the agent itself. The guard's rules for clients do not apply."""
@@ -153,16 +155,20 @@ class HttpServer(Listener):
         return await self.dispatcher.dispatch(call)
 
     async def _send_lines(
-        self, request: BaseRequest, lines: AsyncGenerator[str], headers: dict[str, str]
+        self,
+        request: BaseRequest,
+        lines: AsyncGenerator[str],
+        headers: dict[str, str],
+        cors: dict[str, str],
     ) -> WholeAnswer | StreamResponse:
         """Stream lines until the client disconnects. The stream counts as a blocking query."""
-        headers = {**self._headers, "Content-Type": TEXT, **headers}
+        headers = {**self._headers, "Content-Type": TEXT, **headers, **cors}
         async with contextlib.aclosing(lines):
             try:
                 with self.gate.blocking_slot():
                     return await send_lines(request, headers, lines)
             except BusyError as error:
-                return self._respond(429, str(error).encode(), {"Retry-After": "1"})
+                return self._respond(429, str(error).encode(), {"Retry-After": "1"} | cors)
 
 
 async def _no_body(_limit: int) -> bytes:

@@ -167,7 +167,7 @@ class Guard:
         hosts: our names and addresses, in addition to `LOCAL_NAMES`.
         domain: names under it are ours too. Public DNS has no ``.consul``.
         write_from: networks (CIDR) that may write, in addition to this machine.
-        origins: other sites whose pages may write.
+        origins: other sites whose pages may write. `agent.http.cors` lets them read some routes.
         blocked: path prefixes that are blocked for all clients.
         get_changes: every client that may write may also do so with a GET.
     """
@@ -275,12 +275,16 @@ class Guard:
             raise HttpError(403, NOT_AN_AGENT.format(header=f"Content-Type but {AGENT_TYPE}"))
         self.check_host(caller)
 
+    def lists_origin(self, origin: str) -> bool:
+        """Whether an Origin header names one of the listed sites."""
+        return _split_origin(origin) in self._origins
+
     def _is_own_site(self, caller: Caller) -> bool:
         """Whether a request comes from a non-browser client, our origin or a listed origin."""
         headers = caller.headers
         origin = headers.get("Origin")
         if origin is not None:
-            if _split_origin(origin) in self._origins:
+            if self.lists_origin(origin):
                 return True
             if caller.over_tls and not origin.lower().startswith("https:"):
                 return False  # with default ports, only the scheme tells the two sites apart

@@ -1,0 +1,55 @@
+"""CORS: the headers that let the pages of ``http_config.allow_origins`` use events and members.
+
+They only tell a browser what a page may send and read. The guard and the tokens still decide what
+the agent answers. Credentials are never allowed, so a page cannot use the browser's cookies or the
+password of a proxy.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from agent.http.endpoint import Call
+    from agent.http.guard import Guard
+
+__all__ = ["cors_headers"]
+
+FIRE = "/v1/event/fire/"
+READS = frozenset({
+    "/v1/event/list", "/v1/event/stream",
+    "/v1/agent/members", "/v1/agent/members/stream", "/v1/agent/stream",
+})  # fmt: skip
+REQUEST_HEADERS = (
+    "Authorization, Content-Type, Last-Event-ID, "
+    "X-Consul-Token, X-Gossip-Keep-Alive, X-Gossip-Query"
+)
+EXPOSED_HEADERS = "Retry-After, X-Consul-Index, X-Gossip-Warning"
+
+
+def cors_headers(call: Call, guard: Guard) -> dict[str, str]:
+    """Return the headers for any response to this request, including an error. Mostly none."""
+    origin = call.headers.get("Origin")
+    if origin is None or not guard.lists_origin(origin):
+        return {}
+    if not (origin.isascii() and origin.isprintable()):  # no browser's, and unsafe to send back
+        return {}
+    path = call.target.partition("?")[0]
+    if path not in READS and not path.startswith(FIRE):
+        return {}
+    configured = call.agent.config.http_config.response_headers
+    if any(name.lower().startswith("access-control-") for name in configured):
+        return {}  # the user has a policy of their own, which ours could widen or break
+
+    # Extend a configured Vary in its own spelling, so that it is neither lost nor sent twice.
+    vary = next((name for name in configured if name.lower() == "vary"), "Vary")
+    headers = {
+        "Access-Control-Allow-Origin": origin,
+        vary: f"{configured[vary]}, Origin" if vary in configured else "Origin",
+    }
+    if call.method == "OPTIONS":
+        headers["Access-Control-Allow-Methods"] = "GET" if path in READS else "PUT"
+        headers["Access-Control-Allow-Headers"] = REQUEST_HEADERS
+    else:
+        headers["Access-Control-Expose-Headers"] = EXPOSED_HEADERS
+    return headers

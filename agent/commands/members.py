@@ -16,19 +16,22 @@ from agent.commands.support.base import (
 )
 from agent.commands.support.client import ApiError
 from agent.commands.support.moments import absence_notes
-from agent.commands.support.requests import follow, heading, own_name
+from agent.commands.support.requests import follow, heading, own_name, unknown
+from agent.commands.support.selection import EXACT_FLAGS, exact_query, refuse_empty
 from agent.flags import Flag, UsageError
 from agent.version import is_ours, release_of
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
     from typing import Any, TypeAlias
 
     from agent.commands.support.base import Context
     from agent.commands.support.client import Client
+    from agent.flags import ParsedFlags
 
     JsonObject: TypeAlias = dict[str, Any]
+    Filter: TypeAlias = Callable[[JsonObject], bool]
 
 __all__ = ["COMMAND"]
 
@@ -42,12 +45,9 @@ _CHANGE = {0: "none", 1: "join", 2: "leaving", 3: "leave", 4: "failed"}
 
 
 def run(context: Context) -> int:
-    """Print the members. Return 2 if none matches."""
+    """Print the members. Return 2 if none matches, or if a -member is unknown."""
     no_args(context)
-    try:
-        wanted = re.compile(context.flags.text("status", ".*"))
-    except re.error as error:
-        raise CommandError(f"Failed to compile status regexp: {error}") from None
+    wanted = _filter(context.flags)
     query: dict[str, object] = {"wan": "1"} if context.flags.on("wan") else {}
     with heading("Error retrieving members"):
         client = context.client()
@@ -57,7 +57,8 @@ def run(context: Context) -> int:
             _watch(context, client, query, wanted)
             return 0
         members = client.get(PATH, query).objects()
-    members = [member for member in members if wanted.search(_status(member))]
+    has_unknown = _note_unknown(context, members)
+    members = list(filter(wanted, members))
     members.sort(key=lambda member: (_segment(member), str(member.get("Name", ""))))
     if not members:
         if context.json:
@@ -71,13 +72,44 @@ def run(context: Context) -> int:
         marks = _absence_marks(client, query, members)
         marks[_name_to_mark(client, wan=context.flags.on("wan"))] = MARK
         context.print(columns(_marked(rows, marks)))
-    return 0
+    return NO_MATCH if has_unknown else 0
+
+
+def _filter(flags: ParsedFlags) -> Filter:
+    """Return the test for -status, -where and -member. It runs here, so any agent will do."""
+    try:
+        status = re.compile(flags.text("status", ".*"))
+    except re.error as error:
+        raise CommandError(f"Failed to compile status regexp: {error}") from None
+
+    def has_status(member: JsonObject) -> bool:
+        return status.search(_status(member)) is not None
+
+    refuse_empty(flags)
+    if not (query := exact_query(flags)):
+        return has_status
+    from agent.events.selectors import Selector  # noqa: PLC0415 - a plain list needs none
+
+    selects = Selector.of_query(query).selects
+    return lambda member: has_status(member) and selects(str(member.get("Name", "")), _tags(member))
+
+
+def _note_unknown(context: Context, members: list[JsonObject]) -> bool:
+    """Name each -member that the agent does not list, and return whether there is one."""
+    names = {str(member.get("Name", "")) for member in members}
+    missing = sorted(set(context.flags.list("member")) - names)
+    listing = "gossip members -wan" if context.flags.on("wan") else "gossip members"
+    for name in missing:
+        context.note(printable(unknown("member", name, sorted(names), listing)))
+    return bool(missing)
 
 
 def _agreement(context: Context, client: Client, query: dict[str, object]) -> int:
     """Print whether the members see the same. Return 2 unless all that were asked agree."""
     if context.flags.on("watch") or context.flags.on("detailed") or context.flags.text("status"):
         raise UsageError(["-agreement cannot be combined with -watch, -detailed or -status"])
+    if exact_query(context.flags):
+        raise UsageError(["-agreement asks all members, so it takes no -where or -member"])
     result = client.get("/v1/agent/agreement", query).json()
     if not isinstance(result, dict) or not result.keys() >= {"Text", "Differ", "Silent"}:
         raise ApiError(f"the answer of {client.address} is not a comparison of views")
@@ -131,17 +163,17 @@ def _marked(rows: list[list[str]], marks: dict[str, str]) -> list[list[str]]:
     return [[*header, ""], *([*row, marks.get(row[0], "")] for row in members)]
 
 
-def _watch(
-    context: Context, client: Client, query: dict[str, object], wanted: re.Pattern[str]
-) -> None:
+def _watch(context: Context, client: Client, query: dict[str, object], wanted: Filter) -> None:
     """Print a line per change until interrupted."""
     context.following = True
     known: dict[str, JsonObject] = {}
     first = True
     for response, _ in follow(context, client, PATH, query):
         now = {str(member.get("Name", "")): member for member in response.objects()}
+        if first:
+            _note_unknown(context, list(now.values()))
         for change, member in _changes(known, now):
-            if wanted.search(_status(member)):
+            if wanted(member):
                 _print_change(context, "present" if first else change, member)
         known, first = now, False
 
@@ -225,8 +257,11 @@ COMMAND = Command(
     "Lists the members that the agent knows, servers first. On a terminal, the agent's own row "
     "is marked, as are members that are expected back, and Consul's releases are labelled. "
     "Exits with 2 when none matches.\n\n"
+    "-where and -member select as in `gossip event`, and an unknown -member gives status 2. With "
+    "-wan, names are node.datacenter.\n\n"
     "-watch lists the current members and then every change until interrupted: join, leaving, "
-    "leave, failed, update (address or tags) and reap (forgotten).",
+    "leave, failed, update (address or tags) and reap (forgotten). A change is shown if the "
+    "member matches after it.",
     flags=(
         Flag(
             "agreement",
@@ -240,6 +275,7 @@ COMMAND = Command(
             "expression.",
             value="regexp",
         ),
+        *EXACT_FLAGS,
         Flag("wan", "Show the WAN pool."),
         Flag("watch", "Follow the changes."),
         *HTTP_FLAGS,
@@ -247,6 +283,7 @@ COMMAND = Command(
     examples=(
         ("gossip members", "List all members."),
         ("gossip members -status='failed|left'", "List the members that failed or left."),
+        ("gossip members -where=app=web", "List the members with this tag."),
         ("gossip members -agreement", "Check that all members see the same."),
         ("gossip members -wan", "On a server, list the servers of all datacenters."),
         ("gossip members -watch -format json", "Follow the changes, one JSON object per line."),

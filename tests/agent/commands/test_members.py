@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -279,3 +280,59 @@ def test_an_expected_member_is_marked_on_a_terminal(
     assert "expected" not in gossip("members").out
     monkeypatch.setattr("sys.stdout.isatty", lambda: True)
     assert "(expected back by 2026-01-1" in gossip("members").out
+
+
+@pytest.mark.parametrize(
+    ("flags", "code", "names"),
+    [
+        ("-where=app=web", 0, ["web-1", "web-10"]),
+        ("-where=app=web -where=zone=b", 0, ["web-10"]),
+        ("-where=app=web -status=alive", 0, ["web-1"]),
+        ("-member=web-1 -member=db", 0, ["db", "web-1"]),
+        ("-member=web-1 -member=db -where=app=web", 0, ["web-1"]),
+        ("-where=app=we", 2, []),
+    ],
+)
+def test_where_and_member_compare_whole_values(fake, gossip, flags, code, names):
+    fake.members = [
+        member("web-1", app="web"),
+        member("web-10", 4, app="web", zone="b"),
+        member("db", app="webdb"),
+    ]
+    result = gossip("members", "-format=json", *flags.split())
+    assert (result.code, result.err) == (code, "")
+    assert [one["Name"] for one in json.loads(result.out)] == names
+    assert [request.query for request in fake.requests] == [{}], "older agents need no support"
+
+
+def test_an_unknown_member_is_named_and_gives_status_2(fake, gossip):
+    fake.members = [member("web-1"), member("db")]
+    code, out, err = gossip("members", "-member=db", "-member=web1")
+    assert (code, err) == (2, 'there is no member "web1"; did you mean "web-1"?\n')
+    assert [line.split()[0] for line in out.splitlines()] == ["Node", "db"]
+
+
+@pytest.mark.parametrize(
+    "flags", ["-member=", "-where=app=", "-where=app", "-where=a=1 -where=a=2"]
+)
+def test_a_bad_selector_is_refused_as_by_event(fake, gossip, flags):
+    code, out, err = gossip("members", *flags.split())
+    assert (code, out, fake.requests) == (1, "", [])
+    assert err.replace("gossip members", "gossip event") == gossip("event", *flags.split(), "x").err
+
+
+def test_agreement_takes_no_selector(fake, gossip):
+    code, _, err = gossip("members", "-agreement", "-where=app=web")
+    assert (code, fake.requests) == (1, [])
+    assert "takes no -where or -member" in err
+
+
+def test_watch_shows_only_the_selected_members(fake, gossip, monkeypatch):
+    lists = [
+        [member("a", app="web"), member("b")],
+        [member("a", 4, app="web"), member("b", 4)],
+    ]
+    responses = [(SimpleNamespace(objects=one.copy), False) for one in lists]
+    monkeypatch.setattr("agent.commands.members.follow", lambda *_: responses)
+    out = gossip("members", "-watch", "-where=app=web").out
+    assert changes(out) == [("present", "a", "alive"), ("failed", "a", "failed")]

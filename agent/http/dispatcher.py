@@ -68,6 +68,8 @@ FORWARD_TIMEOUT = 10.0
 _USES_STORE = (Forwards.LEADER, Forwards.ACL)
 
 IN_THE_CLEAR = "Permission denied: this request must be sealed with the gossip key"
+WARNING = "X-Gossip-Warning"
+IGNORED_DC = '"dc" - Ignored by this endpoint, which serves only the datacenter of this agent'
 UNVERIFIED_SERVERS = (
     "a client sent a token, but its request is forwarded without it: tokens go only to verified"
     " servers, which needs verify_server_hostname and ca_file"
@@ -139,7 +141,7 @@ class Dispatcher:
                     answer = await self._run_with_repeat(route, call, caller, name)
                 else:
                     answer = await self._run(route, call, caller)
-                return _revocable(answer, call, caller)
+                return _revocable(_with_dc_warning(answer, route, call), call, caller)
             finally:
                 if caller is not None:
                     seconds = perf_counter() - began
@@ -197,8 +199,7 @@ class Dispatcher:
             raise HttpError(400, f"Invalid query parameter: {problem}")
         log.warning("a read gives a parameter twice, and only the first counts name=%s", name)
         answer = await self._run(route, call, caller)
-        warning = {"X-Gossip-Warning": f"{problem}; only the first counts"}
-        return replace(answer, headers=answer.headers | warning)
+        return _with_warning(answer, f"{problem}; only the first counts")
 
     async def _run(self, route: Route, call: Call, caller: Caller | None) -> Answer:
         if call.parameters and not route.writes:
@@ -376,6 +377,22 @@ class Dispatcher:
         if call.given_token and not self._warned_about_dropped_token:
             self._warned_about_dropped_token = True
             log.warning("%s", UNVERIFIED_SERVERS)
+
+
+def _with_warning(answer: Answer, text: str) -> Answer:
+    """Add a warning after any that the answer already has."""
+    if earlier := answer.headers.get(WARNING):
+        text = f"{earlier}; {text}"
+    return replace(answer, headers=answer.headers | {WARNING: text})
+
+
+def _with_dc_warning(answer: Answer, route: Route, call: Call) -> Answer:
+    """Warn if ``?dc=`` names another datacenter, for a route that is always served here."""
+    datacenter = call.get("dc")
+    is_elsewhere = datacenter and datacenter != call.agent.config.datacenter
+    if is_elsewhere and route.forwards is Forwards.NEVER:
+        return _with_warning(answer, IGNORED_DC)
+    return answer
 
 
 def _revocable(answer: Answer, call: Call, caller: Caller | None) -> Answer:

@@ -93,7 +93,7 @@ class Forwards(enum.Enum):
     """Where the requests for a route are served. See `agent.forward`."""
 
     NEVER = enum.auto()
-    """On this agent. ``?dc=`` is ignored."""
+    """On this agent. ``?dc=`` is ignored, with a warning in a header."""
     DATACENTER = enum.auto()
     """On any agent of the datacenter that ``?dc=`` names, by default our own."""
     SERVER = enum.auto()

@@ -670,3 +670,19 @@ async def test_two_addresses_are_both_served() -> None:
         assert [ip for ip, _ in agent.http.addresses] == ["127.0.0.1", "127.0.0.2"]
         answer = await agent.get("/", Host="127.0.0.2:1")
         assert answer.status == 200
+
+
+async def test_a_local_route_warns_that_it_ignores_another_datacenter(one: TestAgent) -> None:
+    for method, path in (
+        ("GET", "/v1/agent/members"),
+        ("GET", "/v1/event/list"),
+        ("PUT", "/v1/agent/force-leave/nobody"),
+    ):
+        answer = await one.ask(method, f"{path}?dc=west")
+        assert answer.status == 200
+        assert answer.headers["x-gossip-warning"].startswith('"dc" - Ignored')
+        for query in ("", "?dc=", "?dc=dc1"):
+            assert "x-gossip-warning" not in (await one.ask(method, path + query)).headers
+    assert "x-gossip-warning" not in (await one.put("/v1/event/fire/x?dc=west")).headers
+    both = (await one.get("/v1/event/list?dc=west&dc=north")).headers["x-gossip-warning"]
+    assert 'only the first counts; "dc" - Ignored' in both

@@ -53,6 +53,8 @@ _REFUSALS = (
     "No known Consul servers",
 )
 """Parts of the errors that an agent gives before it fires, although their status is 5xx."""
+_UNREACHED = "rpc error getting client: failed to get conn: "
+"""As in `agent.forward.forwarder`, which tries another server only if none has got the request."""
 _SELECTORS = {"where", "member", "member-tag", "node", "service"}
 _SIGNS_OF_QUERY = ("Selection", "NodeFilter", "ServiceFilter", "Datacenters", "AlreadyFired")
 """The answer to a request with selectors has one of these fields."""
@@ -224,6 +226,8 @@ def _consequence(error: ApiError, query: dict[str, object]) -> str:
         return "; nothing was fired"
     if 300 <= error.status < 500 or any(part in str(error) for part in _REFUSALS):
         return ""
+    if _UNREACHED in str(error):
+        return "; nothing was fired"
     text = "; the event may have been fired"
     if "id" in query:
         return f"{text}; repeat with -id={query['id']}"

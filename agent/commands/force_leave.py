@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
-from agent.commands.support.base import HTTP_FLAGS, Command, CommandError
+import shlex
+
+from agent.commands.support.base import HTTP_FLAGS, Command, CommandError, printable
 from agent.commands.support.client import ApiError, segment
 from agent.commands.support.requests import heading, known, unknown
 from agent.flags import Flag, UsageError
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from typing import Any
+
     from agent.commands.support.base import Context
     from agent.commands.support.client import Client
 
@@ -23,10 +27,11 @@ def run(context: Context) -> int:
     query: dict[str, object] = {key: "1" for key in ("prune", "wan") if context.flags.on(key)}
     with heading("Error force leaving"):
         client = context.client()
-        members = _names(client, "/v1/agent/members", "Name", {"wan": "1"} if wan else None)
-        nodes = [] if wan or name in members else _names(client, "/v1/catalog/nodes", "Node")
+        members = _by_name(client, "/v1/agent/members", "Name", {"wan": "1"} if wan else None)
+        nodes = {} if wan or name in members else _by_name(client, "/v1/catalog/nodes", "Node")
         similar = (one for one in (*members, *nodes) if one.lower() == name.lower())
         name = name if name in members else next(similar, name)
+        wan_name = "" if wan else _name_left_in_wan(client, members.get(name, {}))
         # The agent answers 200 for any name, and a token may hide all names from this command.
         if not _send(context, client, name, query) and members and name not in members:
             if name not in nodes:
@@ -35,13 +40,34 @@ def run(context: Context) -> int:
                 listing = f"gossip members{' -wan' if wan else ''}"
                 raise CommandError(unknown("node", name, sorted({*members, *nodes}), listing))
             _refuse_external(client, name)
+    if wan_name:
+        flags = "-wan -prune" if context.flags.on("prune") else "-wan"
+        context.note(
+            printable(
+                f"{name} is a server, and this agent cannot remove it from the WAN pool. If other "
+                f"servers remain, in any datacenter, run at one of them: "
+                f"gossip force-leave {flags} {shlex.quote(wan_name)}"
+            )
+        )
     if context.json:
         context.print_json({"Node": name})
     return 0
 
 
-def _names(client: Client, path: str, key: str, query: dict[str, str] | None = None) -> list[str]:
-    return [str(one.get(key)) for one in known(client, path, query) or () if isinstance(one, dict)]
+def _by_name(
+    client: Client, path: str, key: str, query: dict[str, str] | None = None
+) -> dict[str, dict[str, Any]]:
+    listed = known(client, path, query) or ()
+    return {str(one.get(key)): one for one in listed if isinstance(one, dict)}
+
+
+def _name_left_in_wan(client: Client, member: dict[str, Any]) -> str:
+    """Return a server's name in the WAN pool if the agent is outside that pool, or else ""."""
+    match member:
+        case {"Name": name, "Tags": {"role": "consul", "dc": datacenter, "wan_join_port": _}}:
+            if known(client, "/v1/agent/members", {"wan": "1"}) == []:
+                return f"{name}.{datacenter}"
+    return ""
 
 
 def _send(context: Context, client: Client, name: str, query: dict[str, object]) -> bool:
@@ -59,7 +85,7 @@ def _send(context: Context, client: Client, name: str, query: dict[str, object])
 
 def _refuse_wan_member(client: Client, name: str) -> None:
     """Fail for a server that only the WAN pool has, named with or without its datacenter."""
-    for one in _names(client, "/v1/agent/members", "Name", {"wan": "1"}):
+    for one in _by_name(client, "/v1/agent/members", "Name", {"wan": "1"}):
         if name.lower() in {one.lower(), one.lower().rpartition(".")[0]}:
             raise CommandError(f'"{one}" is in the WAN pool: use `gossip force-leave -wan {one}`')
 
@@ -71,7 +97,9 @@ def _refuse_external(client: Client, name: str) -> None:
         isinstance(one, dict) and one.get("CheckID") == "serfHealth" for one in checks
     ):
         return
-    if name in _names(client, "/v1/catalog/nodes", "Node"):  # the leader may have removed it by now
+    if name in _by_name(
+        client, "/v1/catalog/nodes", "Node"
+    ):  # the leader may have removed it by now
         raise CommandError(
             f'"{name}" is an external node without an agent; remove it with PUT /v1/catalog/deregister'
         )

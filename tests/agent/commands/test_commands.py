@@ -612,3 +612,17 @@ def test_force_leave_of_a_wan_member_points_to_the_flag(
     code, _, err = gossip("force-leave", name)
     assert code == 1
     assert "`gossip force-leave -wan w.west`" in err
+
+
+@pytest.mark.parametrize("prune", [[], ["-prune"]])
+def test_force_leave_of_a_server_at_a_client_prints_the_command_for_the_wan_pool(
+    fake, gossip, prune
+):
+    server = member("s1", 4, role="consul", dc="east", wan_join_port="8302")
+    fake.answer("/v1/agent/members", Answer.of([server]), Answer.of([]))
+    code, out, err = gossip("force-leave", *prune, "s1")
+    assert (code, out) == (0, "")
+    assert err.endswith(" ".join(["gossip force-leave -wan", *prune, "s1.east\n"]))
+
+    fake.answer("/v1/agent/members", Answer.of([server]), Answer.of([member("s2.east")]))
+    assert gossip("force-leave", *prune, "s1") == (0, "", ""), "a server acts on both pools"

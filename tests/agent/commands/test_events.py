@@ -11,6 +11,7 @@ from uuid import UUID
 import pytest
 
 from agent.commands.support.moments import local_moment
+from agent.forward.forwarder import ACROSS, UNREACHED
 from tests.agent.commands.fake_agent import Answer, FakeAgent, event, event_index
 
 LIST = "/v1/event/list"
@@ -128,6 +129,15 @@ def test_an_error_says_that_the_event_may_have_been_fired(fake, gossip, answer):
     (request,) = fake.requests
     assert (code, err.count("\n")) == (1, 1)
     assert f"may have been fired; a repeat with -id={request.query['request-id']}" in err
+
+
+@pytest.mark.parametrize("hops", ["", ACROSS])
+def test_without_a_connection_to_the_other_datacenter_nothing_was_fired(fake, gossip, hops):
+    text = f"{hops}{UNREACHED}10.0.0.1:8300: connection refused"
+    fake.answer("/v1/event/fire/x", Answer(500, text.encode()))
+    code, _, err = gossip("event", "-datacenter=west", "x")
+    assert code == 1
+    assert err.endswith("connection refused); nothing was fired\n")
 
 
 def test_without_a_connection_nothing_was_fired(gossip, tmp_path):

@@ -11,6 +11,7 @@ address is rejected here, while the error can still show both the template and i
 from __future__ import annotations
 
 import ipaddress
+import socket
 from pathlib import Path
 
 from gossip.errors import ConfigError
@@ -26,6 +27,7 @@ __all__ = [
     "decode_rpc_addr",
     "expanded",
     "ip_problem",
+    "is_link_local",
     "joined_addresses",
 ]
 
@@ -90,7 +92,7 @@ def bind_problem(text: str, port_key: str, wanted: str = "an IP address") -> str
     """Return why the text is not a valid bind address, or None; see `ip_problem`."""
     if (problem := ip_problem(text, port_key, wanted)) is not None:
         return problem
-    if _is_link_local(text) and "%" not in text:
+    if is_link_local(text) and "%" not in text:
         return f'"{text}" is link-local and needs its interface, as in {text}%eth0'
     return None
 
@@ -111,6 +113,9 @@ def ip_problem(text: str, port_key: str, wanted: str = "an IP address") -> str |
         name, host, port = None, "", 0
     if port and name is None and _is_ip(host):
         return f'"{text}" has a port, which is a setting of its own: {port_key}'
+    if _is_interface(text):
+        template = f'{{{{ GetInterfaceIP "{text}" }}}}'
+        return f"\"{text}\" is not {wanted}; for the address of that interface, write '{template}'"
     return f'"{text}" is not {wanted}'
 
 
@@ -146,6 +151,14 @@ def _is_ip(text: str) -> bool:
     return True
 
 
-def _is_link_local(ip: str) -> bool:
+def _is_interface(text: str) -> bool:
+    try:
+        return any(name == text for _, name in socket.if_nameindex())
+    except OSError:  # a sandbox may forbid the listing
+        return False
+
+
+def is_link_local(ip: str) -> bool:
+    """Whether this is an IPv6 address that is valid on only one link."""
     parsed = ipaddress.ip_address(ip)
     return parsed.version == 6 and parsed.is_link_local

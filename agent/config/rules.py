@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from agent.config.acl_rules import acl_problems, acl_warnings
-from agent.config.addresses import UNIX, bind_problem, decode_rpc_addr, ip_problem
+from agent.config.addresses import UNIX, bind_problem, decode_rpc_addr, ip_problem, is_link_local
 from agent.config.blocks import MAX_BODY
 from agent.config.dns_rules import dns_warnings
 from agent.config.handler_rules import identical_handlers
@@ -543,11 +543,19 @@ def _definition_warnings(config: UncheckedConfig) -> Iterator[str]:
 
 
 def _family_warnings(config: UncheckedConfig) -> Iterator[str]:
-    """Warn if the advertised and bound IP families differ, which works only through NAT."""
+    """Warn if the advertised and bound IP families differ, which works only through NAT.
+
+    A link-local address gets its own warning, unless the agent binds to one too.
+    """
     for key, own_key in (("advertise_addr", "serf_lan"), ("advertise_addr_wan", "serf_wan")):
         bind_key = own_key if getattr(config, own_key) else "bind_addr"
         ip, bind = getattr(config, key), getattr(config, bind_key)
-        if ip and bind != "::" and (":" in bind) != (":" in ip):
+        if ip and is_link_local(ip) and not is_link_local(bind):
+            yield (
+                f"{key} {ip} is link-local, so only members with IPv6 on the same link can reach"
+                " it; in any other pool, advertise an address that all members can reach"
+            )
+        elif ip and bind != "::" and (":" in bind) != (":" in ip):
             yield (
                 f"{key} {ip} does not match {bind_key} {bind}: one is IPv4 and the other IPv6;"
                 " bind to '::' to accept both"

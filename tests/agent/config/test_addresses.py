@@ -157,6 +157,19 @@ def test_r35_every_spelling_of_the_rpc_address_is_understood(typed: str, bind: o
     assert parse([DATA, f"-rpc-addr={typed}"]).rpc_bind == bind
 
 
+@pytest.mark.parametrize("flag", ["bind", "advertise"])
+def test_the_name_of_an_interface_is_refused_with_its_template(flag, monkeypatch) -> None:
+    monkeypatch.setattr("socket.if_nameindex", lambda: [(2, "eth0")])
+    assert error_of(f"-{flag}=eth0").endswith("""write '{{ GetInterfaceIP "eth0" }}'""")
+
+
+@pytest.mark.parametrize(("bind", "count"), [("0.0.0.0", 1), ("::", 1), ("fe80::1%eth0", 0)])
+def test_a_link_local_advertise_address_warns_unless_one_is_bound(bind, count, tmp_path) -> None:
+    warnings = load(tmp_path, bind_addr=bind, advertise_addr="fe80::1%eth0").warnings()
+    about = [text for text in warnings if text.startswith("advertise_addr")]
+    assert ["fe80::1 is link-local" in text for text in about] == [True] * count
+
+
 def test_r35_the_rpc_address_may_be_link_local() -> None:
     config = parse([DATA, "-rpc-addr=[fe80::1%eth0]:7373", "-rpc-auth=s3cret-key"])
     assert config.rpc_bind == ("fe80::1%eth0", 7373)

@@ -97,9 +97,8 @@ def _refuse_external(client: Client, name: str) -> None:
         isinstance(one, dict) and one.get("CheckID") == "serfHealth" for one in checks
     ):
         return
-    if name in _by_name(
-        client, "/v1/catalog/nodes", "Node"
-    ):  # the leader may have removed it by now
+    # The leader may have removed it by now.
+    if name in _by_name(client, "/v1/catalog/nodes", "Node"):
         raise CommandError(
             f'"{name}" is an external node without an agent; remove it with PUT /v1/catalog/deregister'
         )

@@ -161,13 +161,17 @@ class HttpConfig:
         value="name",
     )
     allow_origins: tuple[str, ...] = setting(
-        (), "Sites, such as `http://localhost:3000`, whose pages may change state."
+        (),
+        "Sites, such as `http://localhost:3000`, whose pages may change state, and read events, "
+        "members and the streams.",
     )
     block_endpoints: tuple[str, ...] = setting(
         (), "Path prefixes, such as `/v1/agent/join`, that answer 403."
     )
     response_headers: Mapping[str, str] = setting(
-        {}, "Headers added to every response, for example for CORS."
+        {},
+        "Headers added to every response. Any `Access-Control-*` header turns off the CORS "
+        "headers of `allow_origins`.",
     )
     use_cache: bool = setting(True, "Answer `?cached` reads from the agent's cache.")
 

@@ -12,11 +12,13 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from gossip.swim.accusers import WINDOW
 from gossip.swim.evidence import State, Tcp, Way
+from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from gossip.swim.evidence import Change
+    from gossip.wire.address import Address
 
 __all__ = [
     "NOTABLE_STALL",
@@ -30,7 +32,9 @@ __all__ = [
     "packet_loss",
     "redact",
     "repeated",
+    "stray_ping",
     "tell",
+    "unanswered_address",
 ]
 
 HIDDEN = "(hidden)"
@@ -113,13 +117,23 @@ def tell(change: Change, *, wan: bool = False, successor: str = "") -> Story:
 
     `successor` names the live member that has the address of a failed one now.
     """
-    name = change.member
     if change.after is State.SUSPECT:
         return Story(_suspected(change))
     if change.before is change.after is State.ALIVE:
         return _defended(change)
     if (change.before, change.after) == (State.SUSPECT, State.ALIVE):
         return _refuted(change)
+    is_return = (change.before, change.after) == (State.FAILED, State.ALIVE)
+    if change.after is not State.FAILED and not is_return:
+        return Story(f"{change.member} {_routine(change)}.")
+    if change.sent_from:
+        return _failed_with_stray_ping(change, wan=wan)
+    return _failed(change, wan=wan, successor=successor)
+
+
+def _failed(change: Change, *, wan: bool, successor: str) -> Story:
+    """Explain a failure, or the return from one."""
+    name = change.member
     if change.is_old_failure:
         step = _Cause.GONE.value[1]
         witness = "its snapshot" if change.way is Way.SNAPSHOT else change.source or "a peer"
@@ -132,13 +146,11 @@ def tell(change: Change, *, wan: bool = False, successor: str = "") -> Story:
         if successor and _cause(change) not in _NOT_FROM_SUCCESSOR:
             cause = "it stopped answering"
         text = f"{name} failed: {cause}. {_verdict(change)}"
-    elif (change.before, change.after) == (State.FAILED, State.ALIVE):
+    else:
         cause, _, step = _cause(change).value
         text = f"{name} is back {duration(change.lasted)} after it failed: {cause}."
         if change.accused:
             text += f" Meanwhile it accused {listing(change.accused)}."
-    else:
-        return Story(f"{name} {_routine(change)}.")
     if successor and change.after is State.FAILED:
         text += f" Its address now belongs to {successor}, which is alive."
         step = "If {name} was replaced, remove it: gossip force-leave {argument}"
@@ -148,12 +160,45 @@ def tell(change: Change, *, wan: bool = False, successor: str = "") -> Story:
 
 def brief_cause(change: Change, *, successor: str = "") -> str:
     """Say in a few words why a member failed. `successor` is as for `tell`."""
+    if change.sent_from:
+        return _both_addresses(change)
     if successor:
         return f"its address now belongs to {successor}"
     cause = _cause(change)
     if cause in {_Cause.ENDED, _Cause.ENDED_EARLY}:
         return "its process ended"
     return "it stopped answering" if cause is _Cause.UNKNOWN else cause.value[0].split(" (")[0]
+
+
+def stray_ping(change: Change, *, wan: bool) -> Story:
+    """Explain a failure, or the return from one, whose `sent_from` is set.
+
+    A NAT also changes the address of a member that announces the right one, so the firewall is named too.
+    """
+    announced, sent_from = _addresses(change)
+    address_flag, port_flag = _advertise_flags(wan=wan)
+    if announced[0] == sent_from[0]:
+        setting = f"{port_flag} to a port"
+    elif announced[1] == sent_from[1]:
+        setting = f"{address_flag} to an address"
+    else:
+        setting = f"{address_flag} and {port_flag} to an address and a port"
+    return Story(
+        f"{change.member} failed because {_both_addresses(change)}.",
+        f"On {change.member}, set {setting} that the others can reach. "
+        f"If {join_host_port(*announced)} is right, let UDP and TCP reach it (firewall, route).",
+    )
+
+
+def unanswered_address(announced: Address, *, wan: bool) -> Story:
+    """Explain that the answers to this agent's UDP pings may go to an address that is wrong."""
+    where = join_host_port(*announced)
+    address_flag, port_flag = _advertise_flags(wan=wan)
+    return Story(
+        f"This agent announces {where}, and is missing the UDP answers that go there.",
+        f"If the others cannot reach {where}, set {address_flag} or {port_flag} on this agent, "
+        "or open its firewall.",
+    )
 
 
 def blame(accuser: str, mistakes: int) -> Story:
@@ -165,12 +210,18 @@ def blame(accuser: str, mistakes: int) -> Story:
     )
 
 
-def flapping(name: str, count: int, seconds: float, steady: float) -> Story:
+def flapping(
+    name: str, count: int, seconds: float, steady: float, cause: Story | None = None
+) -> Story:
     """Explain that a member keeps failing and returning. It must be `steady` for so many seconds."""
-    return Story(
+    text = (
         f"{name} is flapping: it failed and returned {count} times within {duration(seconds)}. "
-        f"It counts as flapping until it has been steady for {duration(steady)}.",
-        f"On {name}, look for a crash loop, pauses, a lack of memory or CPU, or a bad link.",
+        f"It counts as flapping until it has been steady for {duration(steady)}."
+    )
+    if cause:
+        return Story(f"{text} {cause.text}", cause.next)
+    return Story(
+        text, f"On {name}, look for a crash loop, pauses, a lack of memory or CPU, or a bad link."
     )
 
 
@@ -248,6 +299,32 @@ def _cause(change: Change) -> _Cause:
     if change.heard:
         return _Cause.SLOW if tcp is Tcp.SILENT else _Cause.DEAF
     return {Tcp.SILENT: _Cause.PAUSED, Tcp.UNREACHABLE: _Cause.GONE}.get(tcp, _Cause.UNKNOWN)
+
+
+def _advertise_flags(*, wan: bool) -> tuple[str, str]:
+    return ("-advertise-wan", "-advertise-port-wan") if wan else ("-advertise", "-advertise-port")
+
+
+def _addresses(change: Change) -> tuple[Address, Address]:
+    assert change.announced and change.sent_from  # noqa: S101, PT018 - the journal sets both
+    return change.announced, change.sent_from
+
+
+def _both_addresses(change: Change) -> str:
+    announced, sent_from = (join_host_port(*one) for one in _addresses(change))
+    return f"it did not answer at {announced}, which it announced, but sent pings from {sent_from}"
+
+
+def _failed_with_stray_ping(change: Change, *, wan: bool) -> Story:
+    """The ping outranks the probe and any successor: they describe only the announced address."""
+    name, cause = change.member, _both_addresses(change)
+    step = stray_ping(change, wan=wan).next
+    if change.after is State.FAILED:
+        return Story(f"{name} failed: {cause}. {_verdict(change)}", step)
+    return Story(
+        f"{name} is back {duration(change.lasted)} after it failed: {cause}.",
+        f"Unless that was repaired, it will fail again. {step}",
+    )
 
 
 def _suspected(change: Change) -> str:

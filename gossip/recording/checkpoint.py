@@ -26,6 +26,8 @@ from gossip.errors import RecordError, UnfitRecordError
 from gossip.serf.event_log.entries import Entries
 from gossip.serf.event_log.holes import Held, Hole
 from gossip.serf.node import Node
+from gossip.swim.evidence import Change
+from gossip.swim.journal import Case
 from gossip.wire.keyring import Keyring
 from gossip.wire.packet import Secret
 from gossip.wire.state import StateSync
@@ -268,7 +270,7 @@ class _Reader:
             if isinstance(kind, str):
                 _fill(item, [self._value(value) for value in values])
         for item in self._items:
-            _name_tuples(item)
+            _upgrade(item)
         return self._items[0]
 
     def _value(self, value: Any) -> Any:  # noqa: C901 - one branch per tag
@@ -296,9 +298,12 @@ class _Reader:
         raise _forbidden(tag, plausible=True)
 
 
-def _name_tuples(item: object) -> None:
-    """Convert the plain tuples that release 0.3.0 stored for `Held` and `Stamp`."""
-    if isinstance(item, Hole):
+def _upgrade(item: object) -> None:
+    """Add the fields that earlier releases lack, and name the plain tuples that 0.3.0 stored."""
+    if isinstance(item, (Case, Change)) and not hasattr(item, "sent_from"):  # before release 0.8.0
+        object.__setattr__(item, "announced", None)
+        object.__setattr__(item, "sent_from", None)
+    elif isinstance(item, Hole):
         item.held.update({seq: Held(*held) for seq, held in item.held.items()})
     elif isinstance(item, StateSync):
         item.stamps.update({at: (Stamp(*one[0]), *one[1:]) for at, one in item.stamps.items()})

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
 from enum import StrEnum, auto
+from itertools import zip_longest
+
+from gossip.wire.address import Address  # noqa: TC001 - serializers resolve the annotations
 
 __all__ = ["Change", "Path", "Probe", "State", "Suspected", "Tcp", "Way"]
 
@@ -86,6 +89,8 @@ class Change:
         accused: members that it accused while it was suspect or failed itself.
         mistakes: the first accuser's recent false accusations, if they suggest trouble there.
         early: an accuser declared it dead sooner than a suspicion can end, as after an examination.
+        announced, sent_from: set if a *stray ping* arrived while it was suspect, and it still failed.
+            Such a ping names the member's listed address, but comes from another. Only texts use this.
     """
 
     number: int
@@ -106,11 +111,24 @@ class Change:
     accused: tuple[str, ...] = ()
     mistakes: int = 0
     early: bool = False
+    announced: Address | None = None
+    sent_from: Address | None = None
 
     @property
     def is_old_failure(self) -> bool:
         """Whether this process learned of a failure that it did not witness."""
         return self.before is State.NONE and self.after is State.FAILED
+
+
+def _restore_change(change: Change, state: list[object]) -> None:
+    """Set the fields of an unpickled change. Releases up to 0.7.0 lack the last two."""
+    names = [one.name for one in fields(change)]
+    for name, value in zip_longest(names, state[: len(names)]):
+        object.__setattr__(change, name, value)
+
+
+# Not in the class, where `dataclass` would replace it before Python 3.11.4.
+Change.__setstate__ = _restore_change  # type: ignore[attr-defined]
 
 
 @dataclass(slots=True, frozen=True)

@@ -22,6 +22,7 @@ from gossip.swim.suspicion import suspicion_bounds
 if TYPE_CHECKING:
     from gossip.swim.membership import Membership
     from gossip.wire.address import Address
+    from gossip.wire.messages import IndirectPing, Ping
 
 __all__ = ["JOURNAL_SIZE", "Change", "Journal"]
 
@@ -49,6 +50,8 @@ class Case:
     early: bool = False
     heard: bool = False
     accused: dict[str, float] = field(default_factory=dict)
+    announced: Address | None = None
+    sent_from: Address | None = None
 
 
 class Journal:
@@ -132,6 +135,29 @@ class Journal:
         if name in self.cases and self.state(name) is State.SUSPECT:
             self.cases[name].heard = True
 
+    def pinged(self, ping: Ping | IndirectPing, source: Address) -> None:
+        """Note a stray ping: a suspect names its listed address, but sends from another.
+
+        Every ping from behind a NAT does that, so only one during the suspicion is evidence. It does
+        not count as `heard`, which also decides whether failures are grouped as a partition.
+        """
+        name = ping.source_node
+        record = self._membership.table.get(name)
+        if record is None or self.state(name) is not State.SUSPECT:
+            return
+        sent_from = (source[0].partition("%")[0], source[1])  # a listed address has no zone
+        listed = record.info
+        if listed.lives_at(ping.source_addr, ping.source_port) and sent_from != listed.address:
+            case = self._case(name)
+            case.announced = listed.address
+            case.sent_from = sent_from
+
+    def missed_refutation(self, name: str) -> None:
+        """Note that a member has refuted unseen. Its stray ping was of that earlier suspicion."""
+        if case := self.cases.get(name):
+            case.announced = None
+            case.sent_from = None
+
     def stalled(self, late: float, now: float) -> None:
         """Note a stall of this process."""
         at = self._membership.driver_time(now)
@@ -210,6 +236,7 @@ class Journal:
             self._locate(name, record.info.address)
             if after is State.ALIVE and record.status is Status.SUSPECT:
                 after = State.SUSPECT  # a leave was withdrawn during a suspicion
+        is_about_failure = State.FAILED in {before, after}
         self.number += 1
         change = self.latest[name] = Change(
             self.number,
@@ -226,10 +253,12 @@ class Journal:
             stalled=self.stalled_before(at),
             lasted=at - last.at if last else 0.0,
             declared_by=case.declared_by,
-            heard=case.heard and State.FAILED in {before, after},
+            heard=case.heard and is_about_failure,
             accused=self.accused_by(name, at),
             mistakes=mistakes,
             early=case.early,
+            announced=case.announced if is_about_failure else None,
+            sent_from=case.sent_from if is_about_failure else None,
         )
         self._ring.append(change)
         if before is State.FAILED and after is State.ALIVE and change.lasted < FLAP_TIMEOUT:

@@ -373,11 +373,13 @@ class Membership(Outbox):
     def observe(self, message: Dead | PushPull) -> None:
         """See a message before it is applied. A driver may replace this method to watch."""
 
-    def _handle(self, message: Message, raw: bytes, source: Address, now: float) -> None:
+    def _handle(self, message: Message, raw: bytes, source: Address, now: float) -> None:  # noqa: C901 - a further call would slow every ping
         match message:
             case Ping():
                 self.pings_read += message.source_node != self.config.name
                 self._heard_from(message.source_node, message.node, now)
+                if message.source_node in self.journal.cases:
+                    self.journal.pinged(message, source)
                 self.responder.handle_ping(message, source, now)
             case Ack():
                 self.prober.handle_ack(message, source, now)
@@ -396,6 +398,8 @@ class Membership(Outbox):
                 self._heard_from(message.sender, message.node, now)
                 self._receive_dead(message, source, now)
             case IndirectPing():
+                if message.source_node in self.journal.cases:
+                    self.journal.pinged(message, source)
                 self.responder.handle_indirect_ping(message, source, now)
             case Nack():
                 self.prober.handle_nack(message, source)
@@ -520,6 +524,8 @@ class Membership(Outbox):
         self.meter.count("msg_dead")
         if record.status is Status.SUSPECT:
             self.meter.count("suspicion_left" if status is Status.LEFT else "suspicion_failed")
+        if dead.incarnation > record.incarnation:
+            self.journal.missed_refutation(dead.node)
         self.journal.declared(dead.node, dead.sender, now)
         record.incarnation = dead.incarnation
         self.table.set_status(record, status, now)

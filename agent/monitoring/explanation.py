@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from agent.monitoring.absentees import Absentees
 from agent.monitoring.incidents.listing import render, timestamp
+from agent.monitoring.own_address import doubt_own_address
 from agent.monitoring.reach import Reach
 from agent.pools import witnesses
 from agent.pools.beginnings import is_refutation
@@ -73,16 +74,19 @@ async def explain(
             step = f"Read the log of {last.member}, and check its machine and network."
     step = next((note.next for note in reversed(notes) if note.next), step)
     if episode := history.flapping().get(last.member):
-        notes.insert(0, story := episode.story(last.member))
+        notes.insert(0, story := episode.story(last.member, wan=history.wan))
         step = step if last.after is State.FAILED else story.next
     reach = Reach(pool, Census(pool.cluster.last_changes(), visible))
-    if history.successor_of(last.member):
-        step = shown[-1]["Next"]  # later probes reached the successor, so their advice is wrong
+    if history.successor_of(last.member) or (last.sent_from and last.after is State.FAILED):
+        step = shown[-1]["Next"]  # later probes did not go to the member, so their advice is wrong
     elif (cut := reach.finding) and reach.is_beyond_cut(last.member):
         story = _beyond_cut(last.member, cut, shows_own=_shows(visible, pool.cluster.config.name))
         notes.append(story)
         step = story.next
         shown[-1]["Next"] = step
+    if doubt := _own_address(pool, last.member, visible):
+        notes.append(doubt)
+        step = f"{doubt.next} {step}".rstrip()
     if absence := _absence(pool, last.member):
         notes.append(absence)
         step = absence.next
@@ -157,6 +161,13 @@ def _beyond_cut(name: str, cut: Finding, *, shows_own: bool) -> Story:
     if not shows_own:
         return Story(text, f"Check the network between this agent and {name}.")
     return Story(f"{text} {cut.summary} {cut.reason}", cut.next)
+
+
+def _own_address(pool: Pool, name: str, visible: Callable[[str], bool] | None) -> Story | None:
+    """Doubt this agent's address when explaining itself, or a member that answers only over TCP."""
+    own = pool.cluster.config.name
+    is_affected = name == own or pool.cluster.path_to(name) is Path.TCP
+    return doubt_own_address(pool) if is_affected and _shows(visible, own) else None
 
 
 def _claim(pool: Pool, last: Change) -> Story | None:

@@ -12,10 +12,11 @@ from agent.monitoring.conclusions import unseen_since_restart
 from agent.monitoring.critical import render_check
 from agent.monitoring.duplicates import copied_ids, second_site
 from agent.monitoring.outages import MAX_NAMED, Finding, Outages
+from agent.monitoring.own_address import doubt_own_address
 from agent.monitoring.reach import Reach, with_callers, with_cause
 from agent.pools.phrases import counted, members_that, roughly, some_names
 from gossip.serf.coordinates import distance
-from gossip.stories import blame, packet_loss
+from gossip.stories import blame, packet_loss, stray_ping
 from gossip.swim.evidence import Path, State
 from gossip.wire.address import join_host_port
 
@@ -37,6 +38,8 @@ Shows: TypeAlias = "Callable[[str], bool] | None"
 SCORE_DELAY = 10.0
 """Seconds before a health score is shown. Packet loss gives healthy members a brief one."""
 _COUNTED = (State.ALIVE, State.SUSPECT, State.LEAVING, State.LEFT, State.FAILED)
+_FROM_WRONG_ADDRESS = frozenset({"isolated", "partition", "leaderless", "unknown"})
+"""States of findings that outrank an unreachable announced address, but may only follow from it."""
 
 
 def round_trip(cluster: Cluster, name: str) -> float | None:
@@ -133,7 +136,8 @@ class Overview:
             self._differ(),
         )
         # An incident usually has a finding of its own, but can outlast it, as after a restart.
-        problems = [one for one in findings if one] or self._outages.incidents(self._shows)
+        problems = [self._with_address(one) for one in findings if one]
+        problems = problems or self._outages.incidents(self._shows)
         planned = self._absentees.expected(), *self._outages.deliberate()
         return [*problems, *filter(None, planned)]
 
@@ -191,10 +195,11 @@ class Overview:
         if not self._flaps:
             return None
         name, worst = max(self._flaps.items(), key=lambda item: item[1].count)
+        story = worst.story(name, wan=self._pool.history.wan)
         if len(self._flaps) == 1:
             headline = f"{name} is flapping: it failed and returned {worst.count} times"
-            return Finding("flapping", headline, *worst.story(name))
-        story, counts = worst.story(name), self._flaps.items()
+            return Finding("flapping", headline, *story)
+        counts = self._flaps.items()
         names = some_names([f"{one} ({flaps.count} times)" for one, flaps in counts], MAX_NAMED)
         headline = f"{len(self._flaps)} members are flapping"
         return Finding("flapping", headline, f"They are {names}. {story.text}", story.next, names)
@@ -264,6 +269,20 @@ class Overview:
             f"On another agent, run `{join} {join_host_port(*self._cluster.local_address)}`.",
         )
         return self._with_cause(finding)
+
+    def _with_address(self, finding: Finding) -> Finding:
+        """Add an announced address, of this agent or of a failed member, that may be the cause."""
+        if finding.state != "path" and finding.state not in _FROM_WRONG_ADDRESS:
+            return finding
+        story = doubt_own_address(self._pool)
+        if story is None and finding.state != "path":
+            stray = next((one for one in reversed(self._reach.failures) if one.sent_from), None)
+            story = stray_ping(stray, wan=self._pool.history.wan) if stray else None
+        if story is None:
+            return finding
+        return finding._replace(
+            reason=f"{finding.reason} {story.text}", next=f"{story.next} {finding.next}"
+        )
 
     def _with_cause(self, finding: Finding) -> Finding:
         finding = with_cause(finding, self._pool, may_name=self._shows is None)

@@ -6,7 +6,7 @@ import logging
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from gossip.stories import flapping
+from gossip.stories import flapping, stray_ping
 from gossip.swim.evidence import State
 
 if TYPE_CHECKING:
@@ -35,15 +35,18 @@ class Episode:
         returns: the times of the last returns; fixed once the member is flapping.
         count: the returns since the first of those, or 0 while the member is not flapping.
         last_at: the time of the last failure or return.
+        stray: that change, if a stray ping explains the failure.
     """
 
     returns: tuple[float, ...] = ()
     count: int = 0
     last_at: float = 0.0
+    stray: Change | None = None
 
-    def story(self, name: str) -> Story:
+    def story(self, name: str, *, wan: bool = False) -> Story:
         """Explain the flapping of the member with this name."""
-        return flapping(name, self.count, self.last_at - self.returns[0], STEADY)
+        cause = stray_ping(self.stray, wan=wan) if self.stray else None
+        return flapping(name, self.count, self.last_at - self.returns[0], STEADY, cause)
 
 
 class Flaps:
@@ -61,6 +64,7 @@ class Flaps:
             return
         episode = episodes[name] = episodes.pop(name, Episode())
         episode.last_at = at
+        episode.stray = change if change.sent_from else None
         if returned and episode.count:
             episode.count += 1
         elif returned:

@@ -39,9 +39,9 @@ class Invented:
         for name in names:
             self.node.members.joined(*self._record(name, encode_tags(tags) if tags else b""))
 
-    def fail(self, *names, tcp=None, by=(), early=False):
+    def fail(self, *names, tcp=None, by=(), **evidence):
         for name in names:
-            self.node.journal.cases[name] = Case(by, tcp and Probe(1.0, tcp), early=early)
+            self.node.journal.cases[name] = Case(by, tcp and Probe(1.0, tcp), **evidence)
             self.node.members.gone(*self._record(name))
 
     def failed_earlier(self, name, seconds):

@@ -86,6 +86,7 @@ class Entry:
         is_start_unseen: members were unhealthy before this agent learned of it.
         checks: the names of the checks of some unhealthy members. They are for receivers, and are not
             stored, because the history filters only by the names of members.
+        stray: a change that a stray ping explains, for the kinds without `evidence`. It is not stored.
     """
 
     id: str
@@ -108,6 +109,7 @@ class Entry:
     lockout: tuple[str, str] | None = None
     is_start_unseen: bool = False
     checks: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    stray: Change | None = None
 
     @property
     def is_lockout(self) -> bool:

@@ -71,6 +71,8 @@ class Flapping:
     def _follow(self, entry: Entry, name: str, episode: Episode | None, schedule: Schedule) -> None:
         if episode:
             schedule.waits_until(episode.last_at + STEADY)
+            if entry.stray is None or entry.stray.member == name:
+                entry.stray = episode.stray
             if episode.count > entry.count:
                 entry.count = episode.count
                 self._entries.changed(entry)

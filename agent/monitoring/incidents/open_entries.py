@@ -142,6 +142,9 @@ class OpenEntries:
         entry.members.setdefault(name, round(self.wall_time(at), 3))
         entry.down.add(name)
         entry.gone.pop(name, None)
+        last = self._cluster.last_changes().get(name)
+        if entry.kind is Kind.PARTITION and last and last.sent_from:
+            entry.stray = last
         self.changed(entry)
 
     def release(self, entry: Entry, name: str, at: float, ending: Ending) -> None:

@@ -15,6 +15,8 @@ Release 0.5.0 takes an unknown kind for damage, but skips a `left` entry without
 `impaired` entry is stored as one of those, with its member in `side`. So is an `unhealthy` entry,
 which release 0.7.0 lacks: the whole of it is JSON in `subject`.
 Release 0.6.0 cannot describe a partition without members, so a lockout is stored with a stand-in.
+Release 0.7.0 takes an unknown field of a change for damage. So the two addresses of a stray ping are
+stored in `mistakes`, which no release reads of a failure.
 """
 
 from __future__ import annotations
@@ -39,7 +41,7 @@ VERSION = 2
 HEADER = b"gossip-history %d\n" % VERSION
 MAX_FILE_BYTES = 4 << 20
 """The file is rewritten instead of growing beyond this size."""
-_NOT_STORED = frozenset({"lockout", "checks"})
+_NOT_STORED = frozenset({"lockout", "checks", "stray"})
 _STAND_IN = "its pool"
 _ANY_HEADER = re.compile(rb"gossip-history ([0-9]{1,9})\n")
 
@@ -63,15 +65,19 @@ def entry_line(entry: Entry) -> bytes:
     names = (one.name for one in fields(entry) if one.name not in _NOT_STORED)
     data = {name: getattr(entry, name) for name in names}
     data = {name: value for name, value in data.items() if value or name in {"id", "pool", "start"}}
-    evidence = [
-        {key: value for key, value in asdict(one).items() if value or key in {"at", "member"}}
-        for one in entry.evidence
-    ]
+    evidence = [_change_data(one) for one in entry.evidence]
     data |= {"down": sorted(entry.down), "evidence": evidence}
     if entry.kind is Kind.UNHEALTHY:
         outer = {name: data[name] for name in ("id", "pool", "start", "number", "evidence")}
         data = outer | {"kind": Kind.LEFT, "subject": json.dumps(data, separators=(",", ":"))}
     return line("entry", data)
+
+
+def _change_data(change: Change) -> dict[str, Any]:
+    data = {key: value for key, value in asdict(change).items() if value or key in {"at", "member"}}
+    if change.sent_from:
+        data["mistakes"] = [data.pop("announced"), data.pop("sent_from")]
+    return data
 
 
 def append(path: Path, data: bytes, size: int, *, sync: bool) -> None:
@@ -167,4 +173,7 @@ def _change(data: dict[str, Any]) -> Change:
     if probe := data.get("probe"):
         relays, nacks = tuple(probe["relays"]), tuple(probe["nacks"])
         typed["probe"] = Probe(probe["seconds"], Tcp(probe["tcp"]), relays, nacks)
+    if isinstance(data.get("mistakes"), list):
+        announced, sent_from = ((str(ip), int(port)) for ip, port in data["mistakes"])
+        typed |= {"mistakes": 0, "announced": announced, "sent_from": sent_from}
     return Change(**data | typed | {"way": Way(data["way"])})

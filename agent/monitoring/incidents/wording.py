@@ -17,10 +17,11 @@ from agent.monitoring.incidents.incident import Ending, Incident, Kind
 from agent.pools.flaps import STEADY
 from agent.pools.phrases import MAX_NAMES, counted, some_names
 from gossip.serf.awaited import UNHEARD
-from gossip.stories import brief_cause, duration, flapping, listing, tell
+from gossip.stories import brief_cause, duration, flapping, listing, stray_ping, tell
 
 if TYPE_CHECKING:
     from agent.monitoring.incidents.entry import Entry
+    from gossip.stories import Story
 
 __all__ = ["describe", "lasted"]
 
@@ -61,7 +62,10 @@ _SYMPTOMS = {
     Symptom.DETOUR: (
         "{name} answered only over TCP or through other members",
         "UDP pings from {own} to {name} had no answer. The cause may be at either end.",
-        "Let UDP through between their gossip ports, in both directions.",
+        (
+            "Let UDP through between their gossip ports, in both directions. "
+            "If no member answers over UDP, check -advertise and -advertise-port on {own}."
+        ),
     ),
     Symptom.SUSPECT: (
         "{name} was in doubt",
@@ -188,7 +192,8 @@ def _failed(entry: Entry, names: list[str]) -> _Texts:
         return _Texts(text, reason, step, news)
     news = _outcome(entry, names) + _looking_back(names, cause, is_restart=bool(unseen))
     news += _left_behind(entry)
-    step = f"If this was not planned, read the log of {change.member} for the cause."
+    if not change.sent_from:  # a wrong address outlasts the return
+        step = f"If this was not planned, read the log of {change.member} for the cause."
     return _Texts(text, reason, step, news)
 
 
@@ -281,6 +286,9 @@ def _partition(entry: Entry, lost: list[str], own: str) -> _Texts:
                 f"is wrong, or {_with_verb(lost, 'is', 'are')} down."
             )
             step = f"Read the log of {own}, and check its firewall and whether {lost[0]} runs."
+        if cause := _stray_ping(entry):
+            reason += f" {cause.text}"
+            step = f"{cause.next} {step}"
         return _Texts(text, reason, step, f"{text}. {reason}")
     text = f"{_with_verb(smaller, 'was', 'were')} cut off from {rest}"
     reason = f"Either the network was cut, or {far} were down."
@@ -295,8 +303,16 @@ def _partition(entry: Entry, lost: list[str], own: str) -> _Texts:
     return _Texts(text, reason + _left_behind(entry), news=news)
 
 
+def _stray_ping(entry: Entry) -> Story | None:
+    """Explain the entry's stray ping, unless the reader may not see its member."""
+    if entry.stray is None or entry.stray.member not in entry.members:
+        return None
+    return stray_ping(entry.stray, wan=entry.pool == "wan")
+
+
 def _flapping(entry: Entry, names: list[str], now: float) -> _Texts:
-    story = flapping(names[0], entry.count, (entry.end or now) - entry.start, STEADY)
+    seconds = (entry.end or now) - entry.start
+    story = flapping(names[0], entry.count, seconds, STEADY, _stray_ping(entry))
     if entry.count and len(names) == 1:
         text = f"{names[0]} failed and returned {entry.count} times"
         reason = story.text

@@ -30,6 +30,7 @@ from agent.secrets.credentials import MAX_TOKEN, TOKENS, can_be_sent
 from agent.version import PROTOCOL_MAX, PROTOCOL_MIN
 from gossip.config import MAX_EVENT_LOG_SIZE, MAX_RECORD_SIZE
 from gossip.errors import ConfigError
+from gossip.serf.reaping import LONG_ABSENCE
 from gossip.serf.tags import encode_own_tags
 from gossip.system.discovery.forms import Source, check_seed, split_seed
 from gossip.wire.keyring import KeyringError, decode_key
@@ -39,10 +40,11 @@ if TYPE_CHECKING:
 
     from agent.config.derived import UncheckedConfig
 
-__all__ = ["find_problems", "find_warnings", "reserved_tags", "role_problem"]
+__all__ = ["find_problems", "find_warnings", "reconnect_warning", "reserved_tags", "role_problem"]
 
 LOG_LEVELS = ("TRACE", "DEBUG", "INFO", "WARN", "ERR")
-MIN_RECONNECT_TIMEOUT = 8 * 3600.0  # Consul's floor: a maintenance window must not erase members
+MIN_RECONNECT_TIMEOUT = 60.0
+"""Seconds that a failure needs to become an incident, before the pool may forget its member."""
 MAX_EVENT_RETENTION = 366 * 86400.0  # the library's limits
 MIN_EVENT_LOG_SIZE = 1024
 MIN_REPORT_DELAY = 1.0
@@ -53,7 +55,7 @@ SCRIPTS_OFF = (
     " 'enable_script_checks' or 'enable_local_script_checks' to true"
 )
 MAX_EXPECT_BACK = 6 * 3600.0
-"""Below `MIN_RECONNECT_TIMEOUT`, so that a member is late before the pool forgets it."""
+"""Below `LONG_ABSENCE`, so that a member is late before the pool forgets it."""
 MISSING_DATA_DIR = ("data_dir", "is required unless -dev is given")
 _UNSPECIFIED = frozenset({"0.0.0.0", "::"})  # noqa: S104 - compared with, not bound to
 RESERVED_TAGS = frozenset(
@@ -160,7 +162,7 @@ def _own_problems(config: UncheckedConfig) -> Iterator[tuple[str, str]]:
         timeout = getattr(config, key)
         is_serfs = key == "reconnect_timeout" and config.data_dir_optional  # Serf has no minimum
         if timeout < MIN_RECONNECT_TIMEOUT and not (is_serfs and timeout > 0):
-            yield key, f"{format_duration(timeout)} is below the minimum of 8h0m0s"
+            yield key, f"{format_duration(timeout)} is below the minimum of 1m0s"
 
 
 def _absence_problems(config: UncheckedConfig) -> Iterator[tuple[str, str]]:
@@ -474,6 +476,7 @@ def find_warnings(config: UncheckedConfig, encrypted: bool) -> Iterator[str]:  #
             "gossip is not encrypted and may be reachable from outside: "
             "set encrypt on every member (`gossip keygen` makes a key)"
         )
+    yield from _reconnect_warnings(config)
     yield from _idle_warnings(config)
     yield from _family_warnings(config)
     yield from _telemetry_warnings(config)
@@ -507,6 +510,30 @@ def find_warnings(config: UncheckedConfig, encrypted: bool) -> Iterator[str]:  #
             yield f"limits.{key} is lowered to {MAX_BODY} bytes, the largest request between agents"
     yield from _definition_warnings(config)
     yield from identical_handlers(config)
+
+
+def _reconnect_warnings(config: UncheckedConfig) -> Iterator[str]:
+    for key in ("reconnect_timeout", "reconnect_timeout_wan"):
+        if warning := reconnect_warning(key, getattr(config, key)):
+            yield warning
+
+
+def reconnect_warning(key: str, timeout: float) -> str:
+    """Return what a short reconnect timeout costs, or an empty string if it is not short."""
+    if timeout >= LONG_ABSENCE:
+        return ""
+    if key == "reconnect_timeout_wan":
+        cost = (
+            "a server that is only cut off for that long is forgotten too. Requests no longer find"
+            " its datacenter through it, a key rotation locks it out, and only -retry-join-wan"
+        )
+    else:
+        cost = (
+            "a member that is only cut off for that long is forgotten too. It counts in no -expect,"
+            " misses events selected by tag unless they are retained, a key rotation locks it out,"
+            " and only -retry-join or -discover"
+        )
+    return f"{key} is {format_duration(timeout)}: {cost} joins two sides that have forgotten each other"
 
 
 def _idle_warnings(config: UncheckedConfig) -> Iterator[str]:

@@ -307,11 +307,14 @@ class AgentSettings:
     )
     reconnect_timeout: float = setting(
         72 * 3600.0,
-        "Time until a failed LAN member is reaped. At least 8h, except with a file of Serf.",
+        "Time until a failed LAN member is forgotten. At least 1m, except with a file of Serf."
+        " Below 8h, the agent warns that a member that is only cut off is forgotten too.",
         reloadable=True,
     )
     reconnect_timeout_wan: float = setting(
-        72 * 3600.0, "Time until a failed WAN member is reaped, at least 8h.", reloadable=True
+        72 * 3600.0,
+        "Time until a failed WAN member is forgotten. At least 1m, with a warning below 8h.",
+        reloadable=True,
     )
     event_retention: float = setting(
         3600.0,

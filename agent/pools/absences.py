@@ -17,7 +17,7 @@ from math import inf
 from typing import TYPE_CHECKING, NamedTuple
 
 from gossip.events import MemberStatus
-from gossip.serf.tags import BACK_TAG, tags_of
+from gossip.serf.tags import BACK_TAG, HOLD_TAG, tags_of
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -26,7 +26,6 @@ if TYPE_CHECKING:
 
 __all__ = ["BACK_TAG", "HOLD_INTERVAL", "HOLD_TAG", "Absences", "Expected", "promises_return"]
 
-HOLD_TAG = "ghold"
 HOLD_INTERVAL = 60.0
 """Seconds between a member's updates of the time that is left in `HOLD_TAG`."""
 DETECTION = 30.0

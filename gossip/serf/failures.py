@@ -37,6 +37,7 @@ from gossip.events import (
 from gossip.serf.awaited import PRESUMED, Awaited
 from gossip.serf.failure_table import Entry, FailureTable, Version
 from gossip.serf.intents import ReportedLeave
+from gossip.serf.reaping import LONG_ABSENCE, listed_for, remembered_for
 from gossip.serf.tags import is_capable
 from gossip.swim.evidence import State, Way
 from gossip.swim.exchange import RequestExchange
@@ -61,8 +62,6 @@ if TYPE_CHECKING:
 
 __all__ = ["Failures"]
 
-KEPT_TIMEOUTS = 2
-"""Entries are stored for this many reconnect timeouts."""
 SAME_TIME = 60.0
 """Seconds by which two members may date one failure differently."""
 ROUNDING = 2.0
@@ -262,7 +261,7 @@ class Failures:
             if self.table.get(failure.name):
                 continue
             # A wrong wall clock can make a failure look due. Other members must not learn that.
-            is_due = failure.addr and failure.age > node.members.reconnect_timeout
+            is_due = failure.addr and self._is_due(failure.meta, failure.age)
             if is_due or not self._learn_stored(failure, now):
                 self._remove(failure.name)
             elif failure.name in self._old:
@@ -360,10 +359,20 @@ class Failures:
     def _merge(self, failures: Sequence[Failure], now: float) -> None:
         for failure in failures:
             is_awaited = self._is_awaited(failure.name)
-            if is_awaited and failure.addr and failure.incarnation == PRESUMED:
+            if is_awaited and self._is_open_presumption(failure):
                 continue  # the sender may be cut off, so we look for the member ourselves
             if self._learn(failure, now) and is_awaited:
                 self._stop_awaiting(failure.name)
+
+    def _is_open_presumption(self, failure: Failure) -> bool:
+        """Whether an entry only presumes a failure, and a short timeout has not yet settled it.
+
+        To presume that failure again would list a member that the pool has forgotten.
+        """
+        if not failure.addr or failure.incarnation != PRESUMED:
+            return False
+        is_short = self._node.members.reconnect_timeout < LONG_ABSENCE
+        return not (is_short and self._is_due(failure.meta, failure.age))
 
     def _merged(self, peer: str, is_whole: bool, before: tuple[int, int], now: float) -> None:  # noqa: FBT001 - a step
         self._fetching = False
@@ -435,7 +444,7 @@ class Failures:
             self._store(name, entry._replace(at=held.at), now)
             return True
         self._store(name, entry, now)
-        if age > node.members.reconnect_timeout:
+        if self._is_due(info.meta, age):
             self._unlist(name, now)
         else:
             self._old.add(name)
@@ -454,7 +463,13 @@ class Failures:
     # The table
 
     def _max_age(self) -> int:
-        return int(min(KEPT_TIMEOUTS * self._node.members.reconnect_timeout, U32_MAX))
+        node = self._node
+        seconds = remembered_for(node.members.reconnect_timeout, node.config.tombstone_timeout)
+        return int(min(seconds, U32_MAX))
+
+    def _is_due(self, meta: bytes, age: float) -> bool:
+        """Whether a member that failed `age` seconds ago is to be forgotten."""
+        return age > listed_for(meta, self._node.members.reconnect_timeout)
 
     def _end(self, name: str, ltime: int, now: float, departed: NodeInfo | None = None) -> None:
         end = Entry.of(Version(ltime, ended=True), self._node.driver_time(now))

@@ -27,6 +27,7 @@ from gossip.events import (
     MemberUpdated,
     OldFailure,
 )
+from gossip.serf.reaping import listed_for
 from gossip.serf.tags import tags_of
 from gossip.swim.evidence import Change, State
 from gossip.swim.members import NodeInfo, Record, Status
@@ -220,14 +221,15 @@ class MemberRegistry:
         job.walk(gone, self._reap, CHANGES)
 
     def _reap(self, members: Sequence[SerfMember], now: float) -> None:
-        timeouts = {
-            MemberStatus.FAILED: self.reconnect_timeout,
-            MemberStatus.LEFT: self._tombstone_timeout,
-        }
         for member in members:  # each may have returned or been pruned since an earlier slice
-            expired = now - member.gone_at > timeouts.get(member.status, inf)
+            expired = now - member.gone_at > self._timeout(member)
             if expired and self._members.get(member.info.name) is member:
                 self.erase(member, now)
+
+    def _timeout(self, member: SerfMember) -> float:
+        if member.status is MemberStatus.FAILED:
+            return listed_for(member.info.meta, self.reconnect_timeout)
+        return self._tombstone_timeout if member.status is MemberStatus.LEFT else inf
 
     def end_stuck_leaves(self, now: float, is_alive: Callable[[str], bool]) -> None:
         """Restore members to ALIVE that are stuck in LEAVING but still answer.

@@ -23,7 +23,15 @@ from gossip.wire.values import decode_tags, encode_tags
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-__all__ = ["BACK_TAG", "encode_own_tags", "is_capable", "is_our_kind", "is_worker", "tags_of"]
+__all__ = [
+    "BACK_TAG",
+    "HOLD_TAG",
+    "encode_own_tags",
+    "is_capable",
+    "is_our_kind",
+    "is_worker",
+    "tags_of",
+]
 
 OUR_HEADER = b"\xff\xdf"
 MARK = b"\x01"
@@ -31,6 +39,8 @@ WORKER_MARK = b"\x02"
 FIXMAP_LIMIT = 16
 BACK_TAG = "gback"
 """``SECONDS`` on a member that returns after a shutdown, and ``SECONDS.KEY`` once it shuts down."""
+HOLD_TAG = "ghold"
+"""``SECONDS.END`` on a member in maintenance: the time that is left, and its end as a Unix time."""
 
 
 def encode_own_tags(tags: Mapping[str, str], *, marked: bool = True, worker: bool = False) -> bytes:

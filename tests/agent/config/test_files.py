@@ -226,8 +226,8 @@ def test_duplicate_definitions_cause_a_warning(tmp_path: Path) -> None:
         ({"http_config": {"allow_origins": ["*"]}}, "key http_config.allow_origins: "),
         ({"http_config": {"allow_origins": ["http://a/"]}}, "key http_config.allow_origins: "),
         (
-            {"reconnect_timeout": "7h59m"},
-            "key reconnect_timeout: 7h59m0s is below the minimum of 8h",
+            {"reconnect_timeout": "59s"},
+            "key reconnect_timeout: 59s is below the minimum of 1m",
         ),
         (
             {"gossip_lan": {"probe_interval": "1ms"}},
@@ -238,7 +238,7 @@ def test_duplicate_definitions_cause_a_warning(tmp_path: Path) -> None:
             {"server": True, "gossip_wan": {"probe_interval": "1s"}},
             "key gossip_wan.probe_timeout: probe_timeout 3",
         ),
-        ({"reconnect_timeout_wan": "1h"}, "key reconnect_timeout_wan: 1h0m0s is below the minimum"),
+        ({"reconnect_timeout_wan": "59s"}, "key reconnect_timeout_wan: 59s is below the minimum"),
         ({"limits": {"http_max_conns_per_client": -1}}, "key limits.http_max_conns_per_client: -1"),
         ({"foo": {}}, "unknown key foo (value {})"),
         ({"services": {}}, "key services: (hidden) is not a list of services"),

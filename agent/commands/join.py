@@ -19,9 +19,10 @@ def run(context: Context) -> int:
     with heading("Error joining"):
         client = context.client()
     joined, failures = 0, {}
+    warnings: list[str] = []  # of the addresses that are the agent itself
     for address in context.args:
         try:
-            client.put(f"/v1/agent/join/{segment(address)}", query)
+            response = client.put(f"/v1/agent/join/{segment(address)}", query)
         except ApiError as error:
             step = join_advice(str(error))
             failures[address] = f"{error}; {step}" if step else with_next_step(error)
@@ -30,8 +31,12 @@ def run(context: Context) -> int:
                 write_error(text, as_json=False)
         else:
             joined += 1
+            if warning := response.headers.get("X-Gossip-Warning"):
+                warnings.append(warning)
     if not joined:
         raise CommandError("Failed to join any nodes.", Errors=failures)
+    if len(warnings) == joined:  # a shared list of seeds has the agent beside others
+        context.note(f"Warning: the join reached no other member: {warnings[0]}")
     if context.json:
         context.print_json({"Joined": joined, "Errors": failures})
     else:
@@ -44,7 +49,8 @@ COMMAND = Command(
     "[options] address ...",
     "Makes the agent join the cluster of one or more existing members. Addresses are host, "
     "host:port or [ipv6]:port; the port is that of gossip, by default the agent's own. "
-    "Succeeds when at least one address could be joined.",
+    "Succeeds when at least one address could be joined, "
+    "and warns if only the agent itself answered.",
     flags=(Flag("wan", "Join a server to another one in the WAN pool."), *HTTP_FLAGS),
     examples=(
         ("gossip join 10.1.10.12", "Join through one member."),

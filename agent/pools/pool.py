@@ -11,6 +11,7 @@ import time
 from functools import cached_property, partial
 from typing import TYPE_CHECKING
 
+from agent.config.rules import reconnect_warning
 from agent.logs.lines import Value
 from agent.pools import witnesses
 from agent.pools.absences import Absences
@@ -21,6 +22,7 @@ from agent.pools.force_leave import force_leave
 from agent.pools.history import History
 from agent.pools.names import Identities
 from agent.pools.seeds import Seeds
+from agent.pools.self_join import SelfJoin
 from gossip.aio import Cluster
 from gossip.errors import JoinError
 from gossip.events import MemberUpdated
@@ -96,6 +98,7 @@ class Pool:
         self.cluster.on_query(witnesses.QUERY, partial(witnesses.testify, self.cluster))
         self._joining: asyncio.Task[None] | None = None
         self._tasks = Tasks(self.log)
+        self.self_join = SelfJoin(self.cluster, self._tasks, self.log)
 
     @cached_property
     def agreement(self) -> Agreement:
@@ -144,6 +147,9 @@ class Pool:
         old, self.seeds.settings = self.seeds.settings, settings
         if reconnect_timeout != self.cluster.config.reconnect_timeout:
             self.cluster.set_reconnect_timeout(reconnect_timeout)
+            key = "reconnect_timeout_wan" if self.name == "wan" else "reconnect_timeout"
+            if warning := reconnect_warning(key, reconnect_timeout):
+                self.log.warning("%s", warning)
         if settings == old:
             return
         tried = old.addresses

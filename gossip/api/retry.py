@@ -11,6 +11,7 @@ import logging
 import os
 from contextlib import suppress
 from functools import partial
+from ipaddress import ip_address
 from math import inf
 from typing import TYPE_CHECKING
 
@@ -23,6 +24,7 @@ from gossip.serf.leave import Lifecycle
 from gossip.swim.comeback import name_in_use
 from gossip.swim.tcp_only import some_of
 from gossip.system.discovery.forms import Source, check_seed, shown_seed, split_seed
+from gossip.system.interfaces import is_own
 from gossip.system.resolve import MAX_RESOLVED, Resolver
 from gossip.system.tasks import Tasks
 from gossip.wire.address import join_host_port
@@ -69,6 +71,7 @@ class Joiner:
         is_wanting: returns whether the program misses a member that the seeds may lead to. They
             are then tried as often as by a lone member.
         on_seeds: gets the seeds of each join, before any is dialed.
+        on_reached: gets the addresses that answered a `join`, or that ended a `retry`.
     """
 
     def __init__(self, usable: Callable[[], Node], wake: Callable[[], None]) -> None:
@@ -77,6 +80,7 @@ class Joiner:
         self.environment: Callable[[], Mapping[str, str]] = os.environ.copy
         self.is_wanting: Callable[[], bool] = lambda: False
         self.on_seeds: Callable[[Sequence[str]], None] = lambda _seeds: None
+        self.on_reached: Callable[[Sequence[Address]], None] = lambda _addresses: None
         self._usable = usable
         self._wake = wake
         self._kept: dict[str, bool] = {}  # whether to ignore old events, by seed
@@ -129,6 +133,19 @@ class Joiner:
         """Whether a seed has no address, or one that leads neither to a member nor to this node."""
         return self._is_seeking and bool(self._seeker.missing())
 
+    def is_own(self, address: Address) -> bool:
+        """Whether this node announces this address or listens on it."""
+        config, own = self._node.config, self._node.membership.own.info
+        ip, port = address
+        if address == own.address:
+            return True
+        if port != (config.port or own.port):
+            return False
+        if config.bind not in {"0.0.0.0", "::"}:  # noqa: S104 - compared, not bound
+            return ip == config.bind
+        parsed = ip_address(ip)
+        return parsed.is_loopback or is_own(parsed)
+
     # Joining
 
     async def join(
@@ -155,6 +172,7 @@ class Joiner:
         if reached := await self._count_answers(exchanges):
             if problem := self._name_problem():
                 raise JoinError(problem)
+            self.on_reached([exchange.address for exchange in exchanges if exchange.error is None])
             return reached
         raise _join_error(lookups, exchanges)
 
@@ -266,6 +284,7 @@ class Joiner:
                     self.log.info("no other member found yet, the seeds will be tried again")
                 else:
                     self.log.info("joined nodes=%d attempt=%d", reached, attempt)
+                self.on_reached([at for at in seeker.addresses(seeds) if at in seeker.answered])
                 return reached
             self._check_alive()
             since, level = self._clock(), logging.DEBUG

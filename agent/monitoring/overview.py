@@ -265,7 +265,7 @@ class Overview:
         finding = Finding(
             "alone",
             f"{self._own} is the only member{'' if left else ' so far'}",
-            f"{members_that(left, 'has', 'have')} left." if left else "",
+            f"{members_that(left, 'has', 'have')} left." if left else self._pool.self_join.warning,
             f"On another agent, run `{join} {join_host_port(*self._cluster.local_address)}`.",
         )
         return self._with_cause(finding)

@@ -123,9 +123,15 @@ async def describe(call: Call) -> Reply:
 
 
 async def join(call: Call) -> Reply:
-    """Join the pool of the node at the address. A failure is 500, with a line per address."""
-    await call.agent.join(call.rest, wan=bool(call.get("wan")))
-    return Reply()
+    """Join the pool of the node at the address. A failure is 500, with a line per address.
+
+    If only this agent itself answered, ``X-Gossip-Warning`` says so.
+    """
+    agent, wan = call.agent, bool(call.get("wan"))
+    await agent.join(call.rest, wan=wan)
+    pool = agent.wan if wan and agent.wan else agent.lan
+    warning = pool.self_join.warning
+    return Reply(headers={"X-Gossip-Warning": warning} if warning else {})
 
 
 async def force_leave(call: Call) -> Reply:

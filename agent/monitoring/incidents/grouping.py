@@ -223,7 +223,7 @@ class Grouping:
         name = change.member
         ending = self._ending(change.after, change.lasted)
         failure = self._lasting.pop(name, None)
-        if failure and failure.stage is _Stage.WAITING and not failure.change.is_old_failure:
+        if failure and failure.stage is _Stage.WAITING and _is_news(failure.change, ending):
             failure.stage = _Stage.RECOVERED
             failure.ended_at = change.at
             failure.ending = ending
@@ -451,8 +451,9 @@ class Grouping:
         return [failure for failure in failures if failure.change.number not in taken]
 
     def _open_failed(self, failures: list[_Failure]) -> None:
-        if presumed := [failure.change for failure in failures if is_presumed(failure.change)]:
-            self.entries.begin_with(Kind.FAILED, presumed)
+        if presumed := [failure for failure in failures if is_presumed(failure.change)]:
+            entry = self.entries.begin_with(Kind.FAILED, [failure.change for failure in presumed])
+            self._release_recovered(entry, presumed)
         failures = [failure for failure in failures if not is_presumed(failure.change)]
         for stage in (_Stage.RECOVERED, _Stage.WAITING):
             for group in groups([failure for failure in failures if failure.stage is stage]):
@@ -466,6 +467,15 @@ class Grouping:
         for name, failure in sorted(newest.items(), key=lambda item: item[1].ended_at):
             if failure.stage is _Stage.RECOVERED:
                 self._release(entry, name, failure.ended_at, failure.ending)
+
+
+def _is_news(change: Change, ending: Ending) -> bool:
+    """Tell whether a failure that ended while it waited still needs an entry.
+
+    An old failure is left to its witnesses. A presumed one has none, and a short reconnect timeout
+    can end it before the pool has settled.
+    """
+    return not change.is_old_failure or (is_presumed(change) and ending is Ending.GIVEN_UP)
 
 
 def _has_own_cause(change: Change) -> bool:

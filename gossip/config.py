@@ -130,6 +130,9 @@ class Config:
     """Time between attempts to reach a failed member again."""
     reconnect_timeout: float = 24 * 3600.0
     """How long a failed member is kept (Consul: 72 h)."""
+    remember_absences: bool = False
+    """With a `reconnect_timeout` below 8 h, keep a member that announced its absence until it is
+    late, and remember who has failed or left for up to 16 h. Our agents do."""
     tombstone_timeout: float = 24 * 3600.0
     """How long a member that left is kept."""
     reap_interval: float = 15.0

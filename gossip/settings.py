@@ -49,6 +49,7 @@ class Settings(TypedDict, total=False):
     leave_propagate_delay: float
     reconnect_interval: float
     reconnect_timeout: float
+    remember_absences: bool
     tombstone_timeout: float
     reap_interval: float
     rejoin_after_leave: bool

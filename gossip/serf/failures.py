@@ -37,7 +37,7 @@ from gossip.events import (
 from gossip.serf.awaited import PRESUMED, Awaited
 from gossip.serf.failure_table import Entry, FailureTable, Version
 from gossip.serf.intents import ReportedLeave
-from gossip.serf.reaping import LONG_ABSENCE, listed_for, remembered_for
+from gossip.serf.reaping import KEPT_TIMEOUTS, remembered_for
 from gossip.serf.tags import is_capable
 from gossip.swim.evidence import State, Way
 from gossip.swim.exchange import RequestExchange
@@ -371,7 +371,7 @@ class Failures:
         """
         if not failure.addr or failure.incarnation != PRESUMED:
             return False
-        is_short = self._node.members.reconnect_timeout < LONG_ABSENCE
+        is_short = self._node.members.outlasts_timeout
         return not (is_short and self._is_due(failure.meta, failure.age))
 
     def _merged(self, peer: str, is_whole: bool, before: tuple[int, int], now: float) -> None:  # noqa: FBT001 - a step
@@ -463,13 +463,15 @@ class Failures:
     # The table
 
     def _max_age(self) -> int:
-        node = self._node
-        seconds = remembered_for(node.members.reconnect_timeout, node.config.tombstone_timeout)
+        members = self._node.members
+        seconds = KEPT_TIMEOUTS * members.reconnect_timeout
+        if members.outlasts_timeout:
+            seconds = remembered_for(members.reconnect_timeout, self._node.config.tombstone_timeout)
         return int(min(seconds, U32_MAX))
 
     def _is_due(self, meta: bytes, age: float) -> bool:
         """Whether a member that failed `age` seconds ago is to be forgotten."""
-        return age > listed_for(meta, self._node.members.reconnect_timeout)
+        return age > self._node.members.failed_timeout(meta)
 
     def _end(self, name: str, ltime: int, now: float, departed: NodeInfo | None = None) -> None:
         end = Entry.of(Version(ltime, ended=True), self._node.driver_time(now))

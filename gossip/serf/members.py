@@ -27,7 +27,7 @@ from gossip.events import (
     MemberUpdated,
     OldFailure,
 )
-from gossip.serf.reaping import listed_for
+from gossip.serf.reaping import LONG_ABSENCE, listed_for
 from gossip.serf.tags import tags_of
 from gossip.swim.evidence import Change, State
 from gossip.swim.members import NodeInfo, Record, Status
@@ -88,6 +88,8 @@ class MemberRegistry:
         reconnect_timeout: seconds until a failed member is forgotten; may change.
     """
 
+    _remembers_absences = False  # for the checkpoints of releases that lack the setting
+
     def __init__(
         self,
         config: Config,
@@ -96,6 +98,7 @@ class MemberRegistry:
         membership: Membership | None = None,
     ) -> None:
         self.reconnect_timeout = config.reconnect_timeout
+        self._remembers_absences = config.remember_absences
         self._tombstone_timeout = config.tombstone_timeout
         self._intents = intents
         self._emit = emit
@@ -226,9 +229,20 @@ class MemberRegistry:
             if expired and self._members.get(member.info.name) is member:
                 self.erase(member, now)
 
+    @property
+    def outlasts_timeout(self) -> bool:
+        """Whether the reconnect timeout is short, and absences are remembered beyond it."""
+        return self._remembers_absences and self.reconnect_timeout < LONG_ABSENCE
+
+    def failed_timeout(self, meta: bytes) -> float:
+        """Return the seconds until a failed member with these encoded tags is forgotten."""
+        if self.outlasts_timeout:
+            return listed_for(meta, self.reconnect_timeout)
+        return self.reconnect_timeout
+
     def _timeout(self, member: SerfMember) -> float:
         if member.status is MemberStatus.FAILED:
-            return listed_for(member.info.meta, self.reconnect_timeout)
+            return self.failed_timeout(member.info.meta)
         return self._tombstone_timeout if member.status is MemberStatus.LEFT else inf
 
     def end_stuck_leaves(self, now: float, is_alive: Callable[[str], bool]) -> None:

@@ -1,7 +1,8 @@
 """How long a failed member stays listed, and how long its failure is remembered.
 
-Both follow the reconnect timeout. A timeout of minutes is meant for machines that die unannounced,
-so it shortens neither an announced absence nor the memory of who has failed or left.
+Both follow the reconnect timeout. A timeout of minutes is meant for machines that die unannounced.
+So with `Config.remember_absences`, it shortens neither an announced absence nor the memory of who
+has failed or left. The functions here apply only to such a timeout.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ import re
 
 from gossip.serf.tags import BACK_TAG, HOLD_TAG, tags_of
 
-__all__ = ["LONG_ABSENCE", "listed_for", "remembered_for"]
+__all__ = ["KEPT_TIMEOUTS", "LONG_ABSENCE", "listed_for", "remembered_for"]
 
 LONG_ABSENCE = 8 * 3600.0
 """Consul's shortest reconnect timeout, in seconds. From here on, the timeout alone decides."""
@@ -25,8 +26,6 @@ _SECONDS = re.compile(r"(\d{1,7})\.", re.ASCII)
 
 def listed_for(meta: bytes, reconnect_timeout: float) -> float:
     """Return the seconds after its failure until a member with these encoded tags is forgotten."""
-    if reconnect_timeout >= LONG_ABSENCE:
-        return reconnect_timeout
     tags = tags_of(meta)
     seconds = reconnect_timeout
     for name in (BACK_TAG, HOLD_TAG):

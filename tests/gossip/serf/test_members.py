@@ -264,6 +264,20 @@ def test_alive_members_are_never_reaped(status: MemberStatus) -> None:
     assert rig.status is status
 
 
+@pytest.mark.parametrize(
+    ("settings", "status"), [({}, None), ({"remember_absences": True}, FAILED)]
+)
+def test_an_announced_absence_outlasts_a_short_timeout_only_on_request(settings, status) -> None:
+    rig = Rig(reconnect_timeout=60.0, **settings)
+    rig.record = Record(info_of("ann", meta=encode_tags({"gback": "300.1"})), 0.0)
+    rig.report(Status.ALIVE)
+    rig.report(Status.DEAD)
+
+    reap(rig.registry, 200.0)
+
+    assert rig.status is status
+
+
 def test_the_time_of_departure_counts_from_the_last_one() -> None:
     rig = rig_at(FAILED, tombstone_timeout=60.0)  # failed at 10
     rig.intend(LeaveIntent(9, "ann"), 50.0)  # and left at 50

@@ -226,9 +226,11 @@ def _consequence(error: ApiError, query: dict[str, object]) -> str:
         return "; nothing was fired"
     if 300 <= error.status < 500 or any(part in str(error) for part in _REFUSALS):
         return ""
-    if _UNREACHED in str(error):
-        return "; nothing was fired"
     text = "; the event may have been fired"
+    if _UNREACHED in str(error):
+        text = (
+            "; this agent fired nothing, but if a proxy tried another one first, that one may have"
+        )
     if "id" in query:
         return f"{text}; repeat with -id={query['id']}"
     if "request-id" in query:

@@ -9,6 +9,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from agent.http.guard import proxy_header
+
 if TYPE_CHECKING:
     from agent.http.endpoint import Call
     from agent.http.guard import Guard
@@ -40,6 +42,8 @@ def cors_headers(call: Call, guard: Guard) -> dict[str, str]:
     configured = call.agent.config.http_config.response_headers
     if any(name.lower().startswith("access-control-") for name in configured):
         return {}  # the user has a policy of their own, which ours could widen or break
+    if proxy_header(call.headers):
+        return {}  # the proxy may add its own, and a browser refuses a response that has both
 
     # Extend a configured Vary in its own spelling, so that it is neither lost nor sent twice.
     vary = next((name for name in configured if name.lower() == "vary"), "Vary")

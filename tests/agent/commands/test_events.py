@@ -132,12 +132,13 @@ def test_an_error_says_that_the_event_may_have_been_fired(fake, gossip, answer):
 
 
 @pytest.mark.parametrize("hops", ["", ACROSS])
-def test_without_a_connection_to_the_other_datacenter_nothing_was_fired(fake, gossip, hops):
+def test_without_a_connection_to_the_other_datacenter_the_agent_fired_nothing(fake, gossip, hops):
     text = f"{hops}{UNREACHED}10.0.0.1:8300: connection refused"
     fake.answer("/v1/event/fire/x", Answer(500, text.encode()))
     code, _, err = gossip("event", "-datacenter=west", "x")
     assert code == 1
-    assert err.endswith("connection refused); nothing was fired\n")
+    assert "connection refused); this agent fired nothing, but if a proxy tried another" in err
+    assert "a repeat with -id=" in err
 
 
 def test_without_a_connection_nothing_was_fired(gossip, tmp_path):

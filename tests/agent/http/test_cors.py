@@ -108,6 +108,14 @@ async def test_a_configured_cors_header_turns_ours_off(name):
             assert cors(answer) == {name.lower(): "1"}
 
 
+async def test_cors_is_left_to_a_proxy_that_names_itself():
+    headers = {"Origin": SITE, "X-Forwarded-For": "10.0.0.9"}
+    async with running(http_config=LISTED) as agent:
+        for method in ("GET", "OPTIONS"):
+            answer = await agent.ask(method, "/v1/event/list", headers=headers)
+            assert (answer.status, cors(answer)) == (200, {})
+
+
 async def test_a_configured_vary_is_extended():
     request = f"GET /v1/event/list HTTP/1.0\r\nOrigin: {SITE}\r\n\r\n".encode()
     async with running(http_config=LISTED | {"response_headers": {"vary": "Accept"}}) as agent:

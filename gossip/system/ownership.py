@@ -19,15 +19,14 @@ from __future__ import annotations
 import os
 import shlex
 import stat
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from pathlib import Path
+from pathlib import Path
 
 __all__ = ["exposure_of", "problem_with", "problem_with_file"]
 
 _DYNAMIC_USERS = range(61184, 65520)
 """The IDs that systemd lends to services with ``DynamicUser=``. They may differ at each start."""
+_CONTAINER_SECRETS = Path("/run/secrets")
+"""Where container engines put secrets, with mode 0444. The container's user cannot change that."""
 
 
 def problem_with(
@@ -79,12 +78,15 @@ def exposure_of(path: Path, what: str) -> str | None:
     """Return a warning, with the fix, if other users can read a file of secrets.
 
     The file may belong to another user, and then its group may read it: packages install
-    configuration files that belong to root and to the group of the service.
+    configuration files that belong to root and to the group of the service. A file below
+    ``/run/secrets`` gets no warning, because only the container that was given it can see it.
 
     Raises:
         OSError: ``stat`` failed.
     """
     found = path.stat()
+    if path.resolve().is_relative_to(_CONTAINER_SECRETS.resolve()):
+        return None
     mode, ours = stat.S_IMODE(found.st_mode), found.st_uid == os.geteuid()
     by_group = ours and mode & stat.S_IRGRP and not _is_private_group(found.st_gid, {found.st_uid})
     if not (mode & stat.S_IROTH or by_group):

@@ -198,6 +198,26 @@ def test_the_remedy_for_another_users_file_lets_its_group_read_it(
     assert f"chmod o-rwx {file}" in (exposure_of(file, "file") or "")
 
 
+@pytest.mark.parametrize(
+    ("name", "is_advised"),
+    [
+        ("secrets/key", False),
+        ("secrets/gossip/key", False),
+        ("secrets-of-mine/key", True),
+        ("secrets/../key", True),
+    ],
+)
+def test_the_secrets_of_a_container_get_no_advice(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str, is_advised: bool
+) -> None:
+    monkeypatch.setattr("gossip.system.ownership._CONTAINER_SECRETS", tmp_path / "secrets")
+    file = tmp_path / name
+    file.parent.mkdir(parents=True, exist_ok=True)
+    file.touch()
+    file.chmod(0o444)
+    assert (exposure_of(file, "file") is not None) == is_advised
+
+
 def run_as(monkeypatch: pytest.MonkeyPatch, user: int, *groups: int) -> None:
     monkeypatch.setattr(os, "geteuid", lambda: user)
     monkeypatch.setattr(os, "getegid", lambda: user)

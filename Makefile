@@ -26,7 +26,7 @@ HTTP_PORT ?= 8500
 BENCH  ?= -n 10
 
 .DEFAULT_GOAL = help
-.PHONY: help run lint check test test-system test-systemd lowest newest bench performance simulate docs pictures clean
+.PHONY: help run lint check test test-system test-systemd test-docker lowest newest bench performance simulate docs pictures clean
 
 help:  ## This list
 	@echo "usage: make TARGET"
@@ -70,6 +70,9 @@ test-system: $(BROWSER)  ## All other tests: the slow ones, and those with peers
 test-systemd: $(BROWSER)  ## Follow docs/guide/fleet.md and docs/guide/operate.md, and install by hand, in Debian containers; needs root, debootstrap, systemd-nspawn and Chromium
 	@MIRROR="$(MIRROR)" tests/docs/systemd/run.sh $(PY) .systemd $(PYTEST)
 
+test-docker: $(READY)  ## Build the image and follow docs/guide/containers.md under a Docker engine of its own; needs root, docker.io, debootstrap and micromamba
+	@MIRROR="$(MIRROR)" tests/docs/docker/run.sh $(PY) .docker $(PYTEST)
+
 lowest: | $(VENV)/bin/pip  ## Test with the lowest allowed versions of the dependencies
 	@$(NEW_PIP)
 	@$(PY) .ci/lowest.py
@@ -93,7 +96,7 @@ pictures: $(BROWSER)  ## Take the manual's pictures again; needs Chromium and Re
 	@$(PY) -m tests.docs.pictures
 
 clean:  ## Remove the environment, caches and reports
-	rm -rf $(VENV) .venv-lowest .venv-newest .run .systemd site reports tests/clients/node_modules .mypy_cache .pytest_cache .ruff_cache .hypothesis *.egg-info
+	rm -rf $(VENV) .venv-lowest .venv-newest .run .systemd .docker site reports tests/clients/node_modules .mypy_cache .pytest_cache .ruff_cache .hypothesis *.egg-info
 
 # Debian ships ensurepip separately, in python3-venv.
 $(VENV)/bin/pip:

@@ -7,10 +7,15 @@ COPY pyproject.toml setup.py constraints.txt README.md LICENSE ./
 COPY agent agent
 COPY gossip gossip
 COPY simulations simulations
+COPY docs/examples docs/examples
 RUN python -m venv /opt/gossip-agent \
  && /opt/gossip-agent/bin/pip install --no-cache-dir -c constraints.txt '.[speed]'
 
 FROM python:3.11-slim
+# The simulator builds its networks with `ip`.
+RUN apt-get update \
+ && apt-get install -y --no-install-recommends iproute2 \
+ && rm -rf /var/lib/apt/lists/*
 COPY --from=build /opt/gossip-agent /opt/gossip-agent
 ENV PATH=/opt/gossip-agent/bin:$PATH
 # A new Docker volume takes its owner and mode from this folder.

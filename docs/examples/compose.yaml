@@ -1,4 +1,4 @@
-# One server and two clients. docs/reference/agents.md says how to build the image and create the key.
+# One server and two clients. docs/guide/containers.md says how to build the image and create the key.
 name: gossip
 
 x-agent: &agent
@@ -12,11 +12,8 @@ x-agent: &agent
   configs:
     - source: agent
       target: /etc/gossip.hcl
-  secrets:
-    - source: gossip-key
-      uid: "10001"
-      gid: "10001"
-      mode: 0400
+  # With uid or gid on the secret, some engines start no container.
+  secrets: [gossip-key]
   command: [agent, -config-file=/etc/gossip.hcl, -encrypt-file=/run/secrets/gossip-key]
 
 services:
@@ -52,7 +49,7 @@ configs:
 
 secrets:
   gossip-key:
-    # Compose applies uid, gid and mode only to a secret from the environment, not from a file.
+    # A secret from a file would keep its owner and mode, so the agent's user could not read it.
     environment: GOSSIP_KEY
 
 networks:

@@ -1,11 +1,10 @@
-"""Runs the deployment recipes from their files. `test_examples.py` starts this in a namespace."""
+"""Imitates Kubernetes and systemd for their recipes. `test_examples.py` starts this in a namespace."""
 
 from __future__ import annotations
 
 import asyncio
 import base64
 import configparser
-import json
 import os
 import re
 import shlex
@@ -27,10 +26,8 @@ from tests.support.pages import ROOT
 
 EXAMPLES = ROOT / "docs" / "examples"
 KEY = base64.b64encode(bytes(32)).decode()
-ALIVE, LEFT = 1, 3
+ALIVE = 1
 ROUTER = Router()
-IMAGE = dict(re.findall(r"(?m)^([A-Z]+) (.*)", (EXAMPLES / "Dockerfile").read_text()))
-"""The last instruction of each kind."""
 
 
 @pytest.fixture
@@ -98,69 +95,6 @@ def run_inside(container, *command):
         timeout=30,
         check=False,
     ).returncode
-
-
-def new_docker_volume(path):
-    """Docker copies the owner and mode of the image's folder."""
-    made = re.fullmatch(rf"install -d -o (\d+) -g (\d+) -m (\d+) {IMAGE['VOLUME']}", IMAGE["RUN"])
-    return put(path, None, int(made[3], 8), made[1], made[2])
-
-
-async def test_the_image_runs_an_agent_by_default(start, tmp_path):
-    copied = re.findall(r"(?m)^COPY (?!--from)(.*) \S+$", (EXAMPLES / "Dockerfile").read_text())
-    assert [name for name in " ".join(copied).split() if not (ROOT / name).exists()] == []
-    healthcheck = json.loads(IMAGE["HEALTHCHECK"].partition(" CMD ")[2])
-
-    agent = await start(
-        "one",
-        json.loads(IMAGE["ENTRYPOINT"]) + json.loads(IMAGE["CMD"]),
-        user=as_user(*IMAGE["USER"].split(":")),
-        mounts={IMAGE["VOLUME"]: new_docker_volume(tmp_path / "volume")},
-    )
-
-    await until(lambda: run_inside(agent, *healthcheck) == 0, agent)
-    assert await agent.terminate(30) == 0
-    assert run_inside(agent, *healthcheck) == 1
-
-
-async def test_the_compose_file_forms_one_pool(start, tmp_path):
-    compose = yaml.safe_load((EXAMPLES / "compose.yaml").read_text())
-    subnet = compose["networks"]["default"]["ipam"]["config"][0]["subnet"]
-    agents = {}
-    for name, service in compose["services"].items():
-        (config,), (secret,), (volume,) = service["configs"], service["secrets"], service["volumes"]
-        source, target = volume.split(":")
-        assert source in compose["volumes"]
-        assert target == IMAGE["VOLUME"]
-        assert "environment" in compose["secrets"][secret["source"]], "a file keeps its owner"
-        settings = compose["configs"][config["source"]]["content"].replace(subnet, "10.77.0.0/16")
-        key = put(tmp_path / f"{name}.key", KEY, secret["mode"], secret["uid"], secret["gid"])
-        agents[name] = await start(
-            service["hostname"],
-            json.loads(IMAGE["ENTRYPOINT"]) + service["command"],
-            user=as_user(*IMAGE["USER"].split(":")),
-            mounts={
-                target: new_docker_volume(tmp_path / source),
-                config["target"]: put(tmp_path / f"{name}.hcl", settings, 0o444),
-                f"/run/secrets/{secret['source']}": key,
-            },
-        )
-    (alias,) = {
-        a for s in compose["services"].values() for a in s["networks"]["default"]["aliases"]
-    }
-    for agent in agents.values():
-        agent.resolve(alias, [other.address for other in agents.values()])
-    server, client = agents["server"], agents["client-1"]
-
-    await one_pool(agents.values(), server)
-
-    for name, agent in agents.items():
-        assert await status_for(agent, "PUT", name) == 200
-    assert await status_for(server, "PUT", "127.0.0.1") == 200  # through the published port
-    grace = int(compose["services"]["client-1"]["stop_grace_period"].removesuffix("s"))
-    assert grace > LEAVE_TIMEOUT
-    assert await client.terminate(grace) == 0
-    assert (await statuses(server))[client.name, client.address] == LEFT
 
 
 SEEDS, API, STATEFUL_SET = yaml.safe_load_all((EXAMPLES / "kubernetes.yaml").read_text())

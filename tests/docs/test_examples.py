@@ -25,7 +25,7 @@ WORKERS = 3
 
 @pytest.mark.system
 @pytest.mark.timeout(320)
-def test_the_image_compose_kubernetes_and_systemd_recipes() -> None:
+def test_the_kubernetes_and_systemd_recipes() -> None:
     require_program("hostname", "mount", "setpriv", "unshare")
     run_in_own_network("router", "tests/docs/deployment_cases.py", within=300)
 

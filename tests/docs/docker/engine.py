@@ -1,0 +1,73 @@
+"""Runs shell commands against the Docker engine that `engine.sh` started, and against no other."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from tests import ROOT
+from tests.support.pages import blocks, page
+
+CLIENT = Path("/run/gossip-docker")
+"""The engine's socket and the client's configuration. It exists only in the engine's namespaces."""
+BUILD = blocks("sh", page("guide/containers"))[0]
+
+
+def shell(script: str, folder: Path = CLIENT, *, within: float = 300) -> str:
+    """Run commands up to the first failure, and return their standard output."""
+    if not (CLIENT / "socket").is_socket():
+        pytest.fail("the tests' Docker engine is not running: use `make test-docker`")
+    # Nothing is inherited, so neither a Docker context nor a GOSSIP_KEY of the caller applies.
+    environment = {
+        "PATH": os.environ["GOSSIP_DOCKER_PATH"],
+        "DOCKER_HOST": f"unix://{CLIENT}/socket",
+        "DOCKER_CONFIG": str(CLIENT),
+        "HOME": str(CLIENT),
+    }
+    done = subprocess.run(
+        ["sh", "-ec", script],
+        cwd=folder,
+        env=environment,
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        timeout=within,
+        check=False,
+    )
+    assert done.returncode == 0, f"{script}\n{done.stdout}{done.stderr}"
+    return done.stdout
+
+
+def copy_checkout(folder: Path) -> Path:
+    """Copy the files that git does not ignore, since the manual's commands write among them."""
+    listing = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
+    for name in subprocess.check_output(listing, cwd=ROOT, text=True).split("\0"):
+        if (ROOT / name).is_file():
+            (folder / name).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(ROOT / name, folder / name)
+    return folder
+
+
+def inspect(container: str, template: str) -> str:
+    return shell(f"docker inspect --format '{template}' {container}").strip()
+
+
+def address_of(container: str) -> str:
+    return inspect(container, "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}")
+
+
+def log_of(container: str) -> str:
+    return shell(f"docker logs {container} 2>&1")
+
+
+def remove_containers() -> None:
+    """Remove all but the images. The logs are printed first, and pytest shows them on a failure."""
+    for container in shell("docker ps --all --format '{{.Names}}'").split():
+        print(f"--- {container}\n{log_of(container)}")
+        shell(f"docker rm --force {container}")
+    shell("docker volume ls --quiet | xargs --no-run-if-empty docker volume rm")
+    shell("docker network prune --force")

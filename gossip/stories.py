@@ -196,8 +196,8 @@ def unanswered_address(announced: Address, *, wan: bool) -> Story:
     address_flag, port_flag = _advertise_flags(wan=wan)
     return Story(
         f"This agent announces {where}, and is missing the UDP answers that go there.",
-        f"If the others cannot reach {where}, set {address_flag} or {port_flag} on this agent, "
-        "or open its firewall.",
+        f"If the others cannot reach {where}, set {address_flag} or {port_flag} on this agent. "
+        "If that address is right, let UDP reach it (firewall, a container's published ports).",
     )
 
 

@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING
 
 from agent.pools.phrases import some_names
 from gossip.serf.awaited import PRESUMED
-from gossip.stories import Story
+from gossip.serf.reaping import LONG_ABSENCE
+from gossip.stories import Story, duration
 from gossip.swim.evidence import Tcp, Way
 
 if TYPE_CHECKING:
@@ -27,6 +28,7 @@ __all__ = [
     "leaderless_texts",
     "machine_answers",
     "partition_story",
+    "repair_step",
     "unseen_since_restart",
 ]
 
@@ -89,12 +91,23 @@ def is_smaller_side(here: Collection[str], far: Collection[str]) -> bool:
     return len(here) < len(far)
 
 
-def partition_story(side: list[str], own: str, far: str) -> Story:
+def partition_story(side: list[str], own: str, far: str, reconnect_timeout: float) -> Story:
     """Explain that the members of one `side` are cut off. `far` is one that `own` has lost."""
     return Story(
         f"{some_names(side)} lost contact with the rest at once. "
         "The network is cut, or the machines on the far side are down.",
-        f"Check the network between {own} and {far}. The parts rejoin by themselves.",
+        repair_step(own, far, reconnect_timeout),
+    )
+
+
+def repair_step(own: str, far: str, reconnect_timeout: float) -> str:
+    """Return the next step for a partition. With a short timeout, the parts soon forget each other."""
+    step = f"Check the network between {own} and {far}."
+    if reconnect_timeout >= LONG_ABSENCE:
+        return f"{step} The parts rejoin by themselves."
+    return (
+        f"{step} The parts forget each other after {duration(reconnect_timeout)}. "
+        "Then only their seeds or `gossip join` join them again."
     )
 
 

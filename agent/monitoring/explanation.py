@@ -23,6 +23,7 @@ from gossip.stories import (
     packet_loss,
     redact,
     repeated,
+    stray_ping,
     tell,
 )
 from gossip.swim.accusers import WINDOW
@@ -73,6 +74,7 @@ async def explain(
         if "explain -ask" in step:
             step = f"Read the log of {last.member}, and check its machine and network."
     step = next((note.next for note in reversed(notes) if note.next), step)
+    step = _with_earlier_stray_ping(step, pool, changes)
     if episode := history.flapping().get(last.member):
         notes.insert(0, story := episode.story(last.member, wan=history.wan))
         step = step if last.after is State.FAILED else story.next
@@ -161,6 +163,17 @@ def _beyond_cut(name: str, cut: Finding, *, shows_own: bool) -> Story:
     if not shows_own:
         return Story(text, f"Check the network between this agent and {name}.")
     return Story(f"{text} {cut.summary} {cut.reason}", cut.next)
+
+
+def _with_earlier_stray_ping(step: str, pool: Pool, changes: Sequence[Change]) -> str:
+    """Repeat the advice for a suspect that last failed at an unreachable address, and still has it."""
+    if changes[0].after is not State.SUSPECT:
+        return step
+    failure = next((change for change in changes if change.after is State.FAILED), None)
+    member = pool.cluster.member(changes[0].member)
+    if failure and member and failure.announced == (member.addr, member.port):
+        return f"{step} {stray_ping(failure, wan=pool.history.wan).next}"
+    return step
 
 
 def _own_address(pool: Pool, name: str, visible: Callable[[str], bool] | None) -> Story | None:

@@ -20,7 +20,7 @@ from agent.monitoring.conclusions import (
 from agent.monitoring.critical import is_maintenance, subject_of
 from agent.monitoring.incidents.incident import Kind
 from agent.pools.phrases import MAX_NAMES, counted, roughly, shorten, some_names
-from gossip.stories import listing
+from gossip.stories import Story, listing, stray_ping
 from gossip.swim.evidence import State
 
 if TYPE_CHECKING:
@@ -184,7 +184,11 @@ class Outages:
         federation = self._report.federation
         for state in DATACENTER_PROBLEMS:
             if names := [one.name for one in federation.datacenters if one.state == state]:
-                yield Finding("datacenter", *datacenter_texts(state, names))
+                headline, reason, step = datacenter_texts(state, names)
+                if state == "lost" and (cause := self._stray_ping_from(names)):
+                    reason += f" {cause.text}"
+                    step = f"{cause.next} {step}"
+                yield Finding("datacenter", headline, reason, step)
         if federation.is_cut_off and not self._pool.history.wan:
             yield Finding(
                 "datacenter",
@@ -192,6 +196,17 @@ class Outages:
                 "Neither its WAN seeds nor the servers that it knew before its start answer.",
                 "Check the servers of the other datacenters, and the network to them.",
             )
+
+    def _stray_ping_from(self, datacenters: list[str]) -> Story | None:
+        """Explain a server of these lost datacenters that announces an address which nobody reaches."""
+        wan, rights = self._agent.wan, self._report.rights
+        if wan is None:
+            return None
+        for change in wan.history.census().changes_to(State.FAILED):
+            is_shown = rights is None or rights.reads("node", change.member)
+            if change.sent_from and is_shown and change.member.rpartition(".")[2] in datacenters:
+                return stray_ping(change, wan=True)
+        return None
 
     def _critical(self) -> Iterator[Finding]:
         listed = [check for check in self.checks.listed if not is_maintenance(check)]

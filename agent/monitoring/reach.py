@@ -219,10 +219,13 @@ class Reach:
         if not self.parts:
             return None
         here, lost = self.parts
+        timeout = self._pool.cluster.config.reconnect_timeout
         if self._is_on_smaller_side:
             headline = f"{self._own} is cut off from {counted(len(lost), 'member')}"
             if others := [name for name in here if name != self._own]:
                 headline += f", together with {some_names(others)}"
-            return Finding("partition", headline, *partition_story(here, self._own, lost[0]))
+            return Finding(
+                "partition", headline, *partition_story(here, self._own, lost[0], timeout)
+            )
         headline = f"The pool is in 2 parts: {len(here)} and {len(lost)} members"
-        return Finding("partition", headline, *partition_story(lost, self._own, lost[0]))
+        return Finding("partition", headline, *partition_story(lost, self._own, lost[0], timeout))

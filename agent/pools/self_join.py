@@ -55,4 +55,5 @@ class SelfJoin:
     async def _log_if_alone(self) -> None:
         await asyncio.sleep(LOG_DELAY)
         if self.warning and self._cluster.count(MemberStatus.ALIVE) <= 1:
-            self._log.warning("the join reached no other member: %s", self.warning)
+            text = f"{self.warning} On a pool's first machine, this is expected."
+            self._log.warning("the join reached no other member: %s", text)

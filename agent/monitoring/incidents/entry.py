@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from enum import StrEnum, auto
 from hashlib import sha256
+from math import inf
 from typing import TYPE_CHECKING, NamedTuple
 
 from agent.monitoring.incidents.incident import Kind
@@ -87,6 +88,7 @@ class Entry:
         checks: the names of the checks of some unhealthy members. They are for receivers, and are not
             stored, because the history filters only by the names of members.
         stray: a change that a stray ping explains, for the kinds without `evidence`. It is not stored.
+        reconnect_timeout: the seconds after which its failed members are forgotten. It is not stored.
     """
 
     id: str
@@ -110,6 +112,7 @@ class Entry:
     is_start_unseen: bool = False
     checks: dict[str, tuple[str, ...]] = field(default_factory=dict)
     stray: Change | None = None
+    reconnect_timeout: float = inf
 
     @property
     def is_lockout(self) -> bool:

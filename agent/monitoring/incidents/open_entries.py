@@ -143,8 +143,10 @@ class OpenEntries:
         entry.down.add(name)
         entry.gone.pop(name, None)
         last = self._cluster.last_changes().get(name)
-        if entry.kind is Kind.PARTITION and last and last.sent_from:
+        if entry.kind in {Kind.PARTITION, Kind.DATACENTER} and last and last.sent_from:
             entry.stray = last
+        if entry.kind is Kind.PARTITION:
+            entry.reconnect_timeout = self._cluster.config.reconnect_timeout
         self.changed(entry)
 
     def release(self, entry: Entry, name: str, at: float, ending: Ending) -> None:

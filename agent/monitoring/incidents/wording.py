@@ -10,6 +10,7 @@ from agent.monitoring.conclusions import (
     MAY_BE_CUT,
     datacenter_texts,
     leaderless_texts,
+    repair_step,
     unseen_since_restart,
 )
 from agent.monitoring.incidents.entry import LONE_START, Gap, Symptom
@@ -279,7 +280,7 @@ def _partition(entry: Entry, lost: list[str], own: str) -> _Texts:
     if entry.end is None:
         text = f"{_with_verb(smaller, 'is', 'are')} cut off from {rest}"
         reason = f"Either the network is cut, or {far} are down."
-        step = f"Check the network between {own} and {lost[0]}. The parts rejoin by themselves."
+        step = repair_step(own, lost[0], entry.reconnect_timeout)
         if entry.subject == LONE_START:
             reason = (
                 "It has met none of them since its start. Either its network or its gossip key "
@@ -331,6 +332,9 @@ def _flapping(entry: Entry, names: list[str], now: float) -> _Texts:
 def _datacenter(entry: Entry, names: list[str]) -> _Texts:
     if entry.end is None:
         text, reason, step = datacenter_texts("lost", [entry.subject])
+        if cause := _stray_ping(entry):
+            reason += f" {cause.text}"
+            step = f"{cause.next} {step}"
         return _Texts(text, reason, step, f"{text}. {reason}")
     news = f"Datacenter {entry.subject} is back {_after(entry)}."
     if entry.ending is not Ending.RETURNED:

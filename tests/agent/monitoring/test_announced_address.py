@@ -13,6 +13,7 @@ from gossip import Cluster, Config
 from gossip.swim.evidence import Change, State, Tcp
 from gossip.system.records import read_line
 from tests.support.agents import eventually, running
+from tests.support.forwarding import server
 from tests.support.invented import invented
 
 pytestmark = pytest.mark.virtual_time
@@ -43,6 +44,38 @@ async def test_both_ends_name_a_closed_announced_port_also_once_it_flaps():
                 assert "On far, set -advertise-port " in found["Next"]
             for found in await advice(far, "far"):
                 assert ":9, set -advertise or -advertise-port on this agent" in found["Next"]
+
+
+async def test_the_advice_stays_while_the_member_is_suspect_again():
+    async with running(pool=LAN) as one, running("far", pool=LAN, advertise_port=9) as far:
+        await far.agent.cluster.join([one.gossip])
+        for state in (State.FAILED, State.SUSPECT):
+            await eventually(lambda at=state: one.agent.cluster.state_of("far") is at, within=200)
+
+        _, explanation = await advice(one, "far")
+
+        assert explanation["State"] == "suspect"
+        assert "On far, set -advertise-port " in explanation["Next"]
+
+
+async def test_a_lost_datacenter_names_the_address_of_its_server():
+    async with (
+        server("one", "dc1", pool=LAN, bootstrap=True) as one,
+        server("two", "dc2", pool=LAN, advertise_port_wan=9) as two,
+    ):
+        await one.monitor.incidents.start()
+        await two.agent.wan.cluster.join([":".join(map(str, one.agent.wan.cluster.local_address))])
+
+        def lost():
+            return [i for i in one.monitor.incidents.current() if i.kind is Kind.DATACENTER]
+
+        (incident,) = await eventually(lost, within=200)
+
+        assert ":9, which it announced, but sent pings from" in incident.news
+        assert incident.next.startswith("On two.dc2, set -advertise-port-wan ")
+        for query in ("", "?wan=1"):
+            overview = (await one.get(f"/v1/agent/overview{query}")).json
+            assert overview["Next"].startswith("On two.dc2, set -advertise-port-wan ")
 
 
 async def test_two_containers_of_one_bridge_are_still_a_partition_but_name_the_address():

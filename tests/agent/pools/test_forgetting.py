@@ -8,12 +8,14 @@ import pytest
 
 from agent.monitoring.incidents.grouping import Grouping
 from gossip.events import MemberStatus
+from gossip.swim.evidence import Tcp
 from simulations.selftest.incidents.fleet import Fleet
 from simulations.selftest.incidents.plan import Plan
 from simulations.selftest.incidents.record import Record
 from simulations.virtual import VirtualLoop
 from tests.support.agents import agent_config, eventually
 from tests.support.forwarding import join_wan, server
+from tests.support.invented import invented
 
 FORGOTTEN = 120
 """Seconds from a crash by which its member is forgotten, and that is notified."""
@@ -187,6 +189,19 @@ def test_a_member_that_is_expected_back_is_still_reported_missing(play, leaves):
         assert listed(fleet, "a") == ("abc" if leaves else "ab")
 
     play(story, expects_back=True)
+
+
+@pytest.mark.virtual_time
+async def test_a_partition_promises_no_return_that_the_timeout_prevents():
+    async with invented(*"abcd") as (one, others):
+        one.agent.cluster.set_reconnect_timeout(600)
+        await one.monitor.incidents.start()
+
+        others.fail("c", "d", tcp=Tcp.UNREACHABLE)
+        (incident,) = await eventually(one.monitor.incidents.current, within=60)
+
+        for step in (incident.next, (await one.get("/v1/agent/overview")).json["Next"]):
+            assert "The parts forget each other after 10 min" in step
 
 
 def test_a_crash_during_maintenance_is_notified_when_the_hold_ends(play):

@@ -211,6 +211,7 @@ class _Experiment:
 
     def _complete_record(self) -> None:
         """Complete the record, once no program can write any more."""
+        self._record.warnings += self._network.warnings
         record = self.so_far()
         if record is None or not self.plan.has_commands:
             return

@@ -27,6 +27,8 @@ __all__ = ["GATEWAY", "RELAY_DEVICE", "TUN", "Machine", "Router"]
 RELAY_DEVICE = "faults0"
 TUN = "/dev/net/tun"
 """The device from which the relay reads packets."""
+RELAY_QUEUE = 20_000
+"""Packets that may wait for the relay to read them. One burst overflows the kernel's default of 500."""
 MAX_MACHINES = 250 * 250
 GATEWAY = "10.77.255.254"
 """The address from which the router itself reaches a machine."""
@@ -34,6 +36,7 @@ _NETWORK = "10.77.0.0/16"
 _RELAY_TABLE = "77"
 _RELAY_RULE = f"not iif {RELAY_DEVICE} to {_NETWORK} lookup {_RELAY_TABLE} priority 1000"
 _NEW_NETWORK = 0x4000_0000
+_SENT_DROPS_COLUMN = 11
 _OPEN_STATES = ("established", "fin-wait-1", "close-wait", "last-ack", "closing")
 """The states of a TCP connection that has yet to tell its peer something."""
 
@@ -44,6 +47,8 @@ class Router:
     def __init__(self) -> None:
         self._machines = 0
         self._relaying = False
+        self._earlier_drops: int | None = None
+        """What the relay's interface dropped before its first use: the kernel's own IPv6 packets."""
 
     @staticmethod
     def open() -> Router | None:
@@ -74,15 +79,23 @@ class Router:
         """Make the interface that the relay attaches to; raises OSError when the system refuses."""
         _ip(
             f"tuntap add dev {RELAY_DEVICE} mode tun",
-            f"link set {RELAY_DEVICE} up",
+            f"link set {RELAY_DEVICE} txqueuelen {RELAY_QUEUE} up",
             f"route add {_NETWORK} dev {RELAY_DEVICE} table {_RELAY_TABLE}",
         )
 
     async def relay(self, *, on: bool) -> None:
         """Send all packets through the relay, or none."""
+        if on and self._earlier_drops is None:
+            self._earlier_drops = _dropped_by(RELAY_DEVICE)
         if on is not self._relaying:
             self._relaying = on
             await asyncio.to_thread(_ip, f"rule {'add' if on else 'del'} {_RELAY_RULE}")
+
+    def dropped_before_relay(self) -> int:
+        """Return how many packets the kernel dropped because the relay did not read them in time."""
+        if self._earlier_drops is None:
+            return 0
+        return _dropped_by(RELAY_DEVICE) - self._earlier_drops
 
 
 class Machine:
@@ -155,6 +168,16 @@ def _new_namespace() -> int:
             system_call("setns", ours, _NEW_NETWORK)
     finally:
         os.close(ours)
+
+
+def _dropped_by(device: str) -> int:
+    """Return how many outgoing packets an interface of this namespace has dropped. Raises OSError."""
+    # /sys would show the namespace in which it was mounted.
+    for line in Path("/proc/thread-self/net/dev").read_text().splitlines():
+        name, _, counters = line.partition(":")
+        if name.strip() == device:
+            return int(counters.split()[_SENT_DROPS_COLUMN])
+    raise OSError(f"there is no interface {device}")
 
 
 def _ip(*commands: str, inside: Machine | None = None) -> None:

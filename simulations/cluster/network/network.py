@@ -10,10 +10,11 @@ import asyncio
 import json
 from collections import Counter
 from dataclasses import asdict, replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from simulations.cluster.network.machines import RELAY_DEVICE
 from simulations.cluster.network.nftables import Among, Rule, packet_counts, replace_rules
+from simulations.cluster.network.relay import MAX_HELD
 from simulations.local.process import Process
 from simulations.local.python import python_module
 from simulations.local.wait import eventually
@@ -33,6 +34,8 @@ BY_RULES = ("loss", *CUTS)
 BY_THE_RELAY = ("duplicate", "reorder", "delay")
 ANSWER_WITHIN = 30.0
 """Seconds for the relay to confirm a change."""
+LAST_ANSWER_WITHIN = 5.0
+"""Seconds for the relay to give its counters at the end, also after Ctrl-C."""
 DRAIN_MARGIN = 0.1
 """Seconds by which a busy relay may be late with the last segment of a slow link."""
 
@@ -45,6 +48,7 @@ class Network:
 
     Attributes:
         packets: the packets that each fault has touched, up to the last change.
+        warnings: after `close`, sentences about the packets that were lost without a fault.
     """
 
     def __init__(
@@ -52,6 +56,7 @@ class Network:
     ) -> None:
         self.faults = ActiveFaults()
         self.packets: Counter[Fault] = Counter()
+        self.warnings: list[str] = []
         self._router = router
         self._addresses = addresses
         self._folder = folder
@@ -77,11 +82,18 @@ class Network:
         await self._relay.start()
 
     async def close(self) -> None:
-        """End the relay."""
+        """Count what the relay's queues have dropped, and end it."""
         if self._draining is not None:
             self._draining.cancel()
             await asyncio.gather(self._draining, return_exceptions=True)
-        if self._relay is not None:
+        if self._relay is None:
+            return
+        try:
+            if self._changes:
+                await self._warn_of_drops()
+        except OSError as error:
+            self.warnings.append(f"The relay may have dropped packets, and cannot tell: {error}")
+        finally:
             await self._relay.close()
 
     async def apply(self) -> None:
@@ -133,8 +145,8 @@ class Network:
         return dict(self._relay_counts)
 
     async def _tell_relay(self) -> None:
-        relay, faults = self._relay, self.faults.of(*BY_THE_RELAY)
-        if relay is None or self._router is None or faults == self._relayed:
+        faults = self.faults.of(*BY_THE_RELAY)
+        if self._relay is None or self._router is None or faults == self._relayed:
             return
         weather = self.faults.weather(Weather(latency=0.0))
         self._weather = replace(weather, loss=0.0)  # rules do that
@@ -147,17 +159,7 @@ class Network:
         # After a slow link, only the relay's answer tells when packets may bypass it again.
         if faults or not self._has_had_link:
             await self._router.relay(on=bool(faults))
-
-        def answers() -> list[str]:
-            return [line for line in relay.log.read_text().splitlines() if line.endswith("}")]
-
-        await eventually(
-            lambda: len(answers()) >= self._changes,
-            within=ANSWER_WITHIN,
-            what=lambda: f"the relay confirms a change{relay.tail()}",
-            every=0.01,
-        )
-        status = json.loads(answers()[-1])
+        status = await self._relay_status(ANSWER_WITHIN)
         self._count(before, Counter(status["counts"]), status["links"])
         if faults:
             return
@@ -165,6 +167,38 @@ class Network:
             self._draining = asyncio.create_task(self._bypass_relay_after(status["empty_in"]))
         else:
             await self._router.relay(on=False)
+
+    async def _relay_status(self, within: float) -> dict[str, Any]:
+        """Return the relay's answer to the last line that it was sent. Raises TimeoutError."""
+        relay = self._relay
+        assert relay is not None  # noqa: S101 - checked with the plan
+
+        def answers() -> list[str]:
+            return [line for line in relay.log.read_text().splitlines() if line.endswith("}")]
+
+        await eventually(
+            lambda: len(answers()) >= self._changes,
+            within=within,
+            what=lambda: f"the relay confirms a change{relay.tail()}",
+            every=0.01,
+        )
+        return dict(json.loads(answers()[-1]))
+
+    async def _warn_of_drops(self) -> None:
+        """Report the losses of our own queues, for which a program would otherwise be blamed."""
+        assert self._router is not None  # noqa: S101 - there is a relay
+        self._warn_of(self._router.dropped_before_relay(), "they came faster than it could read")
+        self._send_to_relay()  # a run that was stopped early has no current counters
+        status = await self._relay_status(LAST_ANSWER_WITHIN)
+        overflowed = status["counts"].get("packets_overflowed", 0)
+        self._warn_of(overflowed, f"it holds at most {MAX_HELD} at a time")
+
+    def _warn_of(self, dropped: int, why: str) -> None:
+        if dropped:
+            self.warnings.append(
+                f"The relay that delays packets lost {dropped} of them, because {why}. "
+                "The plan did not ask for this loss: send less during a delay, reorder or duplicate."
+            )
 
     def _send_to_relay(self) -> None:
         assert self._relay is not None  # noqa: S101 - checked with the plan

@@ -52,6 +52,30 @@ else:
         connection.send(b".")
         time.sleep(0.01)
 """
+BURST = """
+import socket, sys
+sender = socket.socket(type=socket.SOCK_DGRAM)
+target = socket.gethostbyname("node-000"), 9
+for _ in range(int(sys.argv[1])):
+    sender.sendto(b".", target)
+"""
+NEVER_READ = """
+import asyncio, socket
+from simulations.cluster.network import machines, relay
+router = machines.Router.open()
+router.make_relay_device()
+relay.attach(machines.RELAY_DEVICE)
+asyncio.run(router.relay(on=True))
+sender = socket.socket(type=socket.SOCK_DGRAM)
+for _ in range(machines.RELAY_QUEUE + 100):
+    sender.sendto(b".", ("10.77.0.1", 9))
+print(router.dropped_before_relay())
+"""
+ALL_ARRIVED = """
+import sys
+names, values = [line.split() for line in open("/proc/net/snmp") if line.startswith("Udp:")]
+sys.exit(int(values[names.index("NoPorts")]) < int(sys.argv[1]))
+"""
 
 
 def cluster(folder, seconds, *steps, prefix=(), **fields):
@@ -157,6 +181,40 @@ def test_the_report_counts_the_packets_of_each_fault(tmp_path):
         assert f"duplicated {counts[1]} packet" in text
         assert f"dropped {counts[5]} packet" in text
         assert "drizzle (loss at 0 s) touched no packet" in text
+
+
+def test_a_delay_drops_nothing_in_a_burst(tmp_path):
+    require_tun()
+    arrived = [*PYTHON, ALL_ARRIVED, "10000"]
+    done, report = cluster(
+        tmp_path, 1,
+        {"at": 0, "do": "delay", "nodes": B, "delay": 0.04},
+        {"at": 0.5, "do": "run", "nodes": B, "command": [*PYTHON, BURST, "10000"]},
+        {"at": 0.5, "do": "expect", "nodes": A, "command": arrived, "within": 20},
+    )  # fmt: skip
+
+    assert done.returncode == 0, done.stdout
+    assert not [warning for warning in report["warnings"] if "relay" in warning]
+
+
+def test_packets_that_the_relay_cannot_hold_are_reported(tmp_path):
+    require_tun()
+    done, _ = cluster(
+        tmp_path, 1,
+        {"at": 0, "do": "reorder", "rate": 1.0, "delay": 3600},
+        {"at": 0.5, "do": "run", "nodes": B, "command": [*PYTHON, BURST, "30000"]},
+    )  # fmt: skip
+
+    assert "WARNING: The relay that delays packets lost" in done.stdout
+
+
+def test_packets_that_the_relay_does_not_read_in_time_are_counted():
+    require_machines()
+    require_tun()
+
+    dropped = subprocess.check_output([sys.executable, "-c", NEVER_READ], cwd=ROOT, timeout=60)
+
+    assert 100 <= int(dropped) < 110, "the kernel adds a few IPv6 packets of its own"
 
 
 def test_a_slow_link_follows_its_node_and_leaves_near_pairs_fast(tmp_path):

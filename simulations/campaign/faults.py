@@ -54,6 +54,11 @@ def refuse_commands(plan: Plan) -> None:
                 f"steps[{number}]: power needs a real disk, which virtual time lacks: "
                 "use `gossip simulate cluster --plan FILE`, or machine = true"
             )
+    if plan.chaos and "power" in plan.chaos.faults:
+        raise PlanError(
+            "chaos.faults: power needs a real disk, which virtual time lacks: "
+            "use `gossip simulate cluster --plan FILE`, or the kind machine"
+        )
 
 
 class Faults:
@@ -200,6 +205,7 @@ class Faults:
         """Derive the state of the world from the active faults."""
         network = self.world.network
         network.weather = self._active.weather(self._calm)
+        network.link_loss = self._active.loss_between if self._active.lossy_links() else None
         for udp_only in (False, True):
             key = f"{self.pool}/{udp_only}"
             network.mend(key)
@@ -319,7 +325,10 @@ class Faults:
     # The network
 
     def _do_loss(self, step: Step) -> None:
-        self._begin(step, self._chosen_running(step.nodes) if step.nodes else ())
+        if step.is_lossy_link:
+            self._do_cut(step)
+        else:
+            self._begin(step, self._chosen_running(step.nodes) if step.nodes else ())
 
     def _do_cut(self, step: Step) -> None:
         self._begin(step, self._chosen(step.nodes), self._chosen(step.to) if step.to else ())

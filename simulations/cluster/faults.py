@@ -27,6 +27,7 @@ from simulations.cluster.results.reach import Query
 from simulations.cluster.servers import check_servers
 from simulations.local.power_disk import check_power_disks
 from simulations.plans.active import Fault, shortfall
+from simulations.plans.chaos import ON_MACHINES, action_of
 from simulations.plans.plan import PlanError
 from simulations.plans.steps import datacenters_in
 from simulations.world.disk import damaged
@@ -41,7 +42,7 @@ if TYPE_CHECKING:
     from simulations.cluster.results.record import Record
     from simulations.plans.plan import Plan, Step
 
-__all__ = ["RealFaults", "check", "needs_machines", "needs_mounts", "needs_relay"]
+__all__ = ["RealFaults", "check", "check_power", "needs_machines", "needs_mounts", "needs_relay"]
 
 MAX_PROCESSES = 500
 """The most agents that a large machine can start within the join timeout."""
@@ -72,17 +73,22 @@ def check(plan: Plan) -> None:
             raise PlanError(f"steps[{number}]: {step.do} is for the simulator only, {reason}")
     check_executables(plan)
     check_servers(plan)
-    _check_power(plan)
+    check_power(plan)
 
 
-def _check_power(plan: Plan) -> None:
-    if cuts := [number for number, step in enumerate(plan.steps) if step.power]:
+def check_power(plan: Plan) -> None:
+    """Raise PlanError if a step or ``[chaos]`` cuts the power, and this process cannot do that."""
+    cuts = [(f"steps[{n}]", "machine = true") for n, step in enumerate(plan.steps) if step.power]
+    if _drawn(plan, ["power"]):
+        cuts.append(("chaos.faults", "The kind machine"))
+    if cuts:
+        where, instead = cuts[0]
         try:
             check_power_disks()
         except OSError as error:
             raise PlanError(
-                f"steps[{cuts[0]}]: the power cannot be cut here: {error}. "
-                "machine = true works without that, but keeps unsynced data"
+                f"{where}: the power cannot be cut here: {error}. "
+                f"{instead} works without that, but keeps unsynced data"
             ) from None
 
 
@@ -97,7 +103,7 @@ def needs_machines(plan: Plan) -> str:
             return f"steps[{number}]: {step.do} of a machine"
         if step.new_address:
             return f"steps[{number}]: {step.do} with new_address"
-    return _drawn(plan, _ON_THE_NETWORK)
+    return _drawn(plan, (*_ON_THE_NETWORK, *ON_MACHINES))
 
 
 def needs_relay(plan: Plan) -> str:
@@ -108,13 +114,18 @@ def needs_relay(plan: Plan) -> str:
     return _drawn(plan, BY_THE_RELAY)
 
 
-def _drawn(plan: Plan, actions: Sequence[str]) -> str:
-    kinds = plan.chaos.faults if plan.chaos else ()
-    return next((f"chaos.faults: {kind}" for kind in kinds if kind in actions), "")
+def _drawn(plan: Plan, wanted: Sequence[str]) -> str:
+    """The first kind of ``[chaos]`` that is in `wanted`, or whose action is, as text."""
+    for kind in plan.chaos.faults if plan.chaos else ():
+        if kind in wanted or action_of(kind) in wanted:
+            return f"chaos.faults: {kind}"
+    return ""
 
 
 def needs_mounts(plan: Plan) -> bool:
-    """Whether some step fills a disk, or cuts its power."""
+    """Whether some step or random fault fills a disk, or cuts its power."""
+    if _drawn(plan, ["power"]):
+        return True
     return any(step.do == "disk_full" or step.power for step in plan.steps)
 
 
@@ -410,6 +421,8 @@ class RealFaults:
     # The network
 
     async def _do_loss(self, step: Step, number: int) -> Sequence[Host]:
+        if step.is_lossy_link:
+            return await self._do_cut(step, number)
         running = not datacenters_in(step.nodes)  # its stopped nodes may start meanwhile
         hosts = self._chosen(step, number, running=running) if step.nodes else []
         return await self._begin(step, number, hosts)

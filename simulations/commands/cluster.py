@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 from simulations.cluster.compare import compare_with_virtual
 from simulations.cluster.experiment import Interrupted, router_for, run_processes
-from simulations.cluster.faults import check, needs_machines
+from simulations.cluster.faults import check, check_power, needs_machines
 from simulations.cluster.results.cases import cases_of
 from simulations.cluster.results.live import (
     case_lines,
@@ -38,6 +38,7 @@ from simulations.commands.terminal import (
     writable,
 )
 from simulations.local.scratch import ScratchFolder
+from simulations.plans.doubts import doubts_about
 from simulations.plans.effects import check_effects, faults_of, with_faults
 from simulations.plans.plan import NoEffectError, Plan, PlanError
 from simulations.reports.junit import Case, write_junit
@@ -178,6 +179,7 @@ def guarded(options: argparse.Namespace, run: Callable[[argparse.Namespace, Plan
         plan = Plan.find(options.plan)
         if options.nodes:
             plan = plan.with_nodes(options.nodes)
+        sys.stderr.writelines(f"warning: {printable(doubt)}\n" for doubt in doubts_about(plan))
         check_effects(plan)
         return run(options, plan) if options.out is None or writable(options.out) else 2
     except (PlanError, OSError, RuntimeError, NotReachedError) as error:
@@ -249,6 +251,7 @@ def _search_for(options: argparse.Namespace, plan: Plan) -> Search[Run] | None:
         if options.shrink:
             raise PlanError("--shrink removes random faults, but the plan has no [chaos]")
         return None
+    check_power(plan)
     router_for(plan)
     return Search("cluster", plan, options.plan, options.out, options.seeds)
 

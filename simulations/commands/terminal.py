@@ -39,7 +39,8 @@ PLAN_FORMAT = """a plan is a TOML file, or the same as JSON:
   nodes = "random:2"         # or ["node-000", "node-001"], all, first:N, last:N;
                              # dead:N selects stopped nodes
   [chaos]                    # optional: random faults, others for each seed
-  faults = ["kill", "pause"] # or partition, loss, restart, cut, delay, duplicate, reorder
+  faults = ["kill", "pause"] # or partition, loss, restart, cut, delay, duplicate, reorder,
+                             # machine, power, border (between datacenters)
   nodes = "all"
   from = 20
   until = 50                 # by then all is healed and running

@@ -39,14 +39,14 @@ class Fault:
     had_two_sides: bool = False
 
     def separates(self, source: str, target: str) -> bool:
-        """Whether this cut or partition drops packets from `source` to `target`."""
-        if self.step.do == "cut":
+        """Whether this cut, partition or lossy link drops packets from `source` to `target`."""
+        if self.step.is_one_way:
             return source in self.nodes and target in self.to
         return self._side(source) != self._side(target)
 
     def note_running(self, running: Iterable[str]) -> None:
         """Note whether there is anything to separate. A node that starts later may be a side."""
-        if self.step.do == "cut":
+        if self.step.is_one_way:
             self.had_two_sides = len(self.nodes | self.to) > 1
         elif self.step.splits_nodes:
             self.had_two_sides |= len(set(map(self._side, {*running, *self.nodes, *self.to}))) > 1
@@ -61,7 +61,7 @@ class Fault:
     @property
     def problem(self) -> str:
         """Why the fault could have no effect so far, or an empty string."""
-        needs_two_sides = self.step.do in CUTS or self.step.is_slow_link
+        needs_two_sides = self.step.is_one_way or self.step.splits_nodes
         if needs_two_sides and self.nodes and not self.had_two_sides:
             return "no node is on the other side"
         return ""
@@ -111,8 +111,18 @@ class ActiveFaults:
         )
 
     def loss_to(self, name: str) -> float:
-        """Return the chance that a packet to this node is lost, apart from the weather."""
-        return _chance(self._on(name, "loss"))
+        """Return the chance that a packet to this node is lost, apart from the weather and links."""
+        return _chance(step for step in self._on(name, "loss") if not step.is_lossy_link)
+
+    def lossy_links(self) -> list[Fault]:
+        """Return the losses that have ``to``."""
+        return [fault for fault in self._faults if fault.step.is_lossy_link]
+
+    def loss_between(self, source: str, target: str) -> float:
+        """Return the chance that the lossy links drop a packet from `source` to `target`."""
+        if source == target:  # such a packet does not leave its machine
+            return 0.0
+        return _chance(link.step for link in self.lossy_links() if link.separates(source, target))
 
     def slowness(self, name: str) -> float:
         """Return the seconds that the node spends on each input."""

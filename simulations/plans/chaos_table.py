@@ -22,7 +22,7 @@ from simulations.plans.steps import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Collection, Mapping, Sequence
 
 __all__ = ["Chaos"]
 
@@ -75,6 +75,14 @@ class Chaos:
             raise PlanError(
                 f"chaos.nodes {self.nodes!r} must select among the initial nodes, "
                 f"{names[0]} to {names[-1]}"
+            )
+
+    def check_border(self, datacenters: Collection[str]) -> None:
+        """Raise PlanError if a ``border`` is to be drawn in a plan that has none."""
+        if "border" in self.faults and len(datacenters) <= 1:
+            raise PlanError(
+                "chaos.faults: border needs two or more datacenters, "
+                "such as datacenters = { east = 3, west = 3 }"
             )
 
     def check_program(self, names: Sequence[str], places: Mapping[str, Sequence[str]]) -> None:

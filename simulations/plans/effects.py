@@ -151,7 +151,7 @@ class _Nodes:
                 reason = "no node is stopped" if _is_dead(selector) else "none is running"
                 reason = "it has not joined yet" if names_in(selector) else reason
                 return f"{key} = {selector!r} selects no node, because {reason}"
-            needs_running = key == "nodes" and (step.do not in _ALSO_STOPPED or _on_program(step))
+            needs_running = key == "nodes" and _needs_running(step)
             if needs_running and (_is_dead(selector) or not self._may_run(found.possible)):
                 return f"{key} = {selector!r} selects no running node"
             if count_in(selector) > len(found.possible):
@@ -196,7 +196,9 @@ class _Nodes:
 
     def _selections(self, step: Step) -> Iterator[tuple[str, str, _Selection]]:
         """Yield the field, the selector and the result of each selection that a step depends on."""
-        keys = ["nodes", "alive", "failed", "left", *["to"] * (step.do in {"cut", "force_leave"})]
+        keys = ["nodes", "alive", "failed", "left"]
+        if step.is_one_way or step.do == "force_leave":
+            keys.append("to")
         for key in () if step.do in {"join", "seed_name"} else keys:
             if selector := getattr(step, key):
                 yield key, selector, self._select(selector, step.program, step.pool)
@@ -249,6 +251,13 @@ class _Nodes:
 
 def _is_dead(selector: str) -> bool:
     return selector.partition(":")[0] == "dead"
+
+
+def _needs_running(step: Step) -> bool:
+    """Whether a step misses the stopped nodes in its ``nodes``."""
+    if step.is_lossy_link:
+        return False
+    return step.do not in _ALSO_STOPPED or _on_program(step)
 
 
 def _on_program(step: Step) -> bool:

@@ -185,6 +185,7 @@ class Plan:
         self._check_pools()
         if self.chaos:
             self.chaos.check(self.names, self.seconds)
+            self.chaos.check_border(self.datacenters)
             places = {program.name: self.nodes_of(program) for program in self.programs}
             self.chaos.check_program(self.names, places)
 

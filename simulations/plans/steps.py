@@ -54,7 +54,7 @@ class Step:
     run_on: str = ""
     """The selector of the nodes on which `nodes_from` is tried in turn. By default all."""
     to: str = ""
-    """The other side of a one-way cut, the member of a force-leave, or the peers of a join."""
+    """The receivers of a cut or loss, the member of a force-leave, or the peers of a join."""
     seconds: float = 0.0
     """The duration. 0 means until `heal`."""
     rate: float = 0.0
@@ -125,6 +125,16 @@ class Step:
         return self.do == "delay" and bool(self.nodes or self.nodes_from)
 
     @property
+    def is_lossy_link(self) -> bool:
+        """Whether this is a loss of only the packets from `nodes` to `to`."""
+        return self.do == "loss" and bool(self.to)
+
+    @property
+    def is_one_way(self) -> bool:
+        """Whether this drops packets from `nodes` to `to`, whichever of them run at its start."""
+        return self.do == "cut" or self.is_lossy_link
+
+    @property
     def splits_nodes(self) -> bool:
         """Whether this acts between its nodes and the rest, and so needs nodes on both sides."""
         return self.do == "partition" or self.is_slow_link
@@ -177,7 +187,7 @@ ACTIONS: Final[dict[str, tuple[tuple[str, ...], tuple[str, ...]]]] = {
     "ask": (("nodes",), ("name", "payload")),
     "disk_full": (("nodes",), ("seconds", "program")),
     "disk_damage": (("nodes",), ()),
-    "loss": (("rate",), ("nodes", "seconds")),
+    "loss": (("rate",), ("nodes", "to", "seconds")),
     "duplicate": (("rate",), ("seconds",)),
     "reorder": (("rate",), ("delay", "seconds")),
     "delay": (("delay",), ("nodes", "jitter", "seconds")),
@@ -388,7 +398,9 @@ def check_step(step: Step, where: str, seconds: float) -> None:
     for f in fields(Step):
         given = f.name in _ALWAYS or getattr(step, f.name) != _default(f.name, step.do)
         if f.name in needed and not given:
-            raise PlanError(f"{where}: {step.do} needs {f.name}")
+            # A number that is 0 cannot be told from one that is missing.
+            bound = " above 0" if getattr(step, f.name) == 0 else ""
+            raise PlanError(f"{where}: {step.do} needs {f.name}{bound}")
         if given and f.name not in _fields_of(step.do):
             raise PlanError(f"{where}.{f.name} does not apply to {step.do}")
     if step.at > seconds:
@@ -426,6 +438,8 @@ def _check_pool(step: Step, where: str) -> None:
 def _check_combination(step: Step, where: str) -> None:
     if step.nodes and step.nodes_from:
         raise PlanError(f"{where}: nodes_from replaces nodes; run_on says where its command runs")
+    if step.is_lossy_link and not (step.nodes or step.nodes_from):
+        raise PlanError(f'{where}: a loss with to needs nodes, the senders, such as nodes = "all"')
     if step.run_on and not step.nodes_from:
         raise PlanError(f"{where}: run_on needs nodes_from")
     for key in ("machine", "power", "with_memory", "new_address", *_CLAIMS):

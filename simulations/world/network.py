@@ -75,6 +75,8 @@ class Network:
         """Returns the extra one-way seconds between two hosts, for multi-site networks."""
         self.slow_links: list[SlowLink] = []
         """The delays of all links that a packet crosses add up."""
+        self.link_loss: Callable[[str, str], float] | None = None
+        """Returns a further chance of loss from one host to another, given their names."""
         self.firewall: Callable[[Host, Host], Rejection | None] | None = None
         """Returns how a new connection from one host to another is rejected, if it is."""
         self.spares_loopback = False
@@ -131,6 +133,8 @@ class Network:
         loss = weather.loss
         if source.loss_out or target.loss_in:
             loss = 1 - (1 - loss) * (1 - source.loss_out) * (1 - target.loss_in)
+        if self.link_loss is not None:
+            loss += (1 - loss) * self.link_loss(source.name, target.name)
         if lost < loss and not (self.spares_loopback and source is target):
             self.on_disturbed(source, target)
             self._covered["packets_lost"] += 1
@@ -180,8 +184,11 @@ class Network:
             delay += self.distance(source, target)
         if self.spares_loopback and source is target:
             return delay
+        loss = weather.loss
+        if self.link_loss is not None:
+            loss += (1 - loss) * self.link_loss(source.name, target.name)
         again = 0
-        while lost < weather.loss ** (again + 1) and again < 8:
+        while lost < loss ** (again + 1) and again < 8:
             delay += RETRANSMIT_TIMEOUT * 2**again
             again += 1
         if again:

@@ -246,6 +246,8 @@ def _among(names: Iterable[str], addresses: Mapping[str, str]) -> Among:
 def _rules(fault: Fault, addresses: Mapping[str, str]) -> list[Rule]:
     """Return the rules of a fault. No packet matches two of them."""
     step, nodes = fault.step, _among(fault.nodes, addresses)
+    if step.is_lossy_link:
+        return [Rule(nodes, _among(fault.to, addresses), rate=step.rate)]
     if step.do == "loss":
         return [Rule(target=nodes if step.nodes else None, rate=step.rate)]
     if step.do == "cut":

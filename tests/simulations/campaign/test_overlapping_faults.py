@@ -47,9 +47,15 @@ def is_cut(world):
     return not world.network.reaches(world.hosts[NODE], world.hosts["node-000"])
 
 
+def link_loss(world):
+    loss = world.network.link_loss
+    return loss(NODE, "node-000") if loss else 0
+
+
 FAULTS = {
     "loss": ({"do": "loss", "rate": 0.5}, weather("loss"), 0, 0.5, 0.75),
     "loss to": ({"do": "loss", "rate": 0.5, "nodes": NODE}, node("loss_in"), 0, 0.5, 0.75),
+    "link": ({"do": "loss", "rate": 0.5, "nodes": NODE, "to": "node-000"}, link_loss, 0, 0.5, 0.75),
     "duplicate": ({"do": "duplicate", "rate": 0.5}, weather("duplicate"), 0, 0.5, 0.75),
     "reorder": ({"do": "reorder", "rate": 0.5}, weather("reorder"), 0, 0.5, 0.75),
     "delay": ({"do": "delay", "delay": 0.25}, weather("latency"), 0.0005, 0.25, 0.5),
@@ -82,6 +88,16 @@ def test_a_fault_follows_its_node_until_heal(step, read, none, one, two):
     restart = {"at": 2, "do": "restart", "nodes": NODE, "new_address": True}
     found = states(read, {**step, "at": 1}, restart, {"at": 4, "do": "heal"})
     assert found == [none, one, one, one, none, none]
+
+
+def test_a_lossy_link_makes_tcp_send_again_in_its_direction_only():
+    def is_late(world):
+        one, other = world.hosts[NODE], world.hosts["node-000"]
+        return [world.network.segment_delay(*pair) > 0.1 for pair in ((one, other), (other, one))]
+
+    found = states(is_late, {"at": 1, "do": "loss", "rate": 1, "nodes": NODE, "to": "node-000"})
+
+    assert found[:2] == [[False, False], [True, False]]
 
 
 def test_heal_ends_poison():

@@ -7,11 +7,12 @@ import subprocess
 import pytest
 
 from simulations.__main__ import main
+from simulations.cluster.faults import needs_machines
 from simulations.cluster.results.record import Record
 from simulations.cluster.virtual import run_virtual
 from simulations.commands import cluster
 from simulations.commands.campaign import on_all_cores
-from simulations.plans.chaos import KINDS, START_TIME, draw
+from simulations.plans.chaos import KINDS, START_TIME, draw, suspects
 from simulations.plans.effects import check_effects, faults_of, with_faults
 from simulations.plans.file import save_plan
 from simulations.plans.plan import Plan, Step
@@ -65,13 +66,13 @@ def test_shortening_tells_when_the_failure_does_not_repeat_or_the_bound_ends_it(
 def test_drawn_faults_stay_in_their_window_and_on_their_nodes():
     seen = set()
     for seed in range(200):
-        free_at = {"a": 0, "b": 0}
-        for fault in draw(seed, ["a", "b"], KINDS, 5, 40, others=["c"]):
+        free_at = {"east-0": 0, "east-1": 0}
+        for fault in draw(seed, list(free_at), KINDS, 5, 40, others=["west-0"]):
             seen.add(fault.kind)
-            end = fault.at + fault.seconds + START_TIME * (fault.kind in {"kill", "restart"})
+            end = fault.at + fault.seconds + START_TIME * (fault.step.do in {"kill", "restart"})
             assert 5 < fault.at < end <= 40 + 1e-9
             assert all(free_at[name] <= fault.at for name in fault.nodes)
-            if fault.kind in {"kill", "restart", "pause"}:
+            if fault.step.do in {"kill", "restart", "pause"}:
                 free_at |= dict.fromkeys(fault.nodes, end)
     assert seen == set(KINDS)
 
@@ -103,6 +104,7 @@ def test_drawn_faults_leave_the_plans_own_steps_their_nodes(seed):
     ("chaos", "text"),
     [
         ({"faults": ["partiton"]}, "did you mean 'partition'?"),
+        ({"faults": ["border"]}, "border needs two or more datacenters"),
         ({"faults": []}, "chaos.faults is empty"),
         ({"faults": "kill"}, "not list"),
         ({"until": 21}, "not a window within the plan's 20 s"),
@@ -117,6 +119,74 @@ def test_invalid_chaos_is_refused_before_anything_starts(tmp_path, capsys, chaos
 
     assert text in capsys.readouterr().err
     assert not (tmp_path / "reports").exists()
+
+
+@pytest.mark.parametrize("kind", ["machine", "power"])
+def test_a_drawn_machine_dies_as_a_whole_and_returns_with_its_memory(kind):
+    programs = [{"name": "app", "command": ["true"]}]
+    plan = Plan.parse({"programs": programs, "chaos": {"faults": [kind], "program": "app"}})
+    fault = faults_of(plan, 1)[0]
+
+    drawn = with_faults(plan, [fault])
+
+    common = {"nodes": fault.step.nodes}
+    assert [step.to_dict() for step in drawn.steps] == [
+        {"at": fault.at, "do": "kill", kind: True, **common},
+        {"at": round(fault.at + fault.seconds, 1), "do": "restart", "with_memory": True, **common},
+    ]
+    assert str(fault).split()[1] == kind
+    assert drawn.network == "isolated"
+    assert needs_machines(plan) == f"chaos.faults: {kind}"
+
+
+@pytest.mark.parametrize(
+    ("nodes", "sides"), [("all", {"dc:east", "dc:west", "dc:north"}), ("west-001", {"dc:west"})]
+)
+def test_a_border_is_an_ordinary_partition_of_one_datacenter(nodes, sides):
+    chaos = {"faults": ["border"], "nodes": nodes}
+    plan = Plan.parse({"datacenters": {"east": 2, "west": 2, "north": 1}, "chaos": chaos})
+
+    faults = [fault for seed in range(5) for fault in faults_of(plan, seed)]
+
+    drawn = with_faults(plan, faults)
+    check_effects(drawn)
+    assert needs_machines(plan) == "chaos.faults: border"
+    assert {(step.do, step.nodes) for step in drawn.steps} == {("partition", s) for s in sides}
+    assert str(faults[0]).split()[1:3] == ["border", faults[0].step.nodes]
+    assert suspects(faults[:1], [(faults[0].at, "west-000")]) == faults[:1]
+
+
+def test_no_border_is_drawn_when_the_other_datacenter_may_be_stopped():
+    assert not draw(1, ["east-0", "west-0"], ["border"], 0, 60, spared=[("west-0", 0, 60)])
+
+
+def test_a_dead_machine_is_found_and_shrunk_in_virtual_time(tmp_path, capsys):
+    alive = {"at": 0, "do": "expect", "nodes": "node-000", "alive": "all", "throughout": 40}
+    chaos = {"faults": ["machine"], "nodes": "last:2"}
+
+    assert main(["run", saved(tmp_path, seconds=40, chaos=chaos, steps=[alive])]) == 1
+
+    assert "  machine    node-00" in capsys.readouterr().out.partition("One fault is enough:")[2]
+    _, kill, _ = Plan.load(tmp_path / "reports/run/smallest.toml").steps
+    assert kill.machine
+
+
+@pytest.mark.parametrize(
+    ("command", "text"),
+    [
+        ("run", "chaos.faults: power needs a real disk"),
+        ("cluster", "chaos.faults: the power cannot be cut here"),
+    ],
+)
+def test_power_without_a_disk_to_cut_is_refused_before_the_search(
+    tmp_path, capsys, monkeypatch, command, text
+):
+    monkeypatch.setattr("os.geteuid", lambda: 1000)
+
+    assert main([command, saved(tmp_path, chaos={"faults": ["pause", "power"]})]) == 2
+
+    assert text in capsys.readouterr().err
+    assert not list(tmp_path.rglob("drawn.toml"))
 
 
 def test_chaos_and_shrink_are_never_ignored(tmp_path, capsys):

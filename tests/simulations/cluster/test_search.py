@@ -20,7 +20,7 @@ from simulations.local.jobs import Jobs
 from simulations.local.keeper import descendants, status_of
 from simulations.local.lateness import MAX_STALL, Lateness
 from simulations.local.wait import eventually
-from simulations.plans.chaos import KINDS, draw
+from simulations.plans.chaos import DEFAULT_KINDS, draw
 from simulations.plans.effects import check_effects, faults_of, with_faults
 from simulations.plans.plan import Plan, PlanError
 from simulations.plans.shrink import Shortening
@@ -271,7 +271,8 @@ def test_seeds_draw_the_faults_that_they_drew_in_0_4_0():
     plan = Plan.parse(
         {"nodes": 3, "seconds": 50, "chaos": {"from": 14, "until": 34}, "programs": [APP]}
     )
-    as_the_fixture = (draw(seed, ["a", "b"], KINDS, 0, 60, others=["c"]) for seed in range(200))
+    kinds = (*DEFAULT_KINDS, "kill", "cut", "delay", "duplicate", "reorder")
+    as_the_fixture = (draw(seed, ["a", "b"], kinds, 0, 60, others=["c"]) for seed in range(200))
 
     assert digest(faults_of(plan, seed) for seed in range(200)) == "2cbc5ccefab15988"
     assert digest(as_the_fixture) == "99c517bdda0734fa"

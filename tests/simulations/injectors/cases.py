@@ -93,6 +93,12 @@ CASES = {
     ], ONLY_PLANS),
     # A plan drops the packets to a node. The fixture also drops those from it.
     "partial loss": Case([Phase(fault("loss", "a", rate=0.5), lossy="wa", unknown="aw")]),
+    "lossy links, each in one direction": Case([
+        Phase(fault("loss", "a", to="w", rate=1, seconds=2),
+              fault("loss", "b", to="a", rate=0.5, seconds=1), cut="aw", lossy="ba"),
+        Phase(fault("restart", "a", new_address=True), cut="aw", new="a"),
+        Phase(),
+    ], TIMED),
     "loss everywhere, heal": Case([Phase(fault("loss", rate=1), cut=APART), Phase(HEAL)]),
     "loss after loss": Case([
         Phase(fault("loss", "a", rate=0.5, seconds=1), lossy="wa"),

@@ -94,6 +94,8 @@ def test_plans_survive_being_written_and_read(seed: int) -> None:
         ({"steps": [step(at=-1)]}, "steps[0].at -1 is not between 0 and 60"),
         ({"steps": [step(at=float("nan"))]}, "steps[0].at nan is not between"),
         ({"steps": [step(nodes=["node-000", 3])]}, "steps[0].nodes[1] 3 is int, not str"),
+        ({"steps": [{"at": 1, "do": "delay", "delay": 0}]}, "delay needs delay above 0"),
+        ({"steps": [{"at": 1, "do": "loss", "rate": 1, "to": "all"}]}, "with to needs nodes"),
         ({"steps": [step(nodes=[])]}, "steps[0]: kill needs nodes"),
         ({"steps": [step(nodes=["node-000", "all"])]}, "steps[0].nodes 'all' is unknown"),
         ({"steps": [step(nodes="random:x")]}, "steps[0].nodes 'random:x' is not a selector"),

@@ -1,0 +1,35 @@
+"""Find what is valid in a plan, but is probably not what its author meant."""
+
+from __future__ import annotations
+
+from dataclasses import fields
+from typing import TYPE_CHECKING
+
+from simulations.plans.steps import step_place
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from simulations.plans.plan import Plan
+
+__all__ = ["doubts_about"]
+
+
+def doubts_about(plan: Plan) -> Iterator[str]:
+    """Yield a warning for each likely mistake. The plan still runs as it is written."""
+    keys = {field.name for field in fields(plan)}
+    for name, size in plan.datacenters.items():
+        if name in keys:  # in TOML, every key below a table's heading belongs to that table
+            yield (
+                f"datacenters.{name} = {size} is read as a datacenter named {name!r}. "
+                f"If you mean the plan's {name}, move that line above [datacenters]"
+            )
+    for number, step in enumerate(plan.steps):
+        if step.do != "delay":
+            continue
+        for key, seconds in (("delay", step.delay), ("jitter", step.jitter)):
+            if seconds > plan.seconds:
+                yield (
+                    f"{step_place(number, step.label)}.{key} is {seconds:g} s, longer than the "
+                    f'plan\'s {plan.seconds:g} s. For milliseconds, write {key} = "{seconds:g}ms"'
+                )

@@ -30,6 +30,10 @@ RECOVERY = 3.0
 """Seconds for which the clients go on after the last fault, in a plan without ``seconds``."""
 LEAST_SECONDS = 10.0
 """The shortest duration of such a plan, unless it has chaos."""
+TIMED_OUT = 124
+"""The exit status of ``timeout`` after it has ended its command."""
+SIGNALLED = range(129, 193)
+"""The exit statuses of a shell whose command was killed: 128 plus the number of the signal."""
 
 
 def default_seconds(steps: Sequence[Step], chaos: Mapping[str, Any] | None, usual: float) -> float:
@@ -47,6 +51,22 @@ def default_seconds(steps: Sequence[Step], chaos: Mapping[str, Any] | None, usua
     return max(ends)
 
 
+def _check_not_written(status: int) -> None:
+    """Reject an exit status after which the value may be in a correct store."""
+    where = "workload.not_written"
+    check_type(status, int, where)
+    if status == 0:
+        raise PlanError(f"{where} cannot have 0, which acknowledges a write")
+    if not 1 <= status <= 255:
+        raise PlanError(f"{where} {status} is not an exit status between 1 and 255")
+    if status == TIMED_OUT or status in SIGNALLED:
+        cause = "timed out" if status == TIMED_OUT else "was killed by a signal"
+        raise PlanError(
+            f"{where} {status} is the status of a command that {cause}, and may have written; "
+            f"let workload.write exit with a status below {TIMED_OUT} if the store refuses"
+        )
+
+
 @dataclass(frozen=True, kw_only=True)
 class Workload:
     """A client on each node, which adds unique values to a set and reads the whole set."""
@@ -55,6 +75,8 @@ class Workload:
     """Adds ``$VALUE``. Exit status 0 acknowledges it."""
     read: tuple[str, ...]
     """Prints one value per line."""
+    not_written: tuple[int, ...] = ()
+    """The exit statuses of `write` that mean a refusal. No read may show such a value."""
     rate: float = 5.0
     """Writes per second on each node, at most."""
     read_rate: float = 2.0
@@ -79,6 +101,8 @@ class Workload:
         check_range(self.read_rate, 0.001, 10_000, "workload.read_rate")
         check_range(self.stable_for, 0.001, 3600, "workload.stable_for")
         check_selector(self.nodes, "workload.nodes")
+        for status in self.not_written:
+            _check_not_written(status)
         for word in self.forbid:
             if word not in FORBIDDABLE:
                 hint = suggestion(str(word), FORBIDDABLE, "it takes stale, duplicate and vanished")
@@ -94,6 +118,7 @@ class Workload:
                 raise PlanError(f"workload has no {key}")
         check_type(rate := table.get("rate", cls.rate), (int, float), "workload.rate")
         check_type(forbid := table.get("forbid", []), list, "workload.forbid")
+        check_type(not_written := table.get("not_written", []), list, "workload.not_written")
         check_type(program := table.get("program", ""), str, "workload.program")
         agree_within = table.get("agree_within", cls.agree_within)
         stable_for = table.get("stable_for", cls.stable_for)
@@ -102,6 +127,7 @@ class Workload:
         return cls(
             write=parse_command(table["write"], "workload.write"),
             read=parse_command(table["read"], "workload.read"),
+            not_written=tuple(not_written),
             rate=rate,
             read_rate=read_rate,
             timeout=parse_seconds(table.get("timeout", cls.timeout), "workload.timeout"),

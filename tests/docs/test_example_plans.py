@@ -113,6 +113,17 @@ def test_etcd_keeps_its_writes_under_random_faults(stores):
 
 
 @pytest.mark.timeout(260)
+def test_etcd_shows_no_value_of_a_refused_transaction(stores):
+    etcd = stores / "etcd"
+    (etcd / "claim.toml").replace(etcd / "plan.toml")
+
+    status, output, _ = run_plan(etcd)
+
+    assert (status, counts(etcd)["refused_but_read"]) == (0, 0), output
+    assert counts(etcd)["refused"], output
+
+
+@pytest.mark.timeout(260)
 def test_a_paused_holder_of_an_etcd_lock_loses_updates(stores):
     etcd = stores / "etcd"
     (etcd / "lock.toml").replace(etcd / "plan.toml")

@@ -58,7 +58,7 @@ class Operation:
     start: float
     end: float
     why: str = ""
-    """Why its outcome is unknown. Empty if it succeeded."""
+    """Why it did not succeed. Empty if it did."""
     output: str = ""
     """The end of what it printed. Of a read, only standard error."""
 
@@ -85,10 +85,15 @@ class Write(Operation):
     """An attempt to add `value`. If unknown, it may take effect at any later time, or never."""
 
     value: int
+    refused: bool = False
+    """It ended by itself with a status of ``not_written``, so it must never take effect."""
 
     def to_dict(self) -> dict[str, Any]:
         """Return its line of ``history.jsonl``."""
-        return {"op": "write", "value": self.value, **Operation.to_dict(self)}
+        line = {"op": "write", "value": self.value, **Operation.to_dict(self)}
+        if self.refused:
+            line["outcome"] = "refused"
+        return line
 
 
 @dataclass(slots=True, kw_only=True)
@@ -139,3 +144,11 @@ class History:
     def acknowledged(self) -> list[Write]:
         """Return the writes that must never be lost, by the time of their acknowledgement."""
         return sorted((write for write in self.writes if write.ok), key=lambda write: write.end)
+
+    def refused(self) -> list[Write]:
+        """Return the writes that must never be read."""
+        return [write for write in self.writes if write.refused]
+
+    def unknown(self) -> list[Write]:
+        """Return the writes that the store may keep or drop."""
+        return [write for write in self.writes if not write.ok and not write.refused]

@@ -89,6 +89,8 @@ class Findings:
     """Values that some final reads have, and others lack."""
     unwritten: dict[int, Read] = field(default_factory=dict)
     """Values that nobody had written, each with the first read that showed it."""
+    refused_but_read: dict[int, Read] = field(default_factory=dict)
+    """Values whose write was refused, each with the first read that showed it."""
     duplicates: dict[int, Read] = field(default_factory=dict)
     stale: list[tuple[Read, Write]] = field(default_factory=list)
     """Each stale read, with the oldest write that it lacks."""
@@ -109,7 +111,9 @@ class Findings:
         reads = sum(read.ok for read in self.history.reads)
         return {
             "acknowledged": acknowledged,
-            "unknown": len(self.history.writes) - acknowledged,
+            "unknown": len(self.history.unknown()),
+            "refused": len(self.history.refused()),
+            "refused_but_read": len(self.refused_but_read),
             "lost": len(self.lost) if self.is_conclusive else None,
             "lost_after_read": len(self.read_losses) if self.is_conclusive else None,
             "vanished": len(self.vanished) if self.is_conclusive else None,
@@ -138,12 +142,14 @@ def check(history: History, final: FinalReads | None, wrote_until: float) -> Fin
         if final.is_conclusive:
             writes = {write.value: write for write in acknowledged}
             found.lost = [writes[value] for value in lost_values(writes, anywhere)]
-            found.read_losses = _shown(found.lost, reads)
-            absent = {write.value for write in history.writes if not write.ok} - anywhere
+            shown = _first_reads(found.lost, reads)
+            found.read_losses = [write for write in found.lost if write.value in shown]
+            absent = {write.value for write in history.unknown()} - anywhere
             for read in reads:
                 for value in absent.intersection(read.values):
                     found.vanished.setdefault(value, read)
     found.unwritten = _unwritten(reads, history.writes)
+    found.refused_but_read = _first_reads(history.refused(), reads)
     for read in reads:
         for value in read.duplicates:
             found.duplicates.setdefault(value, read)
@@ -153,17 +159,16 @@ def check(history: History, final: FinalReads | None, wrote_until: float) -> Fin
     return found
 
 
-def _shown(writes: Sequence[Write], reads: Sequence[Read]) -> list[Write]:
-    """Return the writes that a read showed. A value read before its write began is another one."""
+def _first_reads(writes: Sequence[Write], reads: Sequence[Read]) -> dict[int, Read]:
+    """Find the first read of each write. A value read before its write began is another one."""
     by_value = {write.value: write for write in writes}
     wanted = set(by_value)
-    shown = {
-        value
-        for read in (reads if writes else ())
-        for value in wanted.intersection(read.values)
-        if by_value[value].start <= read.end
-    }
-    return [write for write in writes if write.value in shown]
+    found: dict[int, Read] = {}
+    for read in reads if writes else ():
+        for value in wanted.intersection(read.values):
+            if by_value[value].start <= read.end:
+                found.setdefault(value, read)
+    return found
 
 
 def _unwritten(reads: Sequence[Read], writes: Sequence[Write]) -> dict[int, Read]:

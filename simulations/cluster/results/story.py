@@ -48,6 +48,8 @@ STATES: Final = {
     "kept": "write kept",
     "acknowledged": "write acknowledged, not checked",
     "unknown write": "write with an unknown outcome",
+    "refused write": "write refused",
+    "refused but read": "write REFUSED, BUT READ",
     "on some nodes": "write on only some nodes",
     "vanished": "write read, then vanished",
     "lost": "write LOST",
@@ -216,7 +218,8 @@ def _as_background(member: Lane) -> Lane:
 
 
 def _interest(lane: Lane) -> tuple[bool, int]:
-    failed = "lost" in lane.ticks or any(state in {"crashed", "unmet"} for _, state in lane.marks)
+    states = {*lane.ticks, *(state for _, state in lane.marks)}
+    failed = not states.isdisjoint({"lost", "refused but read", "crashed", "unmet"})
     return failed, len(lane.states)
 
 
@@ -227,6 +230,8 @@ def _operations(record: Record) -> list[Lane]:
     fates = dict.fromkeys(found.disputed, "on some nodes")
     fates |= dict.fromkeys(found.vanished, "vanished")
     fates |= {write.value: "lost" for write in found.lost}
+    fates |= {write.value: "refused write" for write in found.history.refused()}
+    fates |= dict.fromkeys(found.refused_but_read, "refused but read")
     usual = "kept" if found.is_conclusive else "acknowledged"
     writes: dict[str, dict[str, list[float]]] = {}
     for write in found.history.writes:

@@ -39,9 +39,11 @@ NAMED = 4
 LOG_DELAY = 1.0
 """Seconds after an operation at which the logs are shown, to include the program's reaction."""
 _NO_EARLY_READ = "no read succeeded before the final heal, so stale reads could not be found"
+_NO_REFUSAL = "no write ended with a status of workload.not_written"
 _CLAIMS: Final = {
     "lost": "no acknowledged write is lost",
     "never written": "only written values are read",
+    "refused but read": "no refused write is read",
     "never agree": "the nodes read the same values in the end",
     "stale": "no read is stale",
     "duplicate": "no value appears twice",
@@ -66,19 +68,7 @@ def workload_cases(workload: Workload, record: Record) -> Iterator[Case]:
     if found is None or found.final is None:
         yield Case(GROUP, GROUP, "skipped", "the run ended before the final reads")
         return
-    problems = {
-        "lost": _lost(found, saved=LOST in record.files),
-        "never written": _odd_values(found.unwritten, "that nobody had written appeared"),
-        "never agree": _disputed(found, workload),
-    }
-    if "stale" in workload.forbid:
-        problems["stale"] = _stale(found)
-    if "duplicate" in workload.forbid:
-        problems["duplicate"] = _duplicates(found)
-    if "vanished" in workload.forbid:
-        problems["vanished"] = _vanished(found)
-    if found.recovery in {Recovery.OBSERVED, Recovery.FAILED}:
-        problems["did not recover"] = _not_recovered(found, workload)
+    problems = _problems(found, workload, saved=LOST in record.files)
     undecided = _undecided(found, workload)
     for reason, problem in problems.items():
         name = f"{GROUP}: {_CLAIMS[reason]}"
@@ -90,6 +80,8 @@ def workload_cases(workload: Workload, record: Record) -> Iterator[Case]:
             )
         elif undecided is not None:
             yield Case(GROUP, name, "skipped", undecided.message)
+        elif reason == "refused but read" and not found.history.refused():
+            yield Case(GROUP, name, "skipped", _NO_REFUSAL)
         else:
             yield Case(GROUP, name)
     if undecided is not None and not any(problems.values()):
@@ -112,6 +104,10 @@ def workload_lines(found: Findings, cases: Sequence[Case]) -> Iterator[str]:
             f"{len(found.read_losses)} of the lost writes had been read, and stayed away for all "
             f"{found.stable_for:g} s of workload.stable_for"
         )
+    if counts["refused"] and "refused but read" not in failures:
+        yield _refusals_line(found)
+    if any(case.group == GROUP and case.message == _NO_REFUSAL for case in cases):
+        yield f"Refusals were not checked: {_NO_REFUSAL}"
     if counts["reads"] and "stale" not in failures:
         stale = _stale(found)
         yield f"{stale.message} (allowed)" if stale else f"0 of {counts['reads']} reads were stale"
@@ -177,6 +173,26 @@ def lost_lines(found: Findings) -> Iterator[str]:
     return (f"{write.value}\t{write.node}\t{write.end:.3f}\n" for write in found.lost)
 
 
+def _problems(found: Findings, workload: Workload, *, saved: bool) -> dict[str, _Problem | None]:
+    """Return the result of each check that applies to this run, by its key in `_CLAIMS`."""
+    problems = {
+        "lost": _lost(found, saved=saved),
+        "never written": _odd_values(found.unwritten, "that nobody had written appeared"),
+        "never agree": _disputed(found, workload),
+    }
+    if workload.not_written:
+        problems["refused but read"] = _refused_but_read(found)
+    if "stale" in workload.forbid:
+        problems["stale"] = _stale(found)
+    if "duplicate" in workload.forbid:
+        problems["duplicate"] = _duplicates(found)
+    if "vanished" in workload.forbid:
+        problems["vanished"] = _vanished(found)
+    if found.recovery in {Recovery.OBSERVED, Recovery.FAILED}:
+        problems["did not recover"] = _not_recovered(found, workload)
+    return problems
+
+
 def _lost(found: Findings, *, saved: bool) -> _Problem | None:
     if not (lost := found.lost):
         return None
@@ -188,6 +204,30 @@ def _lost(found: Findings, *, saved: bool) -> _Problem | None:
     own = [write for write in lost if write.node == node]
     # The lines before the last loss cover the others, and the failover that ends them comes next.
     return _Problem(message, lost, (f"the last lost write of {node}", own[-1]))
+
+
+def _refused_but_read(found: Findings) -> _Problem | None:
+    refused = found.history.refused()
+    if not (writes := [write for write in refused if write.value in found.refused_but_read]):
+        return None
+    first = writes[0]
+    read = found.refused_but_read[first.value]
+    message = (
+        f"{len(writes)} of {len(refused)} refused writes {_were(writes, 'read')}: "
+        f"{_listed(found.refused_but_read.keys())}. The write of {first.value} ended with "
+        f"{first.why}, yet {read.node} read it at {read.end:.1f} s"
+    )
+    return _Problem(message, writes, (f"the refused write of {first.value}", first))
+
+
+def _refusals_line(found: Findings) -> str:
+    """Describe the refused writes of a run in which their case has not failed."""
+    if problem := _refused_but_read(found):  # a run that was stopped has no such case
+        return problem.message
+    refused = len(found.history.refused())
+    if found.is_conclusive:
+        return f"0 of {refused} refused writes were read"
+    return f"{refused} of {len(found.history.writes)} writes were refused"
 
 
 def _stale(found: Findings) -> _Problem | None:

@@ -29,6 +29,10 @@ _REDIRECT = ("/bin/sh", "-c", 'file=$1; shift; exec "$@" >"$file"', "read")
 """Sends standard output to a file: whole, apart from warnings, and not through the log."""
 
 
+def _exited_with(status: int) -> str:
+    return f"exit status {status}"
+
+
 class Client:
     """One write and one read at a time. Always call `close`.
 
@@ -42,6 +46,8 @@ class Client:
         self._pool = pool
         self._clock = clock
         self._program = workload.program or next(iter(host.programs), "")
+        self._refusals = {_exited_with(status) for status in workload.not_written}
+        """The values of `Write.why` that mean "not written"."""
         self._printed = host.agent.folder / "workload.read"
         self._writer = self._new_program("write", workload.write)
         self._reader = self._new_program("read", (*_REDIRECT, str(self._printed), *workload.read))
@@ -63,6 +69,8 @@ class Client:
     async def write(self, write: Write, limit: float) -> None:
         """Carry out a write within `limit` seconds, and fill in its outcome."""
         await self._run(self._writer, write, limit, {"VALUE": str(write.value)})
+        # Not by the exit status alone: a command that timed out or lost its node may have one too.
+        write.refused = write.why in self._refusals
 
     async def read(self, read: Read, limit: float) -> None:
         """Carry out a read within `limit` seconds, and fill in its outcome."""
@@ -101,7 +109,7 @@ class Client:
             operation.end = self._clock()
 
     async def _wait(self, program: Program, limit: float) -> str:
-        """Wait for a command. Return why its outcome is unknown, or nothing if it succeeded."""
+        """Wait for a command. Return why it did not succeed, or nothing if it did."""
         deadline = time.monotonic() + limit
         while True:
             if not self.host.answers:
@@ -113,11 +121,14 @@ class Client:
                 deadline += time.monotonic() - paused_at
             if program is self._reader and self._printed_too_much():
                 return f"printed more than {MAX_READ >> 20} MiB"
-            if program.exit_status:
-                return f"exit status {program.exit_status}"
+            why = _exited_with(program.exit_status) if program.exit_status else ""
+            is_refusal = program is self._writer and why in self._refusals
+            if why and not is_refusal:
+                return why
             # The next operation kills what this one leaves behind, which might lose its write.
+            # Nor is a refusal certain if we kill a process that may be in the middle of writing.
             if not program.has_processes:
-                return ""
+                return why
             if (left := deadline - time.monotonic()) <= 0:
                 where = "" if program.running else " in the background"
                 return f"still running{where} after {limit:g} s"

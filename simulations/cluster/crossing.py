@@ -30,7 +30,7 @@ async def fire_across(
     for _ in range(step.count):
         # We choose the ID, to recognise an event that arrives although its confirmation was lost.
         key = str(uuid.uuid4())
-        path = f"/v1/event/fire/{quote(step.name)}?dc={step.datacenter}&id={key}"
+        path = f"/v1/event/fire/{quote(step.name, safe='')}?dc={step.datacenter}&id={key}"
         at = observer.now
         error = ""
         try:

@@ -180,7 +180,7 @@ class LocalAgent:
     async def fire(self, name: str, payload: bytes = b"", **filters: str) -> str:
         """Fire a user event (filters: node, service, tag) and return its id."""
         query = f"?{urlencode(filters)}" if filters else ""
-        answer = await self.call("PUT", f"/v1/event/fire/{quote(name)}{query}", payload)
+        answer = await self.call("PUT", f"/v1/event/fire/{quote(name, safe='')}{query}", payload)
         return str(answer.json()["ID"])
 
     async def events(

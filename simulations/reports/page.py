@@ -9,7 +9,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Iterator, Mapping, Sequence
 
     from markdown_it.token import Token
 
@@ -43,7 +43,7 @@ table { border-collapse: collapse; font-size: .9rem; margin: 1rem 0; \
 display: block; overflow-x: auto }
 th, td { text-align: left; vertical-align: top; padding: .3rem .8rem .3rem 0; \
 border-bottom: 1px solid #ddd }
-td.number { text-align: right; font-variant-numeric: tabular-nums }
+.number { text-align: right; font-variant-numeric: tabular-nums }
 code { background: #f3f3f3; padding: .1rem .3rem; overflow-wrap: anywhere }
 pre { background: #f3f3f3; padding: .5rem; font-size: .8rem; white-space: pre-wrap }
 pre code { padding: 0 }
@@ -61,9 +61,9 @@ def html(lines: Sequence[str], images: Mapping[str, bytes]) -> str:
         lambda state, silent: bool(_LINK.match(state.src, state.pos)) and link(state, silent),
     )
     tokens = markdown.parse("\n".join(lines))
-    for opening, inline in pairwise(tokens):
-        if opening.type == "td_open" and _NUMBER.fullmatch(inline.content):
-            opening.attrSet("class", "number")
+    for column in _columns(tokens):
+        _align(column)
+    for inline in tokens:
         if inline.children:
             inline.children = _embedded(inline.children, images)
     heading = next((b.children for a, b in pairwise(tokens) if a.type == "heading_open"), None)
@@ -78,6 +78,27 @@ def html(lines: Sequence[str], images: Mapping[str, bytes]) -> str:
             "</body></html>\n",
         ]
     )
+
+
+def _columns(tokens: Sequence[Token]) -> Iterator[Sequence[tuple[Token, str]]]:
+    """Yield the columns of all tables: the opening tag and the text of each cell, heading first."""
+    rows: list[list[tuple[Token, str]]] = []
+    for index, token in enumerate(tokens):
+        if token.type == "tr_open":
+            rows.append([])
+        elif token.type in {"th_open", "td_open"}:
+            rows[-1].append((token, tokens[index + 1].content))
+        elif token.type == "table_close":
+            yield from zip(*rows, strict=True)
+            rows = []
+
+
+def _align(column: Sequence[tuple[Token, str]]) -> None:
+    """Align a column of numbers right, with its heading. Otherwise they stand below the next one."""
+    texts = [text for _, text in column[1:] if text]
+    if texts and all(_NUMBER.fullmatch(text) for text in texts):
+        for opening, _ in column:
+            opening.attrSet("class", "number")
 
 
 def _embedded(tokens: Sequence[Token], images: Mapping[str, bytes]) -> list[Token]:

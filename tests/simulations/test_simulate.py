@@ -150,7 +150,7 @@ def test_html_report_is_self_contained(tmp_path: Path) -> None:
         "<title>One &lt;two&gt;</title>",
         "<h1>One &lt;two&gt;</h1>",
         "<p><strong>Bold</strong> and <code>*code*</code>, next.</p>",
-        "<tr><th>what</th><th>ms</th></tr>",
+        '<tr><th>what</th><th class="number">ms</th></tr>',
         '<tr><td>it</td><td class="number">1.5</td></tr>',
         "<ul><li>item</li></ul>",
         "<p>&lt;script&gt;x&lt;/script&gt; [a](b) </p>",

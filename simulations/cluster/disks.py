@@ -11,6 +11,8 @@ import shutil
 import threading
 from typing import TYPE_CHECKING
 
+from simulations.cluster.results.power_cuts import MOST_CHANGES, CutFolder
+from simulations.local.folder_sizes import FolderSizes
 from simulations.local.mounts import mount_memory
 from simulations.local.power_disk import PowerDisk
 
@@ -20,7 +22,7 @@ if TYPE_CHECKING:
 
     from simulations.plans.plan import Plan
 
-__all__ = ["Disks"]
+__all__ = ["PROGRAM_FOLDER", "Disks"]
 
 AGENT_DISK = 4 << 20
 PROGRAM_DISK = 4 << 30
@@ -29,6 +31,8 @@ POWER_DISK = 4 << 30
 _MARGIN = 16 << 20
 """Bytes that a program may write between measuring its disk and shrinking it."""
 _FILLER = "filler"
+PROGRAM_FOLDER = "data"
+"""The folder that a program gets on its disk, so that it does not see the filler."""
 
 
 class Disks:
@@ -72,13 +76,21 @@ class Disks:
                 else:
                     self._give_space(program)
 
-    def lose_power(self) -> None:
-        """Drop all that was not synced. Kill the processes first, and call `set_full` after."""
+    def lose_power(self) -> list[CutFolder]:
+        """Drop all that was not synced, and return what that was.
+
+        Kill the processes first, and call `set_full` after.
+        """
         with self._turn:
+            before = {
+                program: FolderSizes(disk.folder / PROGRAM_FOLDER if program else disk.folder)
+                for program, disk in self._with_power.items()
+            }
             for disk in self._with_power.values():
                 disk.cut()
             for disk in self._with_power.values():
                 disk.restore()
+            return [_compare(program, listed) for program, listed in before.items()]
 
     def close(self) -> None:
         """Free the loop devices. Disks in memory end with the namespace."""
@@ -105,6 +117,13 @@ class Disks:
         with contextlib.suppress(OSError), filler.open("ab", buffering=0) as file:
             while True:
                 file.write(bytes(1 << 16))
+
+
+def _compare(program: str, before: FolderSizes) -> CutFolder:
+    ours = None if program else _FILLER
+    changes = [change for change in before.changes() if change.name != ours]
+    files = sum(name != ours and not name.endswith("/") for name in before.sizes)
+    return CutFolder(program, files, before.is_complete, len(changes), changes[:MOST_CHANGES])
 
 
 def _memory_size(program: str) -> int:

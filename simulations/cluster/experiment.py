@@ -22,6 +22,7 @@ from simulations.cluster.readiness import Readiness
 from simulations.cluster.results.cases import cases_of, has_failed, pool_case
 from simulations.cluster.results.datacenters import DatacentersRecord
 from simulations.cluster.results.live import Row
+from simulations.cluster.results.moves import behind_in_the_end
 from simulations.cluster.results.program_warnings import program_warnings
 from simulations.cluster.results.record import ONE_WAY, Record
 from simulations.cluster.saved_files import SavedFiles
@@ -391,6 +392,8 @@ class _Experiment:
     def _say(self, what: str) -> None:
         running = self._pool.running()
         wrong = {name for name, _ in self._wrong_views()}
+        behind = set().union(*behind_in_the_end(self._record).values())
+        wrong |= behind & {host.name for host in running}
         now = asyncio.get_running_loop().time()
         self._on_progress(
             Row(

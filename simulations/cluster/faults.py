@@ -23,6 +23,8 @@ from simulations.cluster.network.network import BY_RULES, BY_THE_RELAY
 from simulations.cluster.pool import check_settings
 from simulations.cluster.programs import check_executables
 from simulations.cluster.results.datacenters import DatacentersRecord
+from simulations.cluster.results.moves import Move
+from simulations.cluster.results.power_cuts import PowerCut
 from simulations.cluster.results.reach import Query
 from simulations.cluster.servers import check_servers
 from simulations.local.power_disk import check_power_disks
@@ -249,7 +251,7 @@ class RealFaults:
                 self._record.began(name, self._observer.now)
                 joined.append(await self._pool.start(name, self._connect_new))
             elif not host.running:
-                await self._restart(host, step)
+                await self._restart(host, step, number)
                 joined.append(host)
             elif peers := self._peers(host, step, number):
                 await host.agent.join([peer.agent.gossip for peer in peers])
@@ -297,35 +299,46 @@ class RealFaults:
             self._network.bury(host.name for host in hosts)
         for host in hosts:
             self._record.ended(host.name, self._observer.now, "kill")
-        await asyncio.gather(*(self._kill(host, step) for host in hosts))
+        await asyncio.gather(*(self._kill(host, step, number) for host in hosts))
         return hosts
 
-    async def _kill(self, host: Host, step: Step) -> None:
+    async def _kill(self, host: Host, step: Step, number: int) -> None:
         if not step.kills_machine:
             await self._pool.kill(host)
-        elif why := await self._pool.kill_machine(host, power=step.power):
+            return
+        at = self._observer.now
+        folders, why = await self._pool.kill_machine(host, power=step.power)
+        if why:
             self._record.warnings.append(
                 f"Unlike a dead machine, {host.name} keeps its connections, and sends their "
                 f"buffers when it returns ({why})."
             )
-        if step.power:  # the cut has also undone the last change of a disk_full
-            self._fill_disks(host)
+        if step.power:
+            self._record.power_cuts.append(PowerCut(at, number, host.name, folders))
+            self._fill_disks(host)  # the cut has also undone the last change of a disk_full
 
     async def _do_restart(self, step: Step, number: int) -> list[Host]:
         hosts = self._chosen(step, number, running=False)
-        await asyncio.gather(*(self._restart(host, step) for host in hosts))
+        await asyncio.gather(*(self._restart(host, step, number) for host in hosts))
         return hosts
 
-    async def _restart(self, host: Host, step: Step) -> None:
+    async def _restart(self, host: Host, step: Step, number: int) -> None:
         if host.running:
             self._record.ended(host.name, self._observer.now, "restart")
-        self._record.began(host.name, self._observer.now)
+        at = self._observer.now
+        self._record.began(host.name, at)
         self._active.note_running([host.name])
+
+        def connect(name: str) -> None:
+            if step.new_address:
+                self._record.moves.made.append(Move(at, name, host.address, number))
+            self._network.revive(name)
+
         await self._pool.restart(
             host,
             with_memory=step.with_memory,
             new_address=step.new_address,
-            connect=self._network.revive,
+            connect=connect,
         )
         if self._active.disk_is_full(host.name):  # a restart without memory has emptied it
             self._fill_disks(host)
@@ -378,7 +391,7 @@ class RealFaults:
 
     async def _ask(self, host: Host, step: Step, number: int) -> None:
         query = Query(self._observer.now, step.name, host.name, number)
-        path = f"/v1/agent/query/{quote(step.name)}?ack=1"
+        path = f"/v1/agent/query/{quote(step.name, safe='')}?ack=1"
         answer = await host.agent.call("PUT", path, step.payload.encode(), within=60)
         for reply in answer.json()["Replies"]:
             nodes = query.acknowledged if reply["Type"] == "ack" else query.answered

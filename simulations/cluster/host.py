@@ -32,6 +32,7 @@ class Host:
         programs: the node's programs by name, in the order of the plan.
         commands: the other commands that may run on the node, such as those of a workload.
         disks: those that a step may fill, or whose power it may cut.
+        power_cuts: how often it has lost power, which kills its commands.
         going_down: held while the node is killed, so that it does not start in the meantime.
     """
 
@@ -50,6 +51,7 @@ class Host:
         self.programs: dict[str, NodeProgram] = {}
         self.commands: list[Program] = []
         self.disks = disks
+        self.power_cuts = 0
         self.going_down = asyncio.Lock()
 
     @property

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import signal
 import time
 from collections import defaultdict
 from dataclasses import dataclass
@@ -52,6 +53,7 @@ class NodeCommand:
         process.namespace = self.host.namespace
         self.tries += 1
         began = time.monotonic()
+        power_cuts = self.host.power_cuts
         try:
             await process.start()
             status = await asyncio.wait_for(process.wait(), limit)
@@ -65,6 +67,8 @@ class NodeCommand:
             return False
         else:
             self.why = f"exit status {status}" if status else ""
+            if status == -signal.SIGKILL and self.host.power_cuts > power_cuts:
+                self.why = "killed by the power cut"
         finally:
             self.longest = max(self.longest, time.monotonic() - began)
         self.output = process.output

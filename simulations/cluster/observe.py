@@ -175,16 +175,25 @@ class Observer:
             if view.get(about, 0) != status:
                 self._saw(by, about, status, at)
         self.views[by] = seen
+        self._note_addresses(by, members, at, wan=False)
 
     def _wan_members(self, by: str, members: list[dict[str, Any]], at: float) -> None:
         view = self.wan_views[by]
-        # The WAN pool calls a member NODE.DATACENTER.
-        seen = {member["Name"].rpartition(".")[0]: int(member["Status"]) for member in members}
+        seen = {_node_of(member, wan=True): int(member["Status"]) for member in members}
         for about in sorted((seen.keys() | view.keys()) & self._nodes):
             status = seen.get(about, 0)
             if view.get(about, 0) != status and self.record is not None:
                 self.wan_changes.append((at, by, about, status))
         self.wan_views[by] = seen
+        self._note_addresses(by, members, at, wan=True)
+
+    def _note_addresses(
+        self, by: str, members: list[dict[str, Any]], at: float, *, wan: bool
+    ) -> None:
+        if self.record is not None and self.record.moves.made:
+            alive = (member for member in members if member["Status"] == ALIVE)
+            addresses = {_node_of(member, wan=wan): member["Addr"] for member in alive}
+            self.record.moves.note_view((by, wan), lambda name: addresses.get(name, ""), at)
 
     def _saw(self, by: str, about: str, status: int, at: float) -> None:
         if self.record is not None:
@@ -199,6 +208,12 @@ class Observer:
         if self.record is not None:
             for event in events:
                 self.record.arrived(event["ID"], at_node, at)
+
+
+def _node_of(member: dict[str, Any], *, wan: bool) -> str:
+    """Return the name of a member's node. The WAN pool calls a member NODE.DATACENTER."""
+    name: str = member["Name"]
+    return name.rpartition(".")[0] if wan else name
 
 
 async def one_way_time(agent: LocalAgent) -> float:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 from gossip.wire.address import join_host_port
 from simulations.campaign.faults import FIRST_KEY
 from simulations.campaign.seeds import SEEDS
-from simulations.cluster.disks import Disks
+from simulations.cluster.disks import PROGRAM_FOLDER, Disks
 from simulations.cluster.host import Host
 from simulations.cluster.logs import Logs
 from simulations.cluster.network.names import Names
@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from simulations.cluster.network.machines import Machine, Router
     from simulations.cluster.observe import Observer
     from simulations.cluster.results.outcomes import ProgramRun
+    from simulations.cluster.results.power_cuts import CutFolder
     from simulations.local.ports import Ports
     from simulations.plans.plan import Plan
 
@@ -239,22 +240,24 @@ class Pool:
             await host.agent.process.kill()
         await programs
 
-    async def kill_machine(self, host: Host, *, power: bool) -> str:
+    async def kill_machine(self, host: Host, *, power: bool) -> tuple[list[CutFolder], str]:
         """Kill a node whose packets are already dropped. With `power`, it loses unsynced data.
 
-        Return why it has kept its connections, or an empty string.
+        Return what its folders have lost, and why it has kept its connections or an empty string.
         """
         assert host.machine is not None  # noqa: S101 - checked with the plan
+        folders = []
         async with host.going_down:
             await self.kill(host)
             if power:
+                host.power_cuts += 1
                 await asyncio.gather(*(command.kill() for command in host.commands))
-                await asyncio.to_thread(host.disks.lose_power)
+                folders = await asyncio.to_thread(host.disks.lose_power)
             try:
                 await asyncio.to_thread(host.machine.drop_connections)
             except OSError as error:
-                return str(error)
-        return ""
+                return folders, str(error)
+        return folders, ""
 
     async def leave(self, host: Host, within: float) -> None:
         """Stop a node's programs, then make it leave. It may be killed or restarted meanwhile.
@@ -328,7 +331,7 @@ class Pool:
                 )
                 folder = host.agent.folder / "programs" / planned.name
                 if host.disks.add(planned.name, folder):
-                    folder /= "data"  # so that the program does not see the filler
+                    folder /= PROGRAM_FOLDER
                 host.programs[planned.name] = NodeProgram(
                     name, process, self._ports.take(), folder, runs=self.runs, clock=self._clock
                 )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import random
+from functools import partial
 from itertools import count
 from math import inf
 from typing import TYPE_CHECKING, Any
@@ -13,6 +14,7 @@ from simulations.campaign.campaign import is_from_campaign
 from simulations.campaign.faults import Faults
 from simulations.cluster.experiment import JOIN_WITHIN, SETTLE_WITHIN
 from simulations.cluster.results.cases import has_failed
+from simulations.cluster.results.moves import Move
 from simulations.cluster.results.reach import Query
 from simulations.cluster.results.record import Record
 from simulations.cluster.virtual_claims import VirtualClaims
@@ -224,7 +226,12 @@ class _RecordedWorld(World):
         """See `World`."""
         if host.running:
             self._ended(host, "restart")
-        return super().restart(host, **options)
+        new = super().restart(host, **options)
+        if self.is_recording and new.address != host.address:
+            self.record.moves.made.append(
+                Move(self.second, new.name, new.address[0], self.step_number)
+            )
+        return new
 
     def pause(self, host: Host, seconds: float) -> None:
         """See `World`."""
@@ -287,6 +294,14 @@ class _RecordedWorld(World):
             if view.get(about, 0) != seen.get(about, 0):
                 self.record.saw(host.name, about, seen.get(about, 0), self.second)
         self._views[host.name] = seen
+        self.record.moves.note_view((host.name, False), partial(_address_at, host), self.second)
+
+
+def _address_at(host: Host, name: str) -> str:
+    """Return the address at which `host` lists a member alive, or an empty string."""
+    members = host.node.members
+    member = members.get(name)
+    return members.view(member).addr if member and member.status == ALIVE else ""
 
 
 def _view(host: Host) -> dict[str, int]:

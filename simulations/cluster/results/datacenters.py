@@ -13,6 +13,8 @@ from simulations.plans.steps import datacenter_of
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator
 
+    from simulations.cluster.results.moves import View
+
 __all__ = ["WAN_POOL", "Crossing", "DatacentersRecord"]
 
 WAN_POOL = "WAN"
@@ -33,6 +35,14 @@ class Crossing:
     """When the agent confirmed the event, or gave up."""
     error: str = ""
     """Why the fire failed. The event is then not owed, but may still arrive."""
+
+
+class _WanRecord(Record):
+    """The servers, as they see each other in the WAN pool."""
+
+    def views_of(self, name: str) -> list[View]:
+        """See `Record`."""
+        return [(node, True) for node in self.lives if node != name]
 
 
 class DatacentersRecord(Record):
@@ -67,14 +77,26 @@ class DatacentersRecord(Record):
             return self.lives
         return self._nodes_in(datacenter_of(name))
 
+    def views_of(self, name: str) -> list[View]:
+        """See `Record`. A server also belongs in the WAN pool."""
+        is_server = name == server_of(datacenter_of(name))
+        return [*super().views_of(name), *(self.wan().views_of(name) if is_server else ())]
+
     def pools(self) -> dict[str, Record]:
         """Return the history of each pool's members, with the WAN pool last."""
-        lans = {name: self._part(self._nodes_in(name), self.changes) for name in self.datacenters}
-        return {**lans, WAN_POOL: self.wan()}
+        return {**self.lans(), WAN_POOL: self.wan()}
+
+    def lans(self) -> dict[str, Record]:
+        """Return the history of each datacenter's members."""
+        return {
+            name: self._fill(Record(self.origin), self._nodes_in(name), self.changes)
+            for name in self.datacenters
+        }
 
     def wan(self) -> Record:
         """Return the history of the WAN pool's members."""
-        return self._part([server_of(name) for name in self.datacenters], self.wan_changes)
+        servers = [server_of(name) for name in self.datacenters]
+        return self._fill(_WanRecord(self.origin), servers, self.wan_changes)
 
     def false_alarms(self) -> int:
         """See `Record`. This counts all pools."""
@@ -108,12 +130,14 @@ class DatacentersRecord(Record):
     def _nodes_in(self, datacenter: str) -> list[str]:
         return [name for name in self.lives if datacenter_of(name) == datacenter]
 
-    def _part(self, names: Iterable[str], changes: Iterable[tuple[float, str, str, int]]) -> Record:
-        part = Record(self.origin)
+    def _fill(
+        self, part: Record, names: Iterable[str], changes: Iterable[tuple[float, str, str, int]]
+    ) -> Record:
         part.lives = {name: self.lives[name] for name in names}
         part.changes = [change for change in changes if change[1] in part.lives]
         part.length = self.length
         part.deeds = self.deeds
         part.pauses = self.pauses
+        part.moves = self.moves
         part.guests = self.guests
         return part

@@ -12,6 +12,7 @@ from simulations.cluster.results.report import (
     excused_deliveries,
     figure_table,
     findings,
+    old_addresses,
     step_table,
     untouched,
     verdict,
@@ -129,6 +130,9 @@ def record_lines(
     if excused := excused_deliveries(record):
         yield excused
     if record.stopped:
+        return
+    if outdated := old_addresses(record):
+        yield outdated
         return
     yield (
         "Every node showed exactly the running nodes alive in the end."

@@ -6,6 +6,7 @@ from statistics import median
 from typing import TYPE_CHECKING, Final
 
 from simulations.cluster.results.datacenters import DatacentersRecord
+from simulations.cluster.results.moves import behind_in_the_end
 from simulations.local.agent import FAILED
 from simulations.plans.steps import datacenter_of
 from simulations.reports.text import shortened
@@ -82,12 +83,9 @@ def _views(pool: Record) -> str:
         return "no member runs"
     if not pool.settled():
         return "not right"
-    since = 0.0
-    was_wrong = False
-    for at, wrong in pool.wrong_entries():
-        if was_wrong:
-            since = at
-        was_wrong = bool(wrong)
+    if behind_in_the_end(pool):
+        return "an old address is still listed"
+    since, _ = pool.agreements()[-1]
     return f"right since second {since:.1f}" if since else "right throughout"
 
 

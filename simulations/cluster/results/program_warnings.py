@@ -26,6 +26,7 @@ def program_warnings(plan: Plan, record: Record) -> Iterator[str]:
     yield from _forced_stops(plan, record)
     yield from _spared_disks(plan, record)
     yield from _undamaged_files(plan, record)
+    yield from _empty_folders(plan, record)
     yield from _slow_tries(plan, record)
 
 
@@ -85,6 +86,22 @@ def _undamaged_files(plan: Plan, record: Record) -> Iterator[str]:
                 f"{plan.steps[deed.step].display_name(deed.step)} damaged only the agent's snapshot. "
                 "It cannot reach the files of your programs. To drop their unsynced data, "
                 "use kill with power = true."
+            )
+
+
+def _empty_folders(plan: Plan, record: Record) -> Iterator[str]:
+    for program in plan.programs:
+        nodes = {
+            cut.node
+            for cut in record.power_cuts
+            for folder in cut.folders
+            if folder.program == program.name and folder.held_no_file
+        }
+        if nodes:
+            more = f" (and on {len(nodes) - 1} more)" if len(nodes) > 1 else ""
+            yield (
+                f"Program {program.name} had no file in its GOSSIP_FOLDER when the power was cut on "
+                f"{min(nodes)}{more}. A power cut does not reach files in other places."
             )
 
 

@@ -7,6 +7,7 @@ from dataclasses import asdict, dataclass, field, replace
 from statistics import median
 from typing import TYPE_CHECKING, Any
 
+from simulations.cluster.results.moves import Moves, acceptances
 from simulations.cluster.results.reach import Reach
 from simulations.local.agent import ALIVE, FAILED
 
@@ -14,7 +15,9 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator, Sequence
     from pathlib import Path
 
+    from simulations.cluster.results.moves import View
     from simulations.cluster.results.outcomes import ProgramRun, Verdict
+    from simulations.cluster.results.power_cuts import PowerCut
     from simulations.cluster.results.reach import Query
     from simulations.cluster.results.set_checks import Findings
     from simulations.plans.plan import Step
@@ -118,6 +121,8 @@ class Record:
         """Tuples of (time, observer, member, status). Status 0 means the member was reaped."""
         self.lives: dict[str, list[_Life]] = {}
         self.pauses: list[tuple[float, float, str]] = []
+        self.moves = Moves()
+        self.power_cuts: list[PowerCut] = []
         self.facts: dict[str, Any] = {}
         """Additional measurements, such as CPU time."""
         self.problems: list[str] = []
@@ -173,6 +178,7 @@ class Record:
     def began(self, name: str, at: float) -> None:
         """Record a later process start. The new process has an empty view."""
         self.lives.setdefault(name, []).append(_Life(at))
+        self.moves.note_start(name, at)
 
     def ended(self, name: str, at: float, how: str) -> None:
         """Record that a process ended by ``kill``, ``leave`` or ``restart``."""
@@ -240,6 +246,10 @@ class Record:
     def pool_of(self, name: str) -> Collection[str]:  # noqa: ARG002 - for datacenters
         """Return the nodes that share a LAN pool with this member."""
         return self.lives
+
+    def views_of(self, name: str) -> list[View]:
+        """Return the member lists of other nodes in which this node belongs."""
+        return [(node, False) for node in self.pool_of(name) if node != name]
 
     def running_at(self, at: float, member: str) -> list[str]:
         """Return the nodes of a member's pool that were running at time `at`."""
@@ -378,10 +388,9 @@ class Record:
     def recoveries(self) -> list[tuple[Deed, float | None]]:
         """Return the seconds from the end of each step until all views were correct.
 
-        A view is correct if it shows exactly the running nodes alive. The value is None if the next
-        step that affects members came first.
+        The value is None if the next step that affects members came first.
         """
-        right = self._right_spans()
+        right = self.agreements()
         ends = [end for _, end in right]
         found: list[tuple[Deed, float | None]] = []
         for deed in sorted(self.deeds, key=lambda deed: deed.at):
@@ -394,7 +403,7 @@ class Record:
 
     def relapses(self) -> dict[int | None, float]:
         """Return, by step, how long its agreement held, if that ended before the next step."""
-        right = self._right_spans()
+        right = self.agreements()
         ends = [end for _, end in right]
         found = {}
         for deed in self.deeds:
@@ -421,12 +430,20 @@ class Record:
         return max([deed.until, *turns])
 
     def settled(self) -> bool:
-        """Whether every view was right in the end."""
+        """Whether every view had exactly the running nodes alive in the end, at whatever address."""
         spans = self._right_spans()
         return bool(spans) and spans[-1][1] == _NEVER
 
+    def agreements(self) -> list[tuple[float, float]]:
+        """Return the intervals in which all views had exactly the running nodes, at their addresses."""
+        spans = self._right_spans()
+        for acceptance in acceptances(self):
+            for start, end in acceptance.pending:
+                spans = list(_without(spans, start, end))
+        return spans
+
     def _right_spans(self) -> list[tuple[float, float]]:
-        """Return the intervals in which all views were correct."""
+        """Return the intervals in which all views had the right names and statuses."""
         spans: list[tuple[float, float]] = []
         right_since: float | None = None
         for at, wrong in self.wrong_entries():
@@ -512,6 +529,8 @@ class Record:
                 key: {"noticed": reach.delays, "missed": reach.missed}
                 for key, reach in self.kill_reaches().items()
             },
+            "moves": [one.to_dict() for one in acceptances(self)],
+            "power_cuts": [asdict(cut) for cut in self.power_cuts],
             "facts": self.facts,
             "problems": self.problems,
             "warnings": self.warnings,
@@ -539,6 +558,7 @@ def figures(records: Sequence[Record]) -> dict[str, float | None]:
     at_all = [reach.until_all for reach in events if reach.others]
     detections = [reach.times for reach in kills if reach.delays]
     recoveries = [found for record in records for found in record.recoveries()]
+    moves = [one.seconds for record in records for one in acceptances(record)]
     runs = len(records)
     return {
         "events": len(events) / runs,
@@ -556,7 +576,19 @@ def figures(records: Sequence[Record]) -> dict[str, float | None]:
         "running members said failed": sum(record.false_alarms() for record in records) / runs,
         "views right after a start, s": _after(_STARTS, recoveries),
         "views right after a cut, s": _after(_CUTS, recoveries),
+        "new address at all, worst s": max(moves, default=None),
     }
+
+
+def _without(
+    spans: Iterable[tuple[float, float]], start: float, end: float
+) -> Iterator[tuple[float, float]]:
+    """Yield the parts of the intervals that lie before `start` or after `end`."""
+    for since, until in spans:
+        if since < start:
+            yield since, min(until, start)
+        if until > end:
+            yield max(since, end), until
 
 
 def _kill(name: str, at: float) -> str:

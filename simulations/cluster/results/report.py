@@ -10,7 +10,9 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 from simulations.cluster.results.cases import cases_of, expected, summary
 from simulations.cluster.results.comparison import WITHIN
 from simulations.cluster.results.evidence import time_stamp
+from simulations.cluster.results.moves import acceptances, behind_in_the_end
 from simulations.cluster.results.pool_tables import pool_notes, pool_tables
+from simulations.cluster.results.power_cuts import dropped_text, power_cut_table
 from simulations.cluster.results.reach import events_text, queries_text
 from simulations.cluster.results.record import ONE_WAY, figures
 from simulations.cluster.results.shares import compared_plots, record_plots
@@ -27,6 +29,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
     from simulations.cluster.results.comparison import Comparison
+    from simulations.cluster.results.moves import Acceptance
     from simulations.cluster.results.reach import Query, Reach
     from simulations.cluster.results.record import Deed, Record
     from simulations.plans.plan import Plan, Step
@@ -40,6 +43,7 @@ __all__ = [
     "excused_deliveries",
     "figure_table",
     "findings",
+    "old_addresses",
     "record_document",
     "step_table",
     "untouched",
@@ -71,6 +75,7 @@ _FIGURES: Final = {
         "Time until all nodes agreed after a partition ended (median)",
         "s",
     ),
+    "new address at all, worst s": ("Time until all nodes listed a new address (slowest)", "s"),
     "seconds to start and join": ("Time to start the cluster, before the plan", "s"),
     ONE_WAY: ("Latency between two idle agents, one way", "s"),
     "CPU of an agent, %": ("CPU used by one agent (mean)", "% of a core"),
@@ -82,11 +87,12 @@ MEANINGS: Final = {name: label for name, (label, _) in _FIGURES.items()}
 _DONE_TO_PACKETS: Final = {"delay": "delayed", "duplicate": "duplicated", "reorder": "held back"}
 """The other network faults drop packets."""
 OURS = "These figures are about our gossip agents, which run beside your programs."
+SIZES_ONLY = "Only names and sizes are compared, so a lost write within a file does not show here."
 JUDGED = "... at the nodes that were reached and ran to the end"
 OUTPUT_LINES = 5
 """Lines that the report shows of a command that passed."""
 NAME_LENGTH = 30
-"""Characters of an event's or a query's name in the table of steps."""
+"""Characters of an event's or a query's name, or of a selector, in the table of steps."""
 NAMED = 4
 """A step that affects more nodes than this shows a count instead of names."""
 Table: TypeAlias = tuple[Sequence[str], list[Sequence[str]]]
@@ -145,7 +151,23 @@ def _never(records: Sequence[Record]) -> dict[str, str]:
         if count := sum(bool(reach.missed) for reach in reaches):
             text = f"never for {count} of {len(reaches)} {noun}{'s' * (len(reaches) > 1)}"
             found |= dict.fromkeys(names, text)
+    moves = [one for record in records for one in acceptances(record)]
+    if count := sum(not one.is_complete for one in moves):
+        text = f"not seen for {count} of {len(moves)} move{'s' * (len(moves) > 1)}"
+        found["new address at all, worst s"] = text
     return found
+
+
+def old_addresses(record: Record) -> str:
+    """Say who lists an old address in the end, if nothing else is wrong with the views."""
+    behind = behind_in_the_end(record)
+    if not behind or not record.settled():
+        return ""
+    nodes = sorted(set().union(*behind.values()))
+    return (
+        f"In the end {_names(nodes)} still listed the old address of {_names(sorted(behind))}. "
+        "That does not fail the run. A longer plan shows when the new address is accepted."
+    )
 
 
 def excused_deliveries(record: Record) -> str:
@@ -173,6 +195,8 @@ def step_table(record: Record, plan: Plan | None) -> Table:
     rows: list[tuple[float, Sequence[str]]] = []
     reached = _reached(record)
     relapses = record.relapses()
+    moves = [] if is_about_programs(record) else acceptances(record)  # as in `_after`
+    accepted = _accepted(moves)
     for deed, took in record.recoveries():
         until = record.shown_until(deed)
         when = f"{deed.at:.1f}" + (f" to {until:.1f}" if until > deed.at else "")
@@ -181,7 +205,11 @@ def step_table(record: Record, plan: Plan | None) -> Table:
         if plan and deed.step is not None:
             what = f"{what} {_details(plan.steps[deed.step])}".rstrip()
         after = _after(record, deed, took, relapses.get(deed.step))
-        results = (_effect(record, deed), reached.get(deed.step), after)
+        if after and took and (moving := _moving(moves, deed, took)):
+            after += f" (this includes waiting for the new address of {_names(moving)})"
+        dropped = dropped_text(record, deed.step)
+        moved = accepted.get(deed.step)
+        results = (_effect(record, deed), dropped, reached.get(deed.step), moved, after)
         followed = "; ".join(filter(None, results))
         rows.append((deed.at, (when, _labelled(plan, deed.step, what), whom, followed)))
     finished = {deed.step for deed in record.deeds}
@@ -236,6 +264,10 @@ def _details(step: Step) -> str:
         parts.append(f"jitter {duration(step.jitter)}")
     if step.kills_machine:
         parts.append("(power)" if step.power else "(machine)")
+    if step.new_address:
+        parts.append("(new address)")
+    if step.to:
+        parts.append(f"to {shortened(step.to, NAME_LENGTH)}")
     return ", ".join(parts)
 
 
@@ -252,6 +284,30 @@ def _reached(record: Record) -> dict[int | None, str]:
         found[step] = queries_text(some, {name for one in some for name in record.silent(one)})
     found.pop(None, None)
     return found
+
+
+def _accepted(every: Sequence[Acceptance]) -> dict[int | None, str]:
+    """Say how long the new addresses of each step took to reach all views."""
+    found = {}
+    for step in {one.move.step for one in every}:
+        own = [one for one in every if one.move.step == step]
+        seconds = max(one.seconds for one in own)
+        if all(one.is_complete for one in own):
+            found[step] = f"all listed the new address {seconds:.2f} s later"
+        else:
+            found[step] = f"at least {seconds:.2f} s until all list the new address"
+    return found
+
+
+def _moving(every: Sequence[Acceptance], deed: Deed, took: float) -> list[str]:
+    """Return the nodes that other steps have moved, and that held up the agreement after this one."""
+    names = {
+        one.move.name
+        for one in every
+        for start, end in one.pending
+        if one.move.step != deed.step and start < deed.until + took and end > deed.until
+    }
+    return sorted(names)
 
 
 def _effect(record: Record, deed: Deed) -> str:
@@ -375,10 +431,12 @@ def _record_lines(
         yield from ("## Steps", "", *_markdown(steps), "")
         if not about_programs:
             yield (
-                "The nodes agree when each shows exactly the running nodes alive. That time counts "
-                "from the end of a step."
+                "The nodes agree when each shows exactly the running nodes alive, at their "
+                "present addresses. That time counts from the end of a step."
             )
             yield ""
+    if record.power_cuts:
+        yield from ("## Power cuts", "", *_markdown(power_cut_table(record)), "", SIZES_ONLY, "")
     for title, table in pool_tables(record).items():
         yield from (f"## {title}", "", *_markdown(table), "")
     yield from pool_notes(record)
@@ -413,7 +471,12 @@ def _agents(record: Record) -> Iterator[str]:
         who = "every node showed" if record.settled() else "some node did not show"
         missing = record.undelivered()
         events = f", and {missing} deliveries of events were missing" if missing else ""
-        yield from (f"In the end {who} exactly the running nodes alive{events}.", "")
+        if outdated := old_addresses(record):
+            yield from (markdown(outdated), "")
+            if missing:
+                yield from (f"{missing} deliveries of events were missing.", "")
+        else:
+            yield from (f"In the end {who} exactly the running nodes alive{events}.", "")
     if excused := excused_deliveries(record):
         yield from (excused, "")
     if record.origin == "processes":

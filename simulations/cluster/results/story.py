@@ -7,6 +7,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
 from simulations.cluster.results.datacenters import DatacentersRecord
+from simulations.cluster.results.moves import acceptances
 from simulations.local.agent import ALIVE, FAILED, LEAVING, LEFT
 from simulations.reports.scenario import Lane, Lanes, Timed
 from simulations.reports.text import shortened
@@ -39,6 +40,8 @@ STATES: Final = {
     "failed": "failed, say all others",
     "left": "left, say all others",
     "unknown": "not known to any other",
+    "moved": "alive, but not all have its new address",
+    "alone": "no other node of its pool runs",
     "running": "the program runs",
     "finished": "the program ended with status 0",
     "crashed": "the program ended with an error",
@@ -64,6 +67,8 @@ STATES: Final = {
     "agent failed": "our agent is seen failed",
     "agent left": "our agent has left",
     "agent unknown": "our agent is not known",
+    "agent moved": "not all have our agent's new address",
+    "agent alone": "our agent has no running peer",
 }
 
 
@@ -148,8 +153,8 @@ def _members(record: Record) -> tuple[list[Lane], str]:
     """Return the lanes of the members, and a note on which ones they are."""
     ticks = _event_ticks(record)
     found = [
-        Lane(name, list(_opinions(record, name)), _stopped(record, name), ticks=ticks[name])
-        for name in record.lives
+        Lane(name, states, _stopped(record, name), ticks=ticks[name])
+        for name, states in _states(record).items()
     ]
     if len(found) <= MOST_LANES:
         return found, f"n = {len(found)} members"
@@ -181,8 +186,8 @@ def _wan_members(record: Record) -> list[Lane]:
         return []
     wan = record.wan()
     return [
-        Lane(f"{name} in the WAN pool", list(_opinions(wan, name)), _stopped(wan, name))
-        for name in list(wan.lives)[:MOST_LANES]
+        Lane(f"{name} in the WAN pool", states, _stopped(wan, name))
+        for name, states in list(_states(wan).items())[:MOST_LANES]
     ]
 
 
@@ -329,6 +334,30 @@ def _expectations(record: Record, planned: Sequence[Step]) -> list[Lane]:
     return found
 
 
+def _states(record: Record) -> dict[str, list[tuple[float, float, str]]]:
+    """Return the `_opinions` about each node. At an old address, it is not simply alive."""
+    found = {name: list(_opinions(record, name)) for name in record.lives}
+    # The WAN pool accepts an address in its own time, and has its own lanes.
+    pools = record.lans().values() if isinstance(record, DatacentersRecord) else [record]
+    for acceptance in (one for pool in pools for one in acceptances(pool)):
+        name = acceptance.move.name
+        for start, end in acceptance.pending:
+            found[name] = list(_as_moved(found[name], start, end))
+    return found
+
+
+def _as_moved(
+    states: Iterable[tuple[float, float, str]], start: float, end: float
+) -> Iterator[tuple[float, float, str]]:
+    for at, until, state in states:
+        first, last = max(at, start), min(until, end)
+        if state == "alive" and first < last:
+            parts = ((at, first, state), (first, last, "moved"), (last, until, state))
+            yield from (part for part in parts if part[0] < part[1])
+        else:
+            yield at, until, state
+
+
 def _opinions(record: Record, about: str) -> Iterator[tuple[float, float, str]]:
     """Yield (start, end, state) intervals for one member."""
     running = {name for name in record.pool_of(about) if not record.lives[name][0].began}
@@ -336,8 +365,8 @@ def _opinions(record: Record, about: str) -> Iterator[tuple[float, float, str]]:
     turns: list[tuple[float, str, int | None]] = [
         (at, by, status) for at, by, subject, status in record.changes if subject == about
     ]
-    for name, lives in record.lives.items():
-        for life in lives:
+    for name in record.pool_of(about):
+        for life in record.lives[name]:
             if life.began:
                 turns.append((life.began, name, 0))  # a new process knows nobody
             if life.ended is not None:
@@ -358,6 +387,8 @@ def _opinions(record: Record, about: str) -> Iterator[tuple[float, float, str]]:
 def _agreed(said: dict[str, int], about: str) -> str:
     """Combine the other nodes' views of a member into a key of `STATES`."""
     found = {status for name, status in said.items() if name != about and status}
+    if not said.keys() - {about}:
+        return "alone"
     if not found:
         return "unknown"
     if found <= {LEAVING, LEFT}:

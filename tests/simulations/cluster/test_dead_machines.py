@@ -117,6 +117,37 @@ def test_a_power_cut_drops_unsynced_files_of_program_and_agent_and_keeps_a_disk_
 
 
 @pytest.mark.system
+def test_the_report_says_what_a_power_cut_dropped_and_killed(tmp_path):
+    require_power_disks()
+    write = """
+        cd $GOSSIP_FOLDER; echo kept >log; touch conf; sync log conf .
+        echo lost | tee conf >>log
+        exec sleep 600
+    """
+    programs = [
+        {"name": "app", "command": sh(write), "ready": sh("grep -q lost $GOSSIP_FOLDER/log")},
+        {"name": "idle", "command": ["sleep", "600"]},
+    ]
+    started = "touch $GOSSIP_SHARED/started; exec sleep 600"
+    once_started = "until test -e $GOSSIP_SHARED/started; do sleep 0.1; done; echo $GOSSIP_NODE"
+    steps = [
+        {"at": 0, "do": "run", "nodes": A, "command": sh(started)},
+        {"at": 0, "do": "kill", "nodes_from": sh(once_started), "power": True},
+    ]
+    data = {"nodes": 1, "seconds": 1, "programs": programs, "steps": steps}
+    (plan := tmp_path / "plan.json").write_text(json.dumps(data))
+
+    done = simulate(plan, tmp_path)
+
+    report = json.loads((tmp_path / "out/report.json").read_text())
+    assert "app: conf emptied, log 5 bytes shorter; idle: the folder held no file" in done.stdout
+    assert "WARNING: Program idle had no file in its GOSSIP_FOLDER" in done.stdout
+    assert report["no_effect"] == []
+    [failure] = report["failures"]
+    assert failure.endswith("killed by the power cut")
+
+
+@pytest.mark.system
 @pytest.mark.timeout(260)
 def test_redis_loses_writes_in_a_power_cut_unless_it_syncs(tmp_path):
     require_power_disks()

@@ -381,3 +381,31 @@ def test_the_figures_equal_a_count_from_the_nodes(seed, monkeypatch):
 
     expected = counted(worlds[0])
     assert {name: found[name] for name in expected} == pytest.approx(expected)
+
+
+def test_the_table_of_steps_names_the_other_side():
+    plan, record = simulated({"at": 1, "do": "cut", "nodes": A, "to": B, "seconds": 1}, seconds=3)
+
+    assert list(followed(record, plan)) == [f"cut to {B}"]
+
+
+def test_a_node_without_peers_is_not_drawn_as_unknown():
+    assert lanes(made_up(A), "").lanes[0].states == [(0, 40, "alone")]
+
+
+def test_numbers_in_the_page_are_aligned_like_their_heading():
+    page = html(["| all | some |", "| --- | --- |", "| 1 | 2 |", "| 3 | never |"], {})
+
+    for cell in ('<th class="number">all<', '<td class="number">1<', "<th>some<", "<td>2<"):
+        assert cell in page
+
+
+@pytest.mark.slow
+def test_real_agents_take_names_with_slashes():
+    steps = [{"at": 0, "do": do, "nodes": A, "name": "a//b"} for do in ("fire", "ask")]
+
+    record = run_processes(Plan.parse({"nodes": 1, "seconds": 1, "steps": steps}), lambda _: None)
+
+    assert record.problems == []
+    assert [len(event.arrived) for event in record.events.values()] == [1]
+    assert record.queries[0].acknowledged == [A]

@@ -12,11 +12,13 @@ from typing import TYPE_CHECKING, Self
 from simulations.local.agent import DEFAULT_COMMAND, HOST, LocalAgent
 from simulations.local.ports import Ports
 from simulations.local.wait import eventually
+from simulations.local.walls import system_obstacle
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
     from types import TracebackType
 
+    from simulations.local.walls import Walls
     from simulations.peers.etcd import EtcdCluster
 
 __all__ = ["LocalCluster", "all_see", "leader_of"]
@@ -57,6 +59,7 @@ class LocalCluster:
         command: Sequence[str] = DEFAULT_COMMAND,
         start_within: float = 20.0,
         fork: bool = True,
+        walls: Walls | None = None,
     ) -> None:
         """Describe the cluster without starting it.
 
@@ -78,6 +81,8 @@ class LocalCluster:
             command: the command that starts an agent.
             start_within: the timeout in seconds for starting, and again for joining.
             fork: fork the agents from one parent. If false, each is a program of its own.
+            walls: lets the caller cut the network between the agents, unless `cut_obstacle` says
+                why not. Several clusters may share it.
         """
         self.agents: list[LocalAgent] = []
         self.folder = folder or Path()
@@ -99,6 +104,7 @@ class LocalCluster:
         self._command = tuple(command)
         self._start_within = start_within
         self._fork = fork
+        self._walls = walls
         self._ports = Ports()
 
     async def __aenter__(self) -> Self:
@@ -126,6 +132,18 @@ class LocalCluster:
     ) -> None:
         await self.close()
 
+    def cut_obstacle(self) -> str:
+        """Say why `walls` cannot cut this cluster, whose agents then ignore it. Empty if it can."""
+        if self._walls is None:
+            return "the agents were not started for that"
+        if self._command != DEFAULT_COMMAND:
+            return "another program does not cut its own sockets"
+        if self._etcd_members:
+            return "the etcd of several servers would not be cut"
+        if self._host != HOST:
+            return f"only agents on {HOST} cut their own sockets"
+        return system_obstacle()
+
     def _new_etcd(self) -> EtcdCluster:
         from simulations.peers.etcd import EtcdCluster  # noqa: PLC0415 - aiohttp slows the start
 
@@ -150,7 +168,10 @@ class LocalCluster:
             near = None if self._http_port is None else self._http_port + number - 1
             http_port = self._ports.take(near)
         server = number <= self._servers
-        role = ["-server", f"-server-port={self._ports.take()}"] if server else []
+        gossip_port = self._ports.take()
+        server_port = self._ports.take() if server else None
+        wan_port = self._ports.take() if server else None
+        role = ["-server", f"-server-port={server_port}"] if server else []
         if server and self.etcd is not None:
             role.append(f"-store={self.etcd.url(number - 1)}")
         elif server and number == 1 and self._bootstrap:
@@ -160,12 +181,16 @@ class LocalCluster:
             role.append(f"-dns-port={self.dns_port}")
         elif self._command == DEFAULT_COMMAND:  # another program may not know the flag
             role.append("-dns-port=-1")
+        command = self._command
+        if self._walls is not None and not self.cut_obstacle():
+            ports = (http_port, gossip_port, server_port, wan_port)
+            command = self._walls.admit(name, filter(None, ports))
         agent = LocalAgent(
             name,
-            self._command,
+            command,
             http_port=http_port,
-            gossip_port=self._ports.take(),
-            wan_port=self._ports.take() if server else None,
+            gossip_port=gossip_port,
+            wan_port=wan_port,
             folder=self.folder / name,
             host=self._host,
             arguments=(f"-datacenter={self.datacenter}", *role, *self._arguments, *arguments),

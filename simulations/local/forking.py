@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Fork", "fork_agent"]
 
-AGENTS = ("agent", "simulations.fixture.edge")
+AGENTS = ("agent", "simulations.fixture.edge", "simulations.local.walled")
 """The modules that run our agent."""
 _READ_AT_START = ("PYTHON", "LD_", "LC_", "LANG", "TZ")
 """Prefixes of the environment variables that a fork would read too late."""

@@ -13,7 +13,7 @@ import struct
 import sys
 from pathlib import Path
 
-__all__ = ["drop_capabilities", "isolate", "system_call"]
+__all__ = ["drop_capabilities", "enter_namespace", "isolate", "system_call"]
 
 _CLONE_NEWUSER, _CLONE_NEWNET = 0x1000_0000, 0x4000_0000
 _SIOCSIFFLAGS, _IFF_UP, _IFF_RUNNING = 0x8914, 0x1, 0x40
@@ -23,22 +23,39 @@ _THIS_THREAD = struct.pack("Ii", 0x2008_0522, 0)
 _libc = ctypes.CDLL(None, use_errno=True) if sys.platform == "linux" else None
 
 
+class _NotCreatedError(OSError):
+    """The system refused to create a namespace, so this process is still where it was."""
+
+
 def isolate(*, keep_user: bool = False) -> bool:
+    """Call `enter_namespace`, but return False if the system creates no namespace.
+
+    The experiment's packets then cannot be distinguished from other loopback traffic.
+    """
+    try:
+        enter_namespace(keep_user=keep_user)
+    except _NotCreatedError:
+        return False
+    return True
+
+
+def enter_namespace(*, keep_user: bool = False) -> None:
     """Move this process into a new network namespace. Call this before starting threads.
 
-    Without root, fall back to a user namespace. Return False if the system allows neither. The
-    experiment's packets then cannot be distinguished from other loopback traffic.
+    Without root, fall back to a user namespace. Raise OSError if the system allows neither, or if it
+    creates one that cannot be configured, as Ubuntu does. This process cannot leave that one.
 
     In a user namespace this process becomes root. With `keep_user` it keeps its IDs instead, and
     its children inherit the right to manage the namespace until they call `drop_capabilities`.
     """
     if sys.platform != "linux":
-        return False
+        raise _NotCreatedError("namespaces need Linux")
     libc = ctypes.CDLL(None, use_errno=True)
     user, group = os.getuid(), os.getgid()
     if libc.unshare(_CLONE_NEWNET) != 0:
         if libc.unshare(_CLONE_NEWUSER | _CLONE_NEWNET) != 0:
-            return False
+            error = ctypes.get_errno()
+            raise _NotCreatedError(error, f"unshare: {os.strerror(error)}")
         Path("/proc/self/setgroups").write_text("deny")
         Path("/proc/self/uid_map").write_text(f"{user if keep_user else 0} {user} 1")
         Path("/proc/self/gid_map").write_text(f"{group if keep_user else 0} {group} 1")
@@ -47,7 +64,6 @@ def isolate(*, keep_user: bool = False) -> bool:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as handle:
         request = struct.pack("16sh14x", b"lo", _IFF_UP | _IFF_RUNNING)
         fcntl.ioctl(handle, _SIOCSIFFLAGS, request)
-    return True
 
 
 def drop_capabilities(libc: ctypes.CDLL) -> None:

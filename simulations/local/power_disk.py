@@ -25,6 +25,7 @@ from pathlib import Path
 from typing import Final
 
 from simulations.local.mounts import mount_ext4, private_mounts, unmount
+from simulations.local.remedies import in_container, remedy_for_device, remedy_for_root
 
 __all__ = ["PowerDisk", "check_power_disks", "private_mounts"]
 
@@ -47,11 +48,15 @@ _WITHOUT_FLUSH = struct.pack("I", 2)
 
 def check_power_disks() -> None:
     """Raise OSError with the cause if this process cannot make a `PowerDisk`. Mounts nothing."""
-    if sys.platform != "linux" or os.geteuid() != 0:
+    if sys.platform != "linux":
         raise OSError("it needs root on Linux")
+    if os.geteuid() != 0:
+        raise OSError(f"it needs root, so {remedy_for_root()}")
     _mkfs()
     if not os.access(_LOOP_CONTROL, os.R_OK | os.W_OK):
-        raise OSError(f"it needs loop devices, and this process may not open {_LOOP_CONTROL}")
+        # A container needs more than this one device, so only all of root's rights help there.
+        remedy = remedy_for_root() if in_container() else remedy_for_device(_LOOP_CONTROL, "loop")
+        raise OSError(f"it needs loop devices, and cannot open {_LOOP_CONTROL}: {remedy}")
     with tempfile.TemporaryFile() as image:
         image.truncate(_SMALLEST)
         os.close(_attach(image.fileno())[1])

@@ -20,7 +20,7 @@ import os
 import subprocess
 from pathlib import Path
 
-from simulations.local.namespace import isolate, system_call
+from simulations.local.namespace import enter_namespace, system_call
 
 __all__ = ["GATEWAY", "RELAY_DEVICE", "TUN", "Machine", "Router"]
 
@@ -47,12 +47,16 @@ class Router:
 
     @staticmethod
     def open() -> Router | None:
-        """Become the router, or return None if not permitted. Call before starting threads."""
+        """Call `create`, but return None if not permitted."""
         try:
-            if not isolate(keep_user=True):
-                return None
-        except OSError:  # the namespace was created, but cannot be configured
+            return Router.create()
+        except OSError:
             return None
+
+    @staticmethod
+    def create() -> Router:
+        """Become the router, or raise the system's refusal as OSError. Call before starting threads."""
+        enter_namespace(keep_user=True)
         # Relayed packets arrive on another interface, and some have the router's own address.
         relayed = ("conf/all/rp_filter=0", "conf/default/rp_filter=0", "conf/all/accept_local=1")
         for switch in ("ip_forward=1", *relayed):

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
 import resource
 import signal
 from statistics import fmean
@@ -12,8 +11,9 @@ from typing import TYPE_CHECKING
 
 from simulations.cluster.aiming import AimError, Aiming
 from simulations.cluster.expectations import Expectations
-from simulations.cluster.faults import RealFaults, check, needs_machines, needs_mounts, needs_relay
-from simulations.cluster.network.machines import TUN, Router
+from simulations.cluster.faults import RealFaults, check, needs_machines, needs_relay
+from simulations.cluster.mechanism import router_for
+from simulations.cluster.network.loopback import LoopbackNetwork
 from simulations.cluster.network.network import Network
 from simulations.cluster.node_commands import NodeCommands
 from simulations.cluster.observe import Observer, one_way_time
@@ -23,22 +23,22 @@ from simulations.cluster.results.cases import cases_of, has_failed, pool_case
 from simulations.cluster.results.datacenters import DatacentersRecord
 from simulations.cluster.results.live import Row
 from simulations.cluster.results.program_warnings import program_warnings
-from simulations.cluster.results.record import ONE_WAY, Record
+from simulations.cluster.results.record import NAMESPACES, ONE_WAY, OWN_SOCKETS, Record
 from simulations.cluster.saved_files import SavedFiles
 from simulations.cluster.workload.runner import WorkloadRunner
-from simulations.local.mounts import private_mounts
 from simulations.local.ports import Ports
 from simulations.local.scratch import ScratchFolder
 from simulations.local.wait import eventually
-from simulations.plans.plan import PlanError
+from simulations.local.walls import Walls
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Iterator, Mapping
     from pathlib import Path
 
+    from simulations.cluster.network.machines import Router
     from simulations.plans.plan import Plan, Step
 
-__all__ = ["Interrupted", "router_for", "run_processes"]
+__all__ = ["Interrupted", "run_processes"]
 
 JOIN_WITHIN = 120.0
 """Seconds from the start of the first process until every view is complete."""
@@ -77,7 +77,7 @@ def run_processes(
     """Run a plan on processes and clean up afterwards, even on failure.
 
     Call this before starting threads: it moves the process into private namespaces if the plan
-    needs them.
+    needs them. Where there are none, see `simulations.cluster.mechanism`.
 
     Args:
         plan: the plan to run.
@@ -105,25 +105,6 @@ def _allow_open_files() -> None:
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if 0 <= soft < (wanted := OPEN_FILES if hard < 0 else min(OPEN_FILES, hard)):
         resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
-
-
-def router_for(plan: Plan) -> Router | None:
-    """Create a router if the plan needs one. Raise PlanError if the system forbids it."""
-    if not (needed := needs_machines(plan)):
-        return None
-    if needs_relay(plan) and not os.access(TUN, os.R_OK | os.W_OK):
-        raise PlanError(
-            f"{needs_relay(plan)} needs {TUN}, which this user may not open: run it as root"
-        )
-    router = Router.open()
-    if router is None:
-        raise PlanError(
-            f"{needed} needs network namespaces: run it as root, or on a Linux that lets users make "
-            "namespaces; steps that do not concern the network or a disk work without"
-        )
-    if needs_mounts(plan):
-        private_mounts()
-    return router
 
 
 async def _interruptible(experiment: _Experiment, idle: float, *, fail_fast: bool) -> Record:
@@ -157,11 +138,17 @@ class _Experiment:
         self._doing = "starting"
         self._ports = Ports()
         self._observer = Observer((step.event, step.payload) for step in plan.steps if step.event)
-        self._pool = Pool(plan, folder, self._ports, router, self._observer, logs=logs)
-        self._network = Network(router, self._pool.addresses, folder)
+        walls = Walls(folder / "+cuts") if router is None and needs_machines(plan) else None
+        self._pool = Pool(plan, folder, self._ports, router, self._observer, logs=logs, walls=walls)
+        if walls is None:
+            self._network = Network(router, self._pool.addresses, folder)
+        else:
+            self._network = LoopbackNetwork(walls, folder)
         self._record = Record("processes")
         if plan.datacenters:
             self._record = DatacentersRecord(plan.datacenters, self._observer.wan_changes)
+        if needs_machines(plan):
+            self._record.mechanism = NAMESPACES if walls is None else OWN_SOCKETS
         self._faults = RealFaults(self._pool, self._network, self._observer, self._record, seed)
         self._commands = NodeCommands(self._pool)
         self._files = SavedFiles(logs, self._record)

@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     from simulations.cluster.observe import Observer
     from simulations.cluster.results.outcomes import ProgramRun
     from simulations.local.ports import Ports
+    from simulations.local.walls import Walls
     from simulations.plans.plan import Plan
 
 __all__ = ["Pool", "check_settings"]
@@ -63,6 +64,7 @@ class Pool:
 
     `folder` holds data and Unix sockets, so its path must be short. It also holds the logs, unless
     `logs` names another folder. Without a `router`, the nodes share loopback and use `ports`.
+    With `walls`, their agents then cut their own sockets.
     """
 
     def __init__(
@@ -74,6 +76,7 @@ class Pool:
         observer: Observer,
         *,
         logs: Path | None = None,
+        walls: Walls | None = None,
     ) -> None:
         self.hosts: dict[str, Host] = {}
         self.key = FIRST_KEY
@@ -88,6 +91,7 @@ class Pool:
         self._folder = folder
         self._ports = ports
         self._router = router
+        self._walls = walls
         self._observer = observer
 
     def running(self) -> list[Host]:
@@ -357,9 +361,13 @@ class Pool:
             }
         if self.plan.has_commands:
             place["http_port"] = self._ports.take() if machine is None else HTTP_PORT
+        command = DEFAULT_COMMAND
+        if self._walls is not None:
+            ports = [place["gossip_port"], *self._servers.ports_of(name)]
+            command = self._walls.admit(name, ports)
         agent = LocalAgent(
             name,
-            DEFAULT_COMMAND,
+            command,
             http_socket=folder / "http",
             folder=folder,
             arguments=[f"-config-file={folder / 'agent.json'}", "-dns-port=-1"],

@@ -72,6 +72,10 @@ class Servers:
             logs.limit(member.process.log)
         self._etcd = await self._stack.enter_async_context(etcd)
 
+    def ports_of(self, name: str) -> list[int]:
+        """Return the ports that a node has as a server: for requests, and for the WAN pool."""
+        return [ports[name] for ports in (self._ports, self.wan_ports) if name in ports]
+
     def configuration(self, name: str) -> dict[str, Any]:
         """Return the keys that a node's configuration needs for its role."""
         if self._rotates_keys and not self._ports:

@@ -13,8 +13,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from simulations.cluster.compare import compare_with_virtual
-from simulations.cluster.experiment import Interrupted, router_for, run_processes
+from simulations.cluster.experiment import Interrupted, run_processes
 from simulations.cluster.faults import check, needs_machines
+from simulations.cluster.mechanism import router_for
 from simulations.cluster.results.cases import cases_of
 from simulations.cluster.results.live import (
     case_lines,
@@ -63,7 +64,7 @@ def add_to(commands: Subparsers) -> None:
         "Run a plan on real agents, measured through their HTTP API, and end everything that was started.",
         f"""examples:
   python -m simulations cluster                              kill-and-pause on ten agents: a good minute
-  python -m simulations cluster partition-and-heal           faults of the network: root or user namespaces
+  python -m simulations cluster partition-and-heal           a partition, with or without namespaces
   python -m simulations cluster faults.toml --nodes 20 --out reports/mine
   python -m simulations cluster faults.toml --seed 7         random:N selects as in that earlier run
   python -m simulations cluster chaos.toml --seeds 10 --shrink   find the random faults that break it

@@ -30,6 +30,14 @@ def remedy_for_namespaces(error: OSError) -> str:
     """Say why the attempt to make network namespaces ended in `error`, and what allows them."""
     if sys.platform != "linux":
         return "only Linux has them, so use a Linux container or virtual machine"
+    if error.filename == "ip":
+        install = (
+            "apt-get install iproute2" if os.geteuid() == 0 else "sudo apt-get install iproute2"
+        )
+        return f"the command `ip` is not on the PATH, so install iproute2, as with `{install}`"
+    if error.filename == "nftables":
+        command = _as_administrator("modprobe nf_tables")
+        return f"nftables does not work ({error.strerror}), so load its driver with {command}"
     if error.errno == errno.EROFS or _container_forbids_namespaces():
         return f"this container forbids them, so start it with `docker run {_DOCKER_OPTIONS}`"
     for setting, forbids, allows in _USER_NAMESPACE_SWITCHES:

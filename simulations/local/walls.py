@@ -128,7 +128,7 @@ def system_obstacle() -> str:
         with socket.create_server(("127.0.0.1", 0)) as listener, socket.socket() as caller:
             cut_stream(listener, outgoing=False, incoming=False)
             cut_stream(caller, outgoing=True, incoming=False)
-            caller.setblocking(False)
+            caller.settimeout(0)
             caller.connect_ex(listener.getsockname())
             answer = select.poll()
             answer.register(caller, select.POLLOUT)

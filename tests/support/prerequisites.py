@@ -22,9 +22,11 @@ import pytest
 from simulations.cluster.network.machines import TUN
 from simulations.fixture.filters import NEEDS, can_filter
 from simulations.local.power_disk import check_power_disks
+from simulations.local.walls import system_obstacle
 from simulations.peers import PeerMissingError, find_peer
 from simulations.peers.release import release_command
 from tests import ROOT
+from tests.support import no_namespaces
 from tests.support.shared import once
 from tests.support.tiers import system_only
 
@@ -150,6 +152,14 @@ def require_machines() -> None:
     system_only("a namespace")
     if failure := _failure(_MACHINES):
         missing(f"no namespaces with ip, veth, nftables and mounts: {failure}")
+
+
+def require_own_sockets() -> None:
+    """Require a system on which agents can cut their own sockets, and tests can deny namespaces."""
+    if obstacle := system_obstacle():
+        missing(obstacle)
+    if not no_namespaces.is_supported():
+        missing("tests/support/no_namespaces.py does not know this machine's system calls")
 
 
 def require_power_disks() -> None:

@@ -7,7 +7,9 @@ from typing import TYPE_CHECKING
 
 from simulations.cluster.results.cases import summary
 from simulations.cluster.results.pool_tables import pool_tables
+from simulations.cluster.results.record import OWN_SOCKETS
 from simulations.cluster.results.report import (
+    MECHANISMS,
     compared,
     excused_deliveries,
     figure_table,
@@ -108,6 +110,8 @@ def result_lines(
 
 
 def _remarks(record: Record, plan: Plan | None) -> Iterator[str]:
+    if record.mechanism == OWN_SOCKETS:
+        yield MECHANISMS[OWN_SOCKETS]
     yield from (f"WARNING: {printable(line)}" for line in record.warnings)
     yield from (f"NO EFFECT: {printable(line)}" for line in untouched(record, plan))
     for problem in record.problems:
@@ -162,6 +166,8 @@ def comparison_lines(comparison: Comparison) -> Iterator[str]:
     yield ""
     yield from text_table(*compared(comparison))
     yield ""
+    if comparison.real.mechanism == OWN_SOCKETS:
+        yield MECHANISMS[OWN_SOCKETS]
     yield verdict(comparison)
     for problem in comparison.problems:
         yield from map(printable, f"PROBLEM: {problem}".splitlines())

@@ -19,8 +19,10 @@ if TYPE_CHECKING:
     from simulations.cluster.results.set_checks import Findings
     from simulations.plans.plan import Step
 
-__all__ = ["ONE_WAY", "Deed", "Fired", "Record", "figures"]
+__all__ = ["NAMESPACES", "ONE_WAY", "OWN_SOCKETS", "Deed", "Fired", "Record", "figures"]
 
+NAMESPACES, OWN_SOCKETS = "namespaces", "own sockets"
+"""The values of `Record.mechanism`."""
 ONE_WAY = "seconds from one process to another"
 """The key of the measured latency in `Record.facts`."""
 _NEVER = float("inf")
@@ -107,6 +109,8 @@ class Record:
 
     def __init__(self, origin: str) -> None:
         self.origin = origin
+        self.mechanism: str | None = None
+        """`NAMESPACES` or `OWN_SOCKETS`, on processes, if the plan needs more than signals."""
         self.length = 0.0
         """The duration in seconds, including the time to settle."""
         self.healed_at = 0.0
@@ -478,6 +482,7 @@ class Record:
         """Return a JSON-serialisable dict."""
         return {
             "origin": self.origin,
+            "mechanism": self.mechanism,
             "figures": figures([self]),
             "settled": self.settled(),
             "stopped": self.stopped,

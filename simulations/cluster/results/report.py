@@ -12,7 +12,7 @@ from simulations.cluster.results.comparison import WITHIN
 from simulations.cluster.results.evidence import time_stamp
 from simulations.cluster.results.pool_tables import pool_notes, pool_tables
 from simulations.cluster.results.reach import events_text, queries_text
-from simulations.cluster.results.record import ONE_WAY, figures
+from simulations.cluster.results.record import NAMESPACES, ONE_WAY, OWN_SOCKETS, figures
 from simulations.cluster.results.shares import compared_plots, record_plots
 from simulations.cluster.results.story import is_about_programs, lanes
 from simulations.cluster.results.workload import GROUP, LOST, workload_lines
@@ -35,6 +35,7 @@ if TYPE_CHECKING:
 
 __all__ = [
     "MEANINGS",
+    "MECHANISMS",
     "compared",
     "comparison_document",
     "excused_deliveries",
@@ -79,6 +80,11 @@ _FIGURES: Final = {
 """The label and the unit of each figure, in the order of the table."""
 MEANINGS: Final = {name: label for name, (label, _) in _FIGURES.items()}
 """The report label of each figure."""
+MECHANISMS: Final = {
+    NAMESPACES: "Each node had a network namespace of its own.",
+    OWN_SOCKETS: "The agents cut their own sockets, because network namespaces are not available here.",
+}
+"""The sentence that names each `Record.mechanism`."""
 _DONE_TO_PACKETS: Final = {"delay": "delayed", "duplicate": "duplicated", "reorder": "held back"}
 """The other network faults drop packets."""
 OURS = "These figures are about our gossip agents, which run beside your programs."
@@ -418,6 +424,8 @@ def _agents(record: Record) -> Iterator[str]:
         yield from (excused, "")
     if record.origin == "processes":
         yield "The agents ran a plan and were observed through their HTTP API with blocking queries."
+    if record.mechanism:
+        yield MECHANISMS[record.mechanism]
 
 
 def _passed_output(plan: Plan, record: Record) -> Iterator[str]:
@@ -479,6 +487,8 @@ def _comparison_lines(comparison: Comparison, again: str) -> Iterator[str]:
         f"One plan, run once on agents as processes, which are the baseline, and {runs} "
         f"time{'s' if runs > 1 else ''} on simulated nodes in virtual time."
     )
+    if comparison.real.mechanism:
+        yield MECHANISMS[comparison.real.mechanism]
     yield ""
     yield f"Again: {code(again)}"
     yield ""

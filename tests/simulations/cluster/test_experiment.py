@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from simulations.__main__ import main
+from simulations.cluster import mechanism
 from simulations.cluster.experiment import run_processes
-from simulations.cluster.network.machines import Router
 from simulations.local.wait import eventually
 from simulations.plans.plan import Plan, PlanError
 from tests import ROOT
@@ -206,7 +206,7 @@ def test_unsupported_plan_is_rejected_before_startup(fields: dict[str, Any], tex
 @pytest.mark.parametrize(
     ("step", "named"),
     [
-        ({"do": "partition", "nodes": "first:1"}, "steps[0]: partition needs network namespaces"),
+        ({"do": "loss", "rate": 0.5}, "steps[0]: loss needs network namespaces"),
         ({"do": "kill", "nodes": "all", "machine": True}, "steps[0]: kill of a machine needs"),
         ({"do": "restart", "nodes": "all", "new_address": True}, "restart with new_address needs"),
         ({"do": "disk_full", "nodes": "all"}, "steps[0]: disk_full needs"),
@@ -215,7 +215,7 @@ def test_unsupported_plan_is_rejected_before_startup(fields: dict[str, Any], tex
 def test_without_namespaces_a_step_that_needs_them_is_named_before_anything_starts(
     step: dict[str, Any], named: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(Router, "open", lambda: None)
+    monkeypatch.setattr(mechanism, "namespace_error", lambda: OSError("refused"))
 
     with pytest.raises(PlanError) as error:
         run_processes(a_plan({"at": 1, **step}), lambda _: None)
@@ -225,7 +225,7 @@ def test_without_namespaces_a_step_that_needs_them_is_named_before_anything_star
 def test_without_the_tun_device_a_step_of_the_relay_is_named_before_anything_starts(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("simulations.cluster.experiment.TUN", "/no/such/device")
+    monkeypatch.setattr("simulations.cluster.mechanism.TUN", "/no/such/device")
 
     with pytest.raises(PlanError, match=r"steps\[0\]: delay needs /no/such/device"):
         run_processes(a_plan({"at": 1, "do": "delay", "delay": 0.1}), lambda _: None)

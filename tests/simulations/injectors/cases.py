@@ -10,9 +10,17 @@ from dataclasses import dataclass, field
 from gossip import JoinError
 from simulations.plans.plan import PlanError
 
+OWN_SOCKETS = "plans on own sockets"
+"""This injector lacks every fault of the network but partitions and cuts."""
+
 
 def fault(do, nodes="", **fields):
     return {"do": do, "nodes": nodes, **fields}
+
+
+def _needs_namespaces(one):
+    on_packets = one["do"] in {"loss", "delay", "duplicate", "reorder"}
+    return on_packets or "machine" in one or "new_address" in one
 
 
 class Phase:
@@ -44,6 +52,8 @@ class Case:
     """A test that uses the fixture blocks its loop in the last phase."""
 
     def error_in(self, injector):
+        if injector == OWN_SOCKETS and any(map(_needs_namespaces, self.faults)):
+            return PlanError
         return next(
             (error for key, error in self.lacking.items() if injector.startswith(key)), None
         )

@@ -15,8 +15,9 @@ from simulations.cluster.experiment import Interrupted, run_processes
 from simulations.plans.plan import Plan
 from simulations.world.world import World
 from tests import ROOT
-from tests.simulations.injectors import probe
+from tests.simulations.injectors import own_sockets, probe
 from tests.simulations.injectors.judge import Run, jobs_of, read_logs
+from tests.support.no_namespaces import without_namespaces
 
 PROBE = [sys.executable, "-I", "-S", probe.__file__]
 MARGIN = 1.0
@@ -119,17 +120,20 @@ def in_virtual_time(case):
     return run, world.log
 
 
-def on_processes(cases, phase, folder):
+def on_processes(cases, phase, folder, *, namespaces=True):
     """Run the cases in one pool. The runner is a child, because it enters namespaces."""
     plan, runs = schedule(cases, phase)
     plan["settings"] = {"probe_interval": 10, "gossip_interval": 0.5}  # this saves CPU
-    plan["programs"] = [{"name": "probe", "command": [*PROBE, str(folder)]}]
+    program = PROBE if namespaces else own_sockets.PROBE
+    plan["programs"] = [{"name": "probe", "command": [*program, str(folder)]}]
     # The runner reports each step, so these show when it was on time and when it was late.
     tick = {"do": "expect", "nodes": "node-000", "alive": "node-000"}
     plan["steps"] += [tick | {"at": n / 2} for n in range(int(2 * plan["seconds"]) + 1)]
     (folder / "plan.json").write_text(json.dumps(plan))
     (folder / "jobs").write_text(json.dumps(jobs_of(runs.values())))
     command = [sys.executable, "-m", __name__, folder / "plan.json"]
+    if not namespaces:
+        command = [*without_namespaces(), *command, "--own-sockets"]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, timeout=240, check=False)
     assert done.returncode == 0, done.stderr.decode()
     zero, reports, problems = json.loads(done.stdout)
@@ -165,4 +169,6 @@ def _run_until_the_end(plan):
 
 
 if __name__ == "__main__":
+    if "--own-sockets" in sys.argv:
+        own_sockets.admit_probes(Path(sys.argv[1]).parent)
     _run_until_the_end(Plan.load(Path(sys.argv[1])))

@@ -7,11 +7,17 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from simulations.__main__ import main
+from simulations.cluster.mechanism import beyond_own_sockets
 from simulations.plans.plan import Plan
 from tests import ROOT
 from tests.simulations.injectors import fixtures, plans
-from tests.simulations.injectors.cases import CASES, REFUSED, cases_of
-from tests.support.prerequisites import require_machines, require_socket_filters, require_tun
+from tests.simulations.injectors.cases import CASES, OWN_SOCKETS, REFUSED, cases_of
+from tests.support.prerequisites import (
+    require_machines,
+    require_own_sockets,
+    require_socket_filters,
+    require_tun,
+)
 from tests.support.processes import SIMULATE_WITHOUT_PLOTS
 
 IN_PLANS = cases_of("plans")
@@ -88,6 +94,32 @@ def test_plans_on_processes(tmp_path_factory):
             threads.submit(plans.on_processes, *p, tmp_path_factory.mktemp("pool")) for p in pools
         ]
     assert_all_hold({name: one for job in jobs for name, one in job.result().items()}, IN_PLANS)
+
+
+@pytest.mark.system
+@pytest.mark.timeout(300)
+def test_plans_on_own_sockets(tmp_path_factory):
+    require_own_sockets()
+    # A plan without a partition or a cut does not use this injector.
+    cases = {
+        name: case
+        for name, case in cases_of(OWN_SOCKETS).items()
+        if any(fault["do"] in {"partition", "cut"} for fault in case.faults)
+    }
+    new_folder = tmp_path_factory.mktemp
+    with ThreadPoolExecutor() as threads:
+        jobs = [
+            threads.submit(plans.on_processes, pool, phase, new_folder("pool"), namespaces=False)
+            for pool, phase in plans.share_out(cases)
+            if pool
+        ]
+    assert_all_hold({name: one for job in jobs for name, one in job.result().items()}, cases)
+
+
+@pytest.mark.parametrize("name", IN_PLANS)
+def test_own_sockets_refuse_exactly_the_cases_that_they_lack(name):
+    plan = Plan.parse(plans.schedule({name: CASES[name]}, phase=1)[0])
+    assert bool(beyond_own_sockets(plan)) == bool(CASES[name].error_in(OWN_SOCKETS))
 
 
 @pytest.mark.system

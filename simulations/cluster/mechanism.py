@@ -1,0 +1,112 @@
+"""Choose what applies a plan's faults: network namespaces, or else the agents' own sockets.
+
+Own sockets stop only the traffic between our agents, and only all of it. Any other fault would
+seem to be applied, and let a plan pass that must fail. So the lists below name what is allowed, and
+a new action, field or kind of chaos is refused until it is added there.
+"""
+
+from __future__ import annotations
+
+import os
+from typing import TYPE_CHECKING, Final
+
+from simulations.cluster.faults import needs_machines, needs_mounts, needs_relay
+from simulations.cluster.network.machines import TUN, Router
+from simulations.cluster.network.trial import namespace_error
+from simulations.local.mounts import private_mounts
+from simulations.local.remedies import remedy_for_device, remedy_for_namespaces
+from simulations.local.walls import system_obstacle
+from simulations.plans.plan import PlanError
+
+if TYPE_CHECKING:
+    from simulations.plans.plan import Plan, Step
+
+__all__ = ["beyond_own_sockets", "router_for"]
+
+_COMMON_FIELDS: Final = ("at", "do", "label", "nodes")
+_FIELDS_ON_OWN_SOCKETS: Final = {
+    "partition": ("to", "seconds"),
+    "cut": ("to", "seconds", "udp_only"),
+    "heal": (),
+    # The rest does not concern the network.
+    "join": ("to",),
+    "leave": ("timeout",),
+    "force_leave": ("to", "prune"),
+    "kill": (),
+    "restart": ("with_memory",),
+    "pause": ("seconds",),
+    "disk_damage": (),
+    "fire": ("name", "payload", "count", "datacenter"),
+    "ask": ("name", "payload"),
+    "tags": ("tags",),
+    "rotate_key": (),
+    "expect": ("within", "throughout", "alive", "failed", "left", "event", "payload", "pool"),
+}
+_CHAOS_ON_OWN_SOCKETS: Final = ("partition", "border", "cut", "kill", "restart", "pause")
+
+
+def router_for(plan: Plan) -> Router | None:
+    """Move this process into namespaces if the plan needs them. Call this before starting threads.
+
+    Return None if the plan needs none, or if they cannot be had and own sockets will do.
+
+    Raises:
+        PlanError: the plan cannot run here. The message ends with the command that helps.
+    """
+    if not (needed := needs_machines(plan)):
+        return None
+    if needs_relay(plan) and not os.access(TUN, os.R_OK | os.W_OK):
+        raise PlanError(f"{needs_relay(plan)} needs {TUN}: {remedy_for_device(TUN, 'tun')}")
+    if error := namespace_error():
+        if beyond := beyond_own_sockets(plan):
+            raise _refusal(beyond, error)
+        if obstacle := system_obstacle():
+            raise _refusal(f"{obstacle}, so {needed}", error)
+        return None
+    try:
+        router = Router.create()
+    except OSError as late:  # unlike the child that tried, this process may have threads
+        raise _refusal(needed, late) from None
+    if needs_mounts(plan):
+        private_mounts()
+    return router
+
+
+def _refusal(what: str, error: OSError) -> PlanError:
+    return PlanError(f"{what} needs network namespaces: {remedy_for_namespaces(error)}")
+
+
+def beyond_own_sockets(plan: Plan) -> str:
+    """Name what own sockets cannot apply, of a plan that `needs_machines`. Empty if they will do.
+
+    ``network = "isolated"`` is accepted: only programs and commands could tell the difference, and
+    every plan that ``[chaos]`` draws with faults of the network has that key.
+    """
+    for number, step in enumerate(plan.steps):
+        if not _is_refused_beside_cuts(step) and (what := _not_allowed(step)):
+            return f"steps[{number}]: {what}"
+    for kind in plan.chaos.faults if plan.chaos else ():
+        if kind not in _CHAOS_ON_OWN_SOCKETS:
+            return f"chaos.faults: {kind}"
+    needed = needs_machines(plan)
+    if plan.has_commands:
+        return f"{needed} in a plan with programs or commands"
+    if plan.servers > 1:  # their etcd would not be cut
+        return f"{needed} in a plan with several servers"
+    if any(step.do == "plaintext" for step in plan.steps):
+        return f"{needed} in a plan with plaintext"
+    return ""
+
+
+def _is_refused_beside_cuts(step: Step) -> bool:
+    """Whether the refusal names the cut that this step spoils, instead of the step alone."""
+    return bool(step.command or step.nodes_from or step.program) or step.do == "plaintext"
+
+
+def _not_allowed(step: Step) -> str:
+    if step.do not in _FIELDS_ON_OWN_SOCKETS:
+        return step.do
+    if step.kills_machine:
+        return f"{step.do} of a machine"
+    allowed = (*_COMMON_FIELDS, *_FIELDS_ON_OWN_SOCKETS[step.do])
+    return next((f"{step.do} with {key}" for key in step.to_dict() if key not in allowed), "")

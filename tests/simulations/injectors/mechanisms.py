@@ -1,7 +1,7 @@
 """Print the figures of some plans with namespaces, and on the agents' own sockets.
 
 ``python -m tests.simulations.injectors.mechanisms [NAME...]`` needs a machine that has namespaces,
-and about ten minutes. Each figure is from one run. The status is 1 if a plan's verdicts differ.
+and about six minutes. Each figure is from one run. The status is 1 if a plan's verdicts differ.
 """
 
 import json
@@ -22,6 +22,8 @@ FIGURES = {
     "agreed, s": "views right after a cut, s",
 }
 SITES = {"datacenters": {"east": 2, "west": 2}}
+IMPATIENT = {"suspicion_mult": 2}
+"""A small side has nobody to confirm a suspicion, and would otherwise wait for half a minute."""
 
 
 def step(at, do, nodes, **fields):
@@ -38,6 +40,7 @@ PLANS = {
         step(1, "partition", "last:2", seconds=12),
         step(1, "expect", "first:2", failed="last:2", within=11.5),
         step(2, "fire", "first:1"),
+        settings=IMPATIENT,
     ),
     "short partition": plan(
         6,
@@ -49,6 +52,7 @@ PLANS = {
         14,
         step(1, "partition", "first:1", to="last:1", seconds=12),
         step(1, "expect", "node-001", failed="node-000,node-003", within=11.5),
+        settings=IMPATIENT,
     ),
     "one-way cut": plan(
         12,

@@ -36,6 +36,7 @@ if TYPE_CHECKING:
     from simulations.cluster.results.outcomes import ProgramRun
     from simulations.cluster.results.power_cuts import CutFolder
     from simulations.local.ports import Ports
+    from simulations.local.walls import Walls
     from simulations.plans.plan import Plan
 
 __all__ = ["Pool", "check_settings"]
@@ -64,6 +65,7 @@ class Pool:
 
     `folder` holds data and Unix sockets, so its path must be short. It also holds the logs, unless
     `logs` names another folder. Without a `router`, the nodes share loopback and use `ports`.
+    With `walls`, their agents then cut their own sockets.
     """
 
     def __init__(
@@ -75,6 +77,7 @@ class Pool:
         observer: Observer,
         *,
         logs: Path | None = None,
+        walls: Walls | None = None,
     ) -> None:
         self.hosts: dict[str, Host] = {}
         self.key = FIRST_KEY
@@ -89,6 +92,7 @@ class Pool:
         self._folder = folder
         self._ports = ports
         self._router = router
+        self._walls = walls
         self._observer = observer
 
     def running(self) -> list[Host]:
@@ -360,9 +364,13 @@ class Pool:
             }
         if self.plan.has_commands:
             place["http_port"] = self._ports.take() if machine is None else HTTP_PORT
+        command = DEFAULT_COMMAND
+        if self._walls is not None:
+            ports = [place["gossip_port"], *self._servers.ports_of(name)]
+            command = self._walls.admit(name, ports)
         agent = LocalAgent(
             name,
-            DEFAULT_COMMAND,
+            command,
             http_socket=folder / "http",
             folder=folder,
             arguments=[f"-config-file={folder / 'agent.json'}", "-dns-port=-1"],

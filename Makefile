@@ -47,8 +47,9 @@ help:  ## This list
 # Without cached bytecode, every agent and every pytest process would compile the source again.
 run simulate test test-system $(CACHED): export PYTHONDONTWRITEBYTECODE =
 
-run: $(RUNS)  ## Start N agents on this machine, join them and follow them (EXIT=1: stop when shown; SERVERS=3; DATACENTERS=2)
-	@$(PY) -m simulations agents $(if $(N),-n $(N)) --datacenters $(DATACENTERS) --http-port $(HTTP_PORT) --servers $(SERVERS) --keep "$(KEEP)" $(if $(EXIT),--exit)
+run: $(RUNS)  ## Start N agents on this machine, follow them, and take typed faults (EXIT=1: stop when shown; SERVERS=3; DATACENTERS=2)
+	@mode=; if [ -t 0 ] && [ -t 1 ]; then mode=--interactive; fi; \
+	  exec $(PY) -m simulations agents $(if $(N),-n $(N)) --datacenters $(DATACENTERS) --http-port $(HTTP_PORT) --servers $(SERVERS) --keep "$(KEEP)" $(if $(EXIT),--exit,$$mode)
 
 lint: $(READY)  ## Lint, formatting and types
 	$(VENV)/bin/ruff check .
@@ -70,7 +71,7 @@ test-system: $(BROWSER)  ## All other tests: the slow ones, and those with peers
 test-systemd: $(BROWSER)  ## Follow docs/guide/fleet.md and docs/guide/operate.md, and install by hand, in Debian containers; needs root, debootstrap, systemd-nspawn and Chromium
 	@MIRROR="$(MIRROR)" tests/docs/systemd/run.sh $(PY) .systemd $(PYTEST)
 
-test-docker: $(READY)  ## Build the image and follow docs/guide/containers.md under a Docker engine of its own; needs root, docker.io, debootstrap and micromamba
+test-docker: $(READY)  ## Build the image and follow the manual's recipes for containers under a Docker engine of its own; needs root, docker.io, debootstrap and micromamba
 	@MIRROR="$(MIRROR)" tests/docs/docker/run.sh $(PY) .docker $(PYTEST)
 
 lowest: | $(VENV)/bin/pip  ## Test with the lowest allowed versions of the dependencies

@@ -3,7 +3,7 @@
 The command starts one server and some clients, joins them, fires an event and prints the members.
 It then follows membership and events until Ctrl-C. With ``--datacenters`` it starts several
 clusters and joins their servers over the WAN. With ``--servers`` each datacenter has several servers
-and its own etcd cluster.
+and its own etcd cluster. With ``--interactive`` it also takes typed faults.
 
 With ``--exit`` it stops after the demo. The status is 0 only if all LAN and WAN views were
 complete, every agent received the event, and the catalog listed every agent.
@@ -23,6 +23,7 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from simulations.cluster.by_hand import FaultsByHand
 from simulations.cluster.cluster import LocalCluster, leader_of
 from simulations.cluster.datacenters import LocalDatacenters
 from simulations.cluster.demo_deployment import deployment_flags, deployment_hint
@@ -31,7 +32,9 @@ from simulations.cluster.screen import Screen, clock, payload_text, table_of
 from simulations.commands.terminal import add_command, between
 from simulations.local.agent import STATUS
 from simulations.local.http_requests import HttpError
+from simulations.local.scratch import ScratchFolder
 from simulations.local.wait import eventually
+from simulations.local.walls import Walls
 
 if TYPE_CHECKING:
     import argparse
@@ -54,6 +57,7 @@ EXAMPLES = """examples:
   python -m simulations agents -n 3 --exit        three agents, show and stop; status 0 if all went well
   python -m simulations agents --datacenters 2    two datacenters of three agents, joined over the WAN
   python -m simulations agents --servers 3        three servers on etcd, and two clients
+  python -m simulations agents --interactive      type faults: partition node4 node5, heal, kill node5, help
   python -m simulations agents --json             one JSON object per line, for scripts
 
 meanwhile, in another terminal:
@@ -103,7 +107,13 @@ def add_to(commands: Subparsers) -> None:
         metavar="PORT",
         help="HTTP port of the first agent (8500)",
     )
-    command.add_argument("--exit", action="store_true", help="stop after showing the cluster")
+    mode = command.add_mutually_exclusive_group()
+    mode.add_argument("--exit", action="store_true", help="stop after showing the cluster")
+    mode.add_argument(
+        "--interactive",
+        action="store_true",
+        help="read faults from standard input: partition, heal, pause, resume, kill, restart",
+    )
     command.add_argument("--json", action="store_true", help="print one JSON object per line")
     command.add_argument(
         "--keep",
@@ -252,9 +262,13 @@ async def registered(agents: Sequence[LocalAgent]) -> None:
 
 
 async def follow(
-    clusters: Sequence[LocalCluster], screen: Screen, options: argparse.Namespace
+    clusters: Sequence[LocalCluster],
+    walls: Walls | None,
+    screen: Screen,
+    options: argparse.Namespace,
 ) -> None:
-    """Print membership changes and events until cancelled or all agents have exited."""
+    """Print membership changes and events until cancelled, or until all agents have ended for good."""
+    by_hand = FaultsByHand(clusters, walls)
     first, last = clusters[0], clusters[-1]
     pools = [(cluster.running, False) for cluster in clusters]
     pools += [(cluster.servers, True) for cluster in clusters if len(clusters) > 1]
@@ -271,6 +285,8 @@ async def follow(
             f"  curl {url}/v1/kv/greeting?raw\n"
             f"  curl {url}{HEALTH}?pretty\n"
         )
+    if options.interactive:
+        faults += f"\n{by_hand.hint()}"
     rollout = "" if options.program else deployment_hint(first.agents[0].url, first.folder)
     host, port = first.agents[0].gossip
     inspect = ""
@@ -290,21 +306,34 @@ async def follow(
         f"  curl {first.agents[0].url}/v1/health/service/web?pretty\n"
         f"{dig}{inspect}{faults}",
     )
-    await asyncio.gather(
-        *(follow_leader(cluster, screen) for cluster in clusters if cluster.etcd),
-        *(follow_events(cluster, screen) for cluster in clusters),
-        *(
-            follow_members(agents, view, screen, wan=wan)
-            for (agents, wan), view in zip(pools, views, strict=True)
-        ),
-    )
+    followers = [follow_leader(cluster, by_hand, screen) for cluster in clusters if cluster.etcd]
+    followers += [follow_events(cluster, by_hand, screen) for cluster in clusters]
+    followers += [
+        follow_members(agents, view, by_hand, screen, wan=wan)
+        for (agents, wan), view in zip(pools, views, strict=True)
+    ]
+
+    async def all_ended() -> None:
+        if options.interactive:  # while commands can come, one may restart an agent
+            await by_hand.take_commands(screen)
+        while any(cluster.running() for cluster in clusters):  # noqa: ASYNC110 - no event tells
+            await asyncio.sleep(0.5)
+
+    tasks = [asyncio.create_task(work) for work in (all_ended(), *followers)]
+    try:
+        await next(asyncio.as_completed(tasks))  # a follower ends only with an error
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.wait(tasks)
     screen.say("ended", "All agents have ended.")
 
 
-async def follow_leader(cluster: LocalCluster, screen: Screen) -> None:
+async def follow_leader(cluster: LocalCluster, by_hand: FaultsByHand, screen: Screen) -> None:
     """Print the leading server whenever it changes."""
     last = None
-    while servers := cluster.servers():
+    while True:
+        servers = by_hand.unpaused(cluster.servers())
         with contextlib.suppress(TimeoutError):
             if (name := (await leader_of(servers, within=1)).name) != last:
                 screen.say("leader", f"{clock()}  {name} leads", name=name)
@@ -315,17 +344,18 @@ async def follow_leader(cluster: LocalCluster, screen: Screen) -> None:
 async def follow_members(
     running: Callable[[], list[LocalAgent]],
     views: dict[str, dict[str, int]],
+    by_hand: FaultsByHand,
     screen: Screen,
     *,
     wan: bool,
 ) -> None:
     """Poll a pool's agents and print changes from their previous `views`."""
-    while running():
+    while True:
         await asyncio.sleep(0.5)
         changes: dict[tuple[str, int], list[str]] = {}
-        for agent in running():
+        for agent in by_hand.unpaused(running()):
             with contextlib.suppress(OSError):  # it may be ending, or be paused by the user
-                view = await agent.members(wan=wan)
+                view = await by_hand.unless_paused(agent, agent.members(wan=wan))
                 for name, status in view.items():
                     if views[agent.name].get(name) != status:
                         changes.setdefault((name, status), []).append(agent.name)
@@ -340,16 +370,21 @@ async def follow_members(
             )
 
 
-async def follow_events(cluster: LocalCluster, screen: Screen) -> None:
-    """Print new events from the first running agent."""
+async def follow_events(cluster: LocalCluster, by_hand: FaultsByHand, screen: Screen) -> None:
+    """Print new events from the first agent that runs and is not paused."""
     seen: set[str] = set()
     index = 0
     watched = None
-    while running := cluster.running():
+    while True:
+        if not (running := by_hand.unpaused(cluster.running())):
+            await asyncio.sleep(0.5)
+            continue
         if watched is not running[0]:
             watched, index = running[0], 0
         try:
-            events, index = await watched.events(index=index, wait=10)
+            events, index = await by_hand.unless_paused(
+                watched, watched.events(index=index, wait=10)
+            )
         except OSError:
             index = 0
             await asyncio.sleep(0.5)
@@ -399,7 +434,7 @@ def emptied(folder: Path | None, *, exclusive: bool) -> Iterator[Path]:
         os.close(lock)
 
 
-async def run(options: argparse.Namespace, folder: Path) -> None:
+async def run(options: argparse.Namespace, folder: Path, walls: Walls | None) -> None:
     """Start the cluster, show it and follow it."""
     screen = Screen("json" if options.json else "text")
     settings: dict[str, Any] = {
@@ -411,6 +446,7 @@ async def run(options: argparse.Namespace, folder: Path) -> None:
         "join": False,
         "bootstrap": True,
         "servers": options.servers,
+        "walls": walls,
     }
     if options.servers > 1:
         settings["etcd_members"] = options.servers | 1  # an even size tolerates no more failures
@@ -440,7 +476,7 @@ async def run_cluster(
         if not options.exit:
             if not options.program:
                 await stack.enter_async_context(printing_receiver([cluster], screen))
-            await follow([cluster], screen, options)
+            await follow([cluster], settings["walls"], screen, options)
 
 
 async def run_datacenters(
@@ -467,7 +503,7 @@ async def run_datacenters(
         if not options.exit:
             if not options.program:
                 await stack.enter_async_context(printing_receiver(datacenters.clusters, screen))
-            await follow(datacenters.clusters, screen, options)
+            await follow(datacenters.clusters, settings["walls"], screen, options)
 
 
 def agents(options: argparse.Namespace) -> int:
@@ -483,8 +519,14 @@ def agents(options: argparse.Namespace) -> int:
         )
         return 2
     try:
-        with emptied(options.keep, exclusive=options.servers > 1) as folder:
-            asyncio.run(run(options, folder))
+        with contextlib.ExitStack() as stack:
+            folder = stack.enter_context(emptied(options.keep, exclusive=options.servers > 1))
+            walls = None
+            if options.interactive:
+                # Not in `folder`, which another run may share.
+                cuts = stack.enter_context(ScratchFolder("gossip-cuts-"))
+                walls = Walls(cuts)
+            asyncio.run(run(options, folder, walls))
     except KeyboardInterrupt:
         if options.exit:  # the checks did not finish
             raise

@@ -3,13 +3,12 @@
 import pytest
 
 from tests.support.own_network import run_in_own_network
-from tests.support.prerequisites import require_machines, require_program
+from tests.support.prerequisites import require_program
 
 
 @pytest.mark.system
 @pytest.mark.timeout(320)
 def test_the_tutorial_does_what_it_says():
     require_program("bash", "curl", "sed")
-    require_machines()
 
     run_in_own_network("empty", "tests/docs/tutorial_cases.py", within=300)

@@ -1,6 +1,7 @@
 """Types the commands of docs/guide/tutorial.md, and compares their output with the page.
 
-A ``text`` block shows lines of the ``sh`` block before it, or else of the first terminal. Times, IDs,
+A ``console`` block is typed into the first terminal, and an ``sh`` block into the second. A ``text``
+block shows lines of the ``sh`` block before it, or else of the first terminal. Times, IDs,
 ports and pids may differ, and ``...`` stands for any text.
 """
 
@@ -14,22 +15,30 @@ from pathlib import Path
 
 import pytest
 
-from simulations.local.process import Process
 from simulations.local.wait import eventually
 from tests.support.pages import blocks, page, section
 from tests.support.processes import has_in_order
+from tests.support.terminal import on_a_terminal
 
 pytestmark = pytest.mark.timeout(200)
 
 START = "Start five agents"
 ON_THE_AGENTS = ("Fire an event", "Roll out a version", "Break a member")
+SPLIT = "Split the pool"
 FAULTS = "Run a cluster under faults"
-STEP = re.compile(r"(?s)```sh\n(.*?)```(?:\s*```text\n(.*?)```)?")
+STEP = re.compile(r"(?s)```(sh|console)\n(.*?)```(?:\s*```text\n(.*?)```)?")
 VARIES = re.compile(r"[0-9a-f-]{36}|\b\d\d(:\d\d)+|\b\d{5}\b|(?<=pid )\d+|(?<=after )[\d.]+")
 CAUSE = re.compile(r"its process ended|Start it again.*")
 """An agent that only hears of the failure may not know these, as the page says."""
-READS = ("gossip events", "gossip explain", "gossip history")
+READS = ("gossip events", "gossip explain", "gossip history", "gossip members")
 """These are repeated until the news has spread, because the test types faster than a reader."""
+ANSWERS = {
+    "kill node5": "killed node5",
+    "restart node5": "node5 alive",
+    "partition node4 node5": "cut node4, node5 off",
+    "heal": "healed",
+}
+"""What the first terminal prints once a typed line has taken effect."""
 
 
 @pytest.fixture(autouse=True)
@@ -66,14 +75,24 @@ async def take_step(commands, shown):
         return shows(output, shown)
 
     if last.startswith(READS) and not shows(output, shown):
-        await eventually(read_again, within=30, every=1, what=lambda: f"{shown} in {output}")
+        await eventually(read_again, within=60, every=1, what=lambda: f"{shown} in {output}")
     assert shows(output, shown), output
 
 
-def test_no_section_with_commands_is_left_out():
-    covered = "".join(section("guide/tutorial", title) for title in (START, *ON_THE_AGENTS, FAULTS))
+async def take_steps(title, first):
+    for language, commands, shown in STEP.findall(section("guide/tutorial", title)):
+        if language == "sh":
+            await take_step(commands, shown)
+            continue
+        for line in commands.splitlines():
+            await first.type(line, ANSWERS[line])
 
-    assert blocks("sh", covered) == blocks("sh", page("guide/tutorial"))
+
+def test_no_section_with_commands_is_left_out():
+    titles = (START, *ON_THE_AGENTS, SPLIT, FAULTS)
+    covered = "".join(section("guide/tutorial", title) for title in titles)
+
+    assert STEP.findall(covered) == STEP.findall(page("guide/tutorial"))
 
 
 async def test_the_parts_on_five_agents(tmp_path):
@@ -82,18 +101,18 @@ async def test_the_parts_on_five_agents(tmp_path):
     notified = blocks("text", section("guide/tutorial", "Break a member"))[-1]
     start = shlex.split(install.splitlines()[-1])  # test_wheel.py covers the installation
 
-    async with Process("the first terminal", start, log=tmp_path / "first") as first:
-        printed = first.log.read_text
-        await eventually(lambda: "kill -9" in printed(), within=60, what=printed)
+    async with on_a_terminal(start, tmp_path) as first:
+        printed = first.printed
+        await first.shows("Or type a fault here")
         assert shows(printed(), listed), printed()
         assert "node5" in await type_in(re.search(r"gossip inspect .*", printed())[0])
-        pid = re.search(r"node5 .* pid (\d+)", printed())[1]
         for title in ON_THE_AGENTS:
-            for commands, shown in STEP.findall(section("guide/tutorial", title)):
-                await take_step(commands.replace("PID", pid), shown)
+            await take_steps(title, first)
         await eventually(lambda: shows(printed(), notified), within=60, what=printed)
+        await take_steps(SPLIT, first)
+        await first.shows("event postcard")
+        assert printed().index("healed") < printed().index("event postcard")
 
 
 async def test_the_part_on_faults():
-    for commands, shown in STEP.findall(section("guide/tutorial", FAULTS)):
-        await take_step(commands, shown)
+    await take_steps(FAULTS, first=None)

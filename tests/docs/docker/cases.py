@@ -1,6 +1,7 @@
-"""Follows docs/guide/containers.md under a real Docker engine. `make test-docker` runs this file."""
+"""Follows the manual's recipes for containers under a real engine. `make test-docker` runs this file."""
 
 import json
+import re
 import shlex
 import shutil
 import subprocess
@@ -30,6 +31,7 @@ ONE_AGENT, REMOVE_AGENT = blocks("sh", section("guide/containers", "One agent fo
 (COMPOSE,) = blocks("sh", section("guide/containers", "A pool with Compose"))
 JOIN, MEMBERS = blocks("sh", section("guide/containers", "Join a pool on other machines"))
 (EXAMPLES,) = blocks("sh", section("guide/containers", "Copy the simulator's examples"))
+DEFAULT_RUN, OPENED_RUN = blocks("sh", section("guide/simulations", "In CI and containers"))
 
 RELEASE_0_7_0 = "540ab1c5"
 SERVICES = ("server", "client-1", "client-2")
@@ -76,6 +78,54 @@ def test_the_image_has_the_examples(tmp_path):
 
     plan = "examples/redis/plan.toml"
     assert (tmp_path / plan).read_text() == (ROOT / "docs" / plan).read_text()
+
+
+def test_a_plan_partitions_agents_in_a_default_container(tmp_path):
+    (plan,) = blocks("toml", section("guide/simulations", "Write a plan"))
+    (tmp_path / "faults.toml").write_text(plan)
+
+    printed = shell(DEFAULT_RUN, tmp_path)
+
+    # The event is fired 10 s before the repair.
+    assert float(re.search(r"reached all 5 nodes in ([\d.]+) s", printed)[1]) > 9
+    assert "NO EFFECT" not in printed
+
+
+CUT_PROGRAMS = """
+nodes = 2
+seconds = 6
+programs = [{ name = "web", command = ["python", "-m", "http.server", "8000"] }]
+steps = [
+  { at = 0, do = "expect", nodes = "last:1", within = 3, command = ["python", "ask.py", "answers"] },
+  { at = 3, do = "partition", nodes = "last:1", seconds = 3 },
+  { at = 4, do = "expect", nodes = "last:1", within = 2, command = ["python", "ask.py", "silent"] },
+]
+"""
+ASK = """
+import socket, sys
+try:
+    socket.create_connection(("node-000", 8000), timeout=0.5)
+    found = "answers"
+except TimeoutError:
+    found = "silent"
+sys.exit(found != sys.argv[1])
+"""
+
+
+@pytest.mark.parametrize("user", ["$(id -u):$(id -g)", "1000:1000"])
+def test_a_plan_cuts_a_program_under_the_options_that_its_refusal_names(tmp_path, user):
+    (tmp_path / "plan.toml").write_text(CUT_PROGRAMS)
+    (tmp_path / "ask.py").write_text(ASK)
+    tmp_path.chmod(0o777)
+    opened = OPENED_RUN.replace("$(id -u):$(id -g)", user).strip()
+    options = " ".join(re.findall(r"--security-opt \S+", opened))
+
+    refusal = shell(f"{opened.replace(options, '')} 2>&1 || echo status $?", tmp_path)
+
+    assert f"`docker run {options}`" in refusal
+    assert "as root" not in refusal
+    assert refusal.endswith("status 2\n")
+    shell(opened, tmp_path)
 
 
 def test_the_builder_gets_no_key_and_no_environment(tmp_path):

@@ -16,6 +16,7 @@ from pathlib import Path
 import pytest
 
 from simulations.local.wait import eventually
+from tests.support.no_namespaces import is_supported, without_namespaces
 from tests.support.pages import blocks, page, section
 from tests.support.processes import has_in_order
 from tests.support.terminal import on_a_terminal
@@ -115,4 +116,7 @@ async def test_the_parts_on_five_agents(tmp_path):
 
 
 async def test_the_part_on_faults():
-    await take_steps(FAULTS, first=None)
+    """The page promises that it needs neither root nor namespaces."""
+    restricted = without_namespaces() if is_supported() else []
+    for _language, commands, shown in STEP.findall(section("guide/tutorial", FAULTS)):
+        await take_step(shlex.join([*restricted, "bash", "-ec", commands]), shown)

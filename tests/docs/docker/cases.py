@@ -128,6 +128,17 @@ def test_a_plan_cuts_a_program_under_the_options_that_its_refusal_names(tmp_path
     shell(opened, tmp_path)
 
 
+def test_a_plan_delays_packets_with_the_device_that_its_refusal_names(tmp_path):
+    step = '{ at = 0, do = "delay", nodes = "last:1", delay = "20ms" }'
+    (tmp_path / "plan.toml").write_text(f"nodes = 2\nseconds = 3\nsteps = [{step}]")
+
+    refusal = shell(f"{OPENED_RUN.strip()} 2>&1 || true", tmp_path)
+
+    assert "`docker run --device /dev/net/tun`" in refusal
+    with_device = OPENED_RUN.replace("docker run", "docker run --device /dev/net/tun")
+    assert "delayed" in shell(with_device, tmp_path)
+
+
 def test_the_builder_gets_no_key_and_no_environment(tmp_path):
     private = {".env", ".git/config", ".venv/bin/python", "key", "docs/examples/.env"}
     copy_checkout(tmp_path)

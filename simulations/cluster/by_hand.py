@@ -51,6 +51,13 @@ class FaultsByHand:
         self._walls = walls
         self._partitioned = False
         self._paused: set[LocalAgent] = set()
+        self._stopped: set[LocalAgent] = set()
+        """The agents that a command has ended, and that none has started again."""
+
+    @property
+    def awaits_restart(self) -> bool:
+        """Whether some agent is down only because of a typed command."""
+        return bool(self._stopped)
 
     def hint(self) -> str:
         """Return the line that invites the first command."""
@@ -169,6 +176,7 @@ class FaultsByHand:
     async def _kill(self, agents: Sequence[LocalAgent]) -> str:
         _require_running(agents)
         self._paused.difference_update(agents)
+        self._stopped.update(agents)
         await asyncio.gather(*(agent.process.kill() for agent in agents))
         if any(cluster.running() for cluster in self._clusters):
             return f"killed {_names(agents)}"
@@ -179,7 +187,9 @@ class FaultsByHand:
             self._paused.discard(agent)
             command = agent.process.command
             command += [flag for flag in self._join_flags(agent) if flag not in command]
+            self._stopped.add(agent)
             await agent.restart(RESTART_WITHIN)
+            self._stopped.remove(agent)
         return "restarted " + ", ".join(f"{one.name} (pid {one.process.pid})" for one in agents)
 
     def _join_flags(self, agent: LocalAgent) -> list[str]:

@@ -313,13 +313,8 @@ async def follow(
         for (agents, wan), view in zip(pools, views, strict=True)
     ]
 
-    async def all_ended() -> None:
-        if options.interactive:  # while commands can come, one may restart an agent
-            await by_hand.take_commands(screen)
-        while any(cluster.running() for cluster in clusters):  # noqa: ASYNC110 - no event tells
-            await asyncio.sleep(0.5)
-
-    tasks = [asyncio.create_task(work) for work in (all_ended(), *followers)]
+    ended = until_all_ended(clusters, by_hand, screen, interactive=options.interactive)
+    tasks = [asyncio.create_task(work) for work in (ended, *followers)]
     try:
         await next(asyncio.as_completed(tasks))  # a follower ends only with an error
     finally:
@@ -327,6 +322,26 @@ async def follow(
             task.cancel()
         await asyncio.wait(tasks)
     screen.say("ended", "All agents have ended.")
+
+
+async def until_all_ended(
+    clusters: Sequence[LocalCluster], by_hand: FaultsByHand, screen: Screen, *, interactive: bool
+) -> None:
+    """Take any typed commands. Return when no agent runs, and none waits for a typed restart."""
+    commands = asyncio.create_task(
+        by_hand.take_commands(screen) if interactive else asyncio.sleep(0)
+    )
+    try:
+        while True:
+            if commands.done():
+                commands.result()  # raises its error
+            may_restart = by_hand.awaits_restart and not commands.done()
+            if not may_restart and not any(cluster.running() for cluster in clusters):
+                return
+            await asyncio.sleep(0.5)
+    finally:
+        commands.cancel()
+        await asyncio.wait([commands])
 
 
 async def follow_leader(cluster: LocalCluster, by_hand: FaultsByHand, screen: Screen) -> None:

@@ -6,14 +6,23 @@ The kernel removes the namespace when its last process exits, so it needs no cle
 from __future__ import annotations
 
 import ctypes
+import errno
 import fcntl
 import os
 import socket
 import struct
 import sys
+import time
 from pathlib import Path
 
-__all__ = ["drop_capabilities", "enter_namespace", "isolate", "system_call"]
+__all__ = [
+    "drop_capabilities",
+    "enter_namespace",
+    "expect_freed_namespaces",
+    "isolate",
+    "system_call",
+    "unshare",
+]
 
 _CLONE_NEWUSER, _CLONE_NEWNET = 0x1000_0000, 0x4000_0000
 _SIOCSIFFLAGS, _IFF_UP, _IFF_RUNNING = 0x8914, 0x1, 0x40
@@ -21,6 +30,9 @@ _PR_CAP_AMBIENT, _PR_CAP_AMBIENT_RAISE = 47, 2
 _THIS_THREAD = struct.pack("Ii", 0x2008_0522, 0)
 """The header of ``capget`` and ``capset``: version 3, and no other process."""
 _libc = ctypes.CDLL(None, use_errno=True) if sys.platform == "linux" else None
+_FREED_WITHIN = 3.0
+"""Seconds after a process's end in which the kernel frees its namespaces."""
+_freed_by = 0.0
 
 
 class _NotCreatedError(OSError):
@@ -52,10 +64,13 @@ def enter_namespace(*, keep_user: bool = False) -> None:
         raise _NotCreatedError("namespaces need Linux")
     libc = ctypes.CDLL(None, use_errno=True)
     user, group = os.getuid(), os.getgid()
-    if libc.unshare(_CLONE_NEWNET) != 0:
-        if libc.unshare(_CLONE_NEWUSER | _CLONE_NEWNET) != 0:
-            error = ctypes.get_errno()
-            raise _NotCreatedError(error, f"unshare: {os.strerror(error)}")
+    try:
+        unshare(_CLONE_NEWNET)
+    except OSError:
+        try:
+            unshare(_CLONE_NEWUSER | _CLONE_NEWNET)
+        except OSError as error:
+            raise _NotCreatedError(error.errno, error.strerror) from None
         Path("/proc/self/setgroups").write_text("deny")
         Path("/proc/self/uid_map").write_text(f"{user if keep_user else 0} {user} 1")
         Path("/proc/self/gid_map").write_text(f"{group if keep_user else 0} {group} 1")
@@ -64,6 +79,23 @@ def enter_namespace(*, keep_user: bool = False) -> None:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as handle:
         request = struct.pack("16sh14x", b"lo", _IFF_UP | _IFF_RUNNING)
         fcntl.ioctl(handle, _SIOCSIFFLAGS, request)
+
+
+def expect_freed_namespaces() -> None:
+    """Let `unshare` wait for the namespaces of a child that has just ended. They count until freed."""
+    global _freed_by  # noqa: PLW0603 - like the quota, it concerns the whole process
+    _freed_by = time.monotonic() + _FREED_WITHIN
+
+
+def unshare(flags: int) -> None:
+    """Enter new namespaces. Raise OSError if the system refuses."""
+    while True:
+        try:
+            return system_call("unshare", flags)
+        except OSError as error:
+            if error.errno != errno.ENOSPC or time.monotonic() > _freed_by:
+                raise
+        time.sleep(0.05)
 
 
 def drop_capabilities(libc: ctypes.CDLL) -> None:

@@ -31,6 +31,8 @@ CUTS_FILE = "cuts.json"
 _IP_MINTTL = 21
 """Linux drops the TCP segments whose TTL is below this socket option."""
 _USUAL_TTL, _REJECTED_TTL, _LOWEST_ACCEPTED_TTL, _HIGHEST_TTL = 64, 1, 2, 255
+_COARSEST_TIME = 2
+"""Seconds by which two times must differ, so that every file system tells them apart."""
 _PROBE_SECONDS = 0.05
 """A connection on loopback takes microseconds, so one that takes this long has been cut."""
 
@@ -62,6 +64,8 @@ class Walls:
         self._folder = folder.absolute()
         self._ports: dict[int, str] = {}
         self._cuts: list[Cut] = []
+        self._version = int(time.time())
+        """The file's time of modification, by which the agents notice a change."""
 
     def admit(self, name: str, ports: Iterable[int]) -> tuple[str, ...]:
         """Announce a node that will listen on `ports`. Return the command that starts its agent."""
@@ -84,8 +88,8 @@ class Walls:
         content = {"ports": self._ports, "cuts": [asdict(cut) for cut in self._cuts]}
         new = self._folder / "cuts.new"
         new.write_text(json.dumps(content, default=sorted))
-        now = time.time_ns()
-        os.utime(new, ns=(now, now))  # agents look at this time, and the file system's is coarse
+        self._version += _COARSEST_TIME
+        os.utime(new, (self._version, self._version))
         new.replace(self._folder / CUTS_FILE)
 
 

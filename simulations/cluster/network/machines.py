@@ -20,7 +20,7 @@ import os
 import subprocess
 from pathlib import Path
 
-from simulations.local.namespace import enter_namespace, system_call
+from simulations.local.namespace import enter_namespace, system_call, unshare
 
 __all__ = ["GATEWAY", "RELAY_DEVICE", "TUN", "Machine", "Router"]
 
@@ -162,7 +162,7 @@ def _new_namespace() -> int:
     """Create a network namespace and return its descriptor. Other threads are unaffected."""
     ours = os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
     try:
-        system_call("unshare", _NEW_NETWORK)
+        unshare(_NEW_NETWORK)
         try:
             # Allow ports below 1024 without root. The setting belongs to the new namespace.
             with contextlib.suppress(OSError):  # not every kernel has it

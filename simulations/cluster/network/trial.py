@@ -9,10 +9,12 @@ from __future__ import annotations
 import os
 import pickle
 import sys
+from contextlib import suppress
 from functools import cache
 
 from simulations.cluster.network.machines import Machine, Router
 from simulations.cluster.network.nftables import replace_rules
+from simulations.local.namespace import expect_freed_namespaces
 
 __all__ = ["namespace_error"]
 
@@ -31,10 +33,13 @@ def namespace_error() -> OSError | None:
     os.close(writer)
     with os.fdopen(reader, "rb") as pipe:
         answer = pipe.read()
-    os.waitpid(child, 0)
+    with suppress(ChildProcessError):  # our parent may have set SIGCHLD to be ignored
+        os.waitpid(child, 0)
     if not answer:  # some sandboxes kill a process for a forbidden system call
         return OSError("the process that tried them was killed")
     error: OSError | None = pickle.loads(answer)  # noqa: S301 - our own child wrote it
+    if error is None:
+        expect_freed_namespaces()
     return error
 
 

@@ -14,7 +14,6 @@ from simulations.cluster.results.evidence import (
     port_hint,
     status_text,
 )
-from simulations.cluster.results.moves import behind_in_the_end
 from simulations.cluster.results.outcomes import event_text
 from simulations.cluster.results.workload import workload_cases
 from simulations.plans.steps import WAN
@@ -67,8 +66,6 @@ def pool_case(record: Record) -> Case:
         wrong.append("some node did not show exactly the running nodes alive in the end")
     if not record.stopped and (missing := record.undelivered()):
         wrong.append(f"{missing} deliveries of events were missing")
-    if not wrong and behind_in_the_end(record):
-        return Case("pool", "all steps work, and the nodes list the right names in the end")
     if not wrong:
         return Case("pool", name)
     return Case("pool", name, "failure", "; ".join(wrong), reason=_pool_reason(record))

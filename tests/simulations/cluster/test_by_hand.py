@@ -4,6 +4,7 @@ import json
 import os
 import re
 import shlex
+import signal
 import subprocess
 import sys
 
@@ -62,6 +63,17 @@ async def test_a_wrong_command_is_told_what_to_type(tmp_path, line, answer):
 
     await cluster.close()
     assert answer in str(refusal.value)
+
+
+@pytest.mark.slow
+async def test_the_demo_ends_when_its_agents_are_killed_from_outside(tmp_path, port):
+    async with on_a_terminal(demo(port, "-n", "1", "--interactive"), tmp_path) as terminal:
+        printed = await terminal.shows(READY)
+
+        os.kill(int(re.search(r"node1 .* pid (\d+)", printed)[1]), signal.SIGKILL)
+
+        await terminal.shows("All agents have ended.")
+        assert await terminal.process.wait(30) == 0
 
 
 @pytest.mark.slow

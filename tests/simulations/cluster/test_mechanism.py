@@ -4,6 +4,7 @@ import errno
 import json
 import shutil
 import subprocess
+import sys
 
 import pytest
 
@@ -136,6 +137,19 @@ def test_namespaces_are_used_where_they_work(tmp_path):
     assert json.loads((tmp_path / "report.json").read_text())["mechanism"] == "namespaces"
     assert "network namespace of its own" in (tmp_path / "report.md").read_text()
     assert SAID not in done.stdout
+
+
+def test_the_trial_of_namespaces_works_while_sigchld_is_ignored():
+    script = (
+        "import signal; signal.signal(signal.SIGCHLD, signal.SIG_IGN);"
+        "from simulations.cluster.network.trial import namespace_error; namespace_error()"
+    )
+
+    done = subprocess.run(
+        [sys.executable, "-c", script], capture_output=True, timeout=60, check=False
+    )
+
+    assert (done.returncode, done.stderr) == (0, b"")
 
 
 @pytest.mark.system

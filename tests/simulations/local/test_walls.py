@@ -12,7 +12,7 @@ from simulations.local import walls as walls_module
 from simulations.local.agent import ALIVE, FAILED
 from simulations.local.wait import eventually
 from simulations.local.walled import Wall
-from simulations.local.walls import Cut, Walls, cut_stream, system_obstacle
+from simulations.local.walls import CUTS_FILE, Cut, Walls, cut_stream, system_obstacle
 from simulations.plans.active import Fault
 from simulations.plans.plan import Step
 from tests.support.prerequisites import require_own_sockets
@@ -187,3 +187,14 @@ async def test_each_kind_of_connection_between_agents_is_cut_and_repaired(walls)
         walls.set([])
         await eventually(all_work, within=30, what="all requests work again")
         await eventually(lambda: server_sees(ALIVE), within=30, what="both pools recover")
+
+
+def test_each_change_has_its_own_time_also_on_a_file_system_with_coarse_times(tmp_path):
+    walls = Walls(tmp_path)
+    times = set()
+
+    for _ in range(3):
+        walls.set([])
+        times.add((tmp_path / CUTS_FILE).stat().st_mtime // 2)
+
+    assert len(times) == 3

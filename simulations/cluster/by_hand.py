@@ -28,7 +28,7 @@ COMMANDS = {
     "pause": ("NODE...", "freeze their processes"),
     "resume": ("[NODE...]", "let these, or all, paused nodes continue"),
     "kill": ("NODE...", "end their processes, as in a crash"),
-    "restart": ("NODE...", "start them again with their data; running ones leave first"),
+    "restart": ("NODE...", "start them again with their data; running clients leave first"),
     "help": ("", "print this list"),
 }
 """Each command's arguments and effect."""

@@ -90,7 +90,7 @@ def check_power(plan: Plan) -> None:
         except OSError as error:
             raise PlanError(
                 f"{where}: the power cannot be cut here: {error}. "
-                f"{instead} works without that, but keeps unsynced data"
+                f"{instead} needs only namespaces, but keeps unsynced data"
             ) from None
 
 

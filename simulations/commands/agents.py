@@ -20,6 +20,7 @@ import shutil
 import sys
 import tempfile
 import time
+from collections import Counter
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -387,7 +388,7 @@ async def follow_members(
 
 async def follow_events(cluster: LocalCluster, by_hand: FaultsByHand, screen: Screen) -> None:
     """Print new events from the first agent that runs and is not paused."""
-    seen: set[str] = set()
+    seen: dict[str, tuple[str, bytes]] = {}  # the name and payload, by ID
     index = 0
     watched = None
     while True:
@@ -396,6 +397,7 @@ async def follow_events(cluster: LocalCluster, by_hand: FaultsByHand, screen: Sc
             continue
         if watched is not running[0]:
             watched, index = running[0], 0
+        is_first_list = index == 0
         try:
             events, index = await by_hand.unless_paused(
                 watched, watched.events(index=index, wait=10)
@@ -404,6 +406,8 @@ async def follow_events(cluster: LocalCluster, by_hand: FaultsByHand, screen: Sc
             index = 0
             await asyncio.sleep(0.5)
             continue
+        if is_first_list:
+            seen |= _other_turns(events, seen)
         for event in events:
             if event["ID"] not in seen and event["Name"] != EVENT:
                 payload = payload_text(event["Payload"])
@@ -415,7 +419,21 @@ async def follow_events(cluster: LocalCluster, by_hand: FaultsByHand, screen: Sc
                     payload=event["Payload"].decode(errors="replace"),
                     ltime=event["LTime"],
                 )
-            seen.add(event["ID"])
+            seen[event["ID"]] = (event["Name"], event["Payload"])
+
+
+def _other_turns(
+    events: Sequence[dict[str, Any]], seen: dict[str, tuple[str, bytes]]
+) -> dict[str, tuple[str, bytes]]:
+    """Find the events that another agent has shown under another ID, as in its turn of a rollout."""
+    listed = {event["ID"]: (event["Name"], event["Payload"]) for event in events}
+    unmatched = Counter(content for key, content in seen.items() if key not in listed)
+    found = {}
+    for key, content in listed.items():
+        if key not in seen and unmatched[content]:
+            unmatched[content] -= 1
+            found[key] = content
+    return found
 
 
 @contextlib.contextmanager

@@ -15,7 +15,7 @@ from simulations.cluster.results.evidence import (
     status_text,
 )
 from simulations.cluster.results.outcomes import event_text
-from simulations.cluster.results.workload import workload_cases
+from simulations.cluster.results.workload import NOTHING_TO_CHECK, workload_cases
 from simulations.plans.steps import WAN
 from simulations.reports.junit import Case
 from simulations.reports.text import shortened
@@ -88,7 +88,10 @@ def summary(cases: Sequence[Case]) -> str:
         return "UNDECIDED: the workload has no verdict, so the run does not pass."
     if failed:
         return f"FAILED: {failed} of {len(cases)} checks."
-    if skipped := sum(case.result == "skipped" for case in cases):
+    skipped = sum(case.result == "skipped" for case in cases)
+    if skipped and skipped == sum(case.reason == NOTHING_TO_CHECK for case in cases):
+        return f"Passed: {len(cases) - skipped} of {len(cases)} checks; {skipped} had nothing to check."
+    if skipped:
         return f"Not decided: {skipped} of {len(cases)} checks."
     return f"Passed: {len(cases)} of {len(cases)} checks."
 

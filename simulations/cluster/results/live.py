@@ -107,6 +107,8 @@ def result_lines(
     yield from ("", *text_table(*figure_table(record)), "")
     if excused := excused_deliveries(record):
         yield excused
+    if not record.stopped and (outdated := old_addresses(record)):
+        yield outdated
     yield summary(cases)
 
 

@@ -91,8 +91,10 @@ def _text(folders: Sequence[CutFolder], most: int) -> str:
     texts = [_change_text(change) for folder in folders for change in folder.changes]
     named = list(dict.fromkeys(texts))[:most]  # several nodes often lose the same
     text = ", ".join(named) or "no file is missing or shorter"
-    if more := sum(folder.changed for folder in folders) - sum(one in named for one in texts):
-        text += f" and {more:,} more"
+    changed = sum(folder.changed for folder in folders)
+    if more := changed - sum(one in named for one in texts):
+        several = f" and more: {changed:,} changes on {len(folders)} nodes"
+        text += several if len(folders) > 1 else f" and {more:,} more"
     if not all(folder.complete for folder in folders):
         text += f" (only {sum(folder.files for folder in folders):,} files were compared)"
     return text

@@ -253,6 +253,13 @@ def _labelled(plan: Plan | None, index: int | None, what: str) -> str:
     return printable(f"{label}: {what}" if label else what)
 
 
+def _other_side(step: Step) -> str:
+    to = shortened(step.to, NAME_LENGTH)
+    if step.do == "force_leave":  # the column of nodes has the member that is removed
+        return f"of {to} by {shortened(step.nodes, NAME_LENGTH)}"
+    return f"to {to}"
+
+
 def _details(step: Step) -> str:
     """Return what tells a step from others with its action, such as a rate."""
     parts = []
@@ -273,7 +280,7 @@ def _details(step: Step) -> str:
     if step.new_address:
         parts.append("(new address)")
     if step.to:
-        parts.append(f"to {shortened(step.to, NAME_LENGTH)}")
+        parts.append(_other_side(step))
     return ", ".join(parts)
 
 

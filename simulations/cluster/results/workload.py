@@ -24,6 +24,7 @@ __all__ = [
     "GROUP",
     "HISTORY",
     "LOST",
+    "NOTHING_TO_CHECK",
     "doubts_about_losses",
     "lost_lines",
     "warnings_of",
@@ -39,6 +40,8 @@ NAMED = 4
 LOG_DELAY = 1.0
 """Seconds after an operation at which the logs are shown, to include the program's reaction."""
 _NO_EARLY_READ = "no read succeeded before the final heal, so stale reads could not be found"
+NOTHING_TO_CHECK = "nothing to check"
+"""The reason of a skipped case that leaves the run decided."""
 _NO_REFUSAL = "no write ended with a status of workload.not_written"
 _CLAIMS: Final = {
     "lost": "no acknowledged write is lost",
@@ -81,7 +84,7 @@ def workload_cases(workload: Workload, record: Record) -> Iterator[Case]:
         elif undecided is not None:
             yield Case(GROUP, name, "skipped", undecided.message)
         elif reason == "refused but read" and not found.history.refused():
-            yield Case(GROUP, name, "skipped", _NO_REFUSAL)
+            yield Case(GROUP, name, "skipped", _NO_REFUSAL, reason=NOTHING_TO_CHECK)
         else:
             yield Case(GROUP, name)
     if undecided is not None and not any(problems.values()):

@@ -1,5 +1,6 @@
 """Faults that are typed into the demo's terminal. The tutorial's test splits one pool."""
 
+import asyncio
 import json
 import os
 import re
@@ -63,6 +64,28 @@ async def test_a_wrong_command_is_told_what_to_type(tmp_path, line, answer):
 
     await cluster.close()
     assert answer in str(refusal.value)
+
+
+@pytest.mark.slow
+async def test_a_rollout_is_not_shown_again_when_the_first_agent_dies(tmp_path, port):
+    async with on_a_terminal(demo(port, "-n", "2", "--interactive"), tmp_path) as terminal:
+        await terminal.shows(READY)
+        rollout = [
+            "event",
+            f"-http-addr=127.0.0.1:{port}",
+            "-where=app=web",
+            "-batch=1",
+            "deploy",
+            "v2",
+        ]
+        command = [sys.executable, "-m", "agent", *rollout]
+        await asyncio.to_thread(subprocess.run, command, check=True, timeout=60)
+        await terminal.shows("event deploy v2")
+
+        await terminal.type("kill node1", "killed node1")
+        await request(address_of("node2", terminal), "PUT", "/v1/event/fire/later")
+
+        assert "event deploy" not in await terminal.shows("event later")
 
 
 @pytest.mark.slow

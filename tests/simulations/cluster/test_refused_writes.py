@@ -7,7 +7,7 @@ from xml.etree import ElementTree as ET
 import pytest
 
 from simulations.cluster.experiment import run_processes
-from simulations.cluster.results.cases import cases_of
+from simulations.cluster.results.cases import cases_of, summary
 from simulations.cluster.results.history import History, Write
 from simulations.cluster.results.set_checks import check
 from simulations.cluster.results.story import lanes
@@ -72,6 +72,7 @@ def test_the_check_does_not_pass_without_a_refusal():
     record, cases = judged(lambda *_: [1, 2, 3], not_written=[10])
 
     assert {case.name: case.result for case in cases}[CLAIM] == "skipped"
+    assert summary(cases).startswith("Passed: ")
     assert "Refusals were not checked" in " ".join(workload_lines(record.workload, cases))
 
 

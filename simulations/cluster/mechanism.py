@@ -7,6 +7,7 @@ a new action, field or kind of chaos is refused until it is added there.
 
 from __future__ import annotations
 
+import errno
 import os
 from typing import TYPE_CHECKING, Final
 
@@ -51,7 +52,8 @@ def router_for(plan: Plan) -> Router | None:
     Return None if the plan needs none, or if they cannot be had and own sockets will do.
 
     Raises:
-        PlanError: the plan cannot run here. The message ends with the command that helps.
+        PlanError: the system forbids what the plan needs. The message ends with the command that helps.
+        OSError: with such a message, if it allows namespaces, but lacks a part that configures them.
     """
     if not (needed := needs_machines(plan)):
         return None
@@ -72,8 +74,11 @@ def router_for(plan: Plan) -> Router | None:
     return router
 
 
-def _refusal(what: str, error: OSError) -> PlanError:
-    return PlanError(f"{what} needs network namespaces: {remedy_for_namespaces(error)}")
+def _refusal(what: str, error: OSError) -> PlanError | OSError:
+    text = f"{what} needs network namespaces: {remedy_for_namespaces(error)}"
+    # A missing part gives status 1, because scripts take the 2 of a PlanError as "skip".
+    lacks_part = error.filename in {"ip", "nftables"} or error.errno == errno.EROFS
+    return OSError(text) if lacks_part else PlanError(text)
 
 
 def beyond_own_sockets(plan: Plan) -> str:

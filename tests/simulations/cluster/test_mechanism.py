@@ -166,12 +166,15 @@ def test_without_namespaces_drawn_partitions_run(tmp_path):
 
 
 @pytest.mark.system
-@pytest.mark.parametrize(("way", "remedy"), [("no ip", "iproute2"), ("no nftables", "nf_tables")])
-def test_a_refusal_names_the_missing_part(way, remedy, tmp_path):
+@pytest.mark.parametrize(
+    ("way", "remedy"),
+    [("no ip", "iproute2"), ("no nftables", "nf_tables"), ("read-only", "systempaths=unconfined")],
+)
+def test_a_refusal_names_the_missing_part_and_keeps_status_1(way, remedy, tmp_path):
     plan = {"seconds": 1, "steps": [{"at": 0, "do": "loss", "rate": 0.5}]}
 
     done = simulate(restricted(way, tmp_path), plan, tmp_path)
 
-    assert done.returncode == 2
+    assert done.returncode == 1
     assert "steps[0]: loss needs network namespaces: " in done.stderr
     assert remedy in done.stderr

@@ -13,6 +13,7 @@ from collections import Counter
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from ipaddress import ip_address
+from itertools import chain
 from typing import TYPE_CHECKING
 
 from agent.acl.own_tokens import OwnTokens
@@ -424,7 +425,7 @@ class Agent:
         if not self.config.event_handler_send_stderr:
             report = report.without_stderr()
         report = add_failing_checks(
-            self.local.checks,
+            chain(self.local.checks, self.check_reporter.reaped.values()),
             self.check_reporter.troubles,
             question,
             report,

@@ -2,6 +2,9 @@
 
 The interval starts when a run ends, so runs of one check never overlap. The first run is delayed by
 a random fraction of the interval. This spreads out the checks of agents that start together.
+
+A check whose failures are reported should not wait a day for its first result, nor for its second
+after a failure at boot. So it can have *early runs*: one within a minute, and more with a backoff.
 """
 
 from __future__ import annotations
@@ -21,6 +24,8 @@ __all__ = ["Periodic", "Probe", "Result"]
 
 MIN_PAUSE = 1.0
 """Seconds after a run in which no extra one begins."""
+EARLY_RUN = 60.0
+"""Seconds by which the first early run begins, and from its end to the second."""
 
 
 class Result(NamedTuple):
@@ -37,7 +42,8 @@ class Periodic:
     """Runs one probe every `interval` seconds and passes each result to `report`.
 
     The probe must enforce its own timeout and never raise. `chance` returns the fraction of the
-    interval to wait before the first run.
+    interval to wait before the first run. With `needs_early_run`, there are early runs until it
+    returns False after one of them.
 
     Attributes:
         began_at: the loop's time at which the last run began.
@@ -51,12 +57,16 @@ class Periodic:
         report: Callable[[Result], None],
         tasks: Tasks,
         chance: Callable[[], float] = random.random,
+        *,
+        needs_early_run: Callable[[], bool] | None = None,
     ) -> None:
         self._probe = probe
         self._interval = interval
         self._report = report
         self._clock = asyncio.get_running_loop().time
-        self._due_at = self._clock() + interval * chance()
+        self._needs_early_run = needs_early_run
+        self._backoff = EARLY_RUN
+        self._due_at = self._clock() + self._first_pause(chance())
         self.began_at = -inf
         self.is_trial = False
         self._is_due = False
@@ -98,4 +108,19 @@ class Periodic:
             self._hurry.clear()
             self._is_due = False
             if not self.is_trial:
-                self._due_at = self._ended_at + self._interval
+                self._due_at = self._ended_at + self._next_pause()
+
+    def _first_pause(self, fraction: float) -> float:
+        regular = self._interval * fraction
+        if self._needs_early_run is None:
+            return regular
+        # The second half of the minute leaves a machine some time to boot.
+        return min(regular, EARLY_RUN * (1 + fraction) / 2)
+
+    def _next_pause(self) -> float:
+        if self._needs_early_run is None or not self._needs_early_run():
+            self._needs_early_run = None
+            return self._interval
+        pause = min(self._backoff, self._interval)
+        self._backoff = 2 * pause
+        return pause

@@ -32,11 +32,12 @@ if TYPE_CHECKING:
     from agent.check_runners.periodic import Result
     from agent.check_runners.runners import Runner, Runners
     from agent.local.changes import LocalChanges
+    from agent.local.files import Expiry
     from agent.local.removed_checks import Loss
     from agent.model.definitions import CheckDefinition
     from agent.model.entries import ServiceEntry
 
-__all__ = ["Check", "Checks", "Source"]
+__all__ = ["MAX_HEARTBEAT", "Check", "Checks", "Source"]
 
 log = logging.getLogger(__name__)
 
@@ -44,6 +45,10 @@ MAX_REASON = 200
 """Characters of a check's output that are logged when its status changes."""
 MAX_FAILED_TRIALS = 100
 """Failed extra runs of one check that are counted. The oldest are dropped."""
+MAX_HEARTBEAT = 300.0
+"""Seconds. A check with a TTL up to this is an application's heartbeat, and not that of a job."""
+MAX_GRACE = 3600.0
+"""Seconds. A TTL up to this that ran out while the agent was off is granted anew, as time to boot."""
 
 
 class Source(Enum):
@@ -75,6 +80,8 @@ class Check:
         doubted_since: the loop time of a failed extra run that would have made it critical, had it
             been a regular one. None again after the good results that would have ended that.
         failed_trials: the loop times at which its last failed extra runs began.
+        missed_update: for a TTL check that was overdue at the agent's start, what is reported as
+            its output until it has a result. Its status is that of a new check, as in Consul.
     """
 
     definition: CheckDefinition
@@ -92,6 +99,12 @@ class Check:
     added_at: float = -inf
     doubted_since: float | None = None
     failed_trials: tuple[float, ...] = ()
+    missed_update: str = ""
+
+    @property
+    def is_failing(self) -> bool:
+        """Whether ``report_checks`` takes it for critical."""
+        return self.critical_since is not None or bool(self.missed_update)
 
     @property
     def failing_since(self) -> float | None:
@@ -104,7 +117,11 @@ class Check:
         """Whether its status says something about the application."""
         # The status of a registration is kept too, so only another one proves an update.
         was_updated = (self.entry.status, self.entry.output) != (self.definition.status, "")
-        return self.ran or (self.keeps_status and was_updated)
+        return self.ran or bool(self.missed_update) or (self.keeps_status and was_updated)
+
+    def needs_early_run(self) -> bool:
+        """Whether no run has passed yet, or too few have to end a failure that would be reported."""
+        return self.last_good_at == -inf or (self.ran and self.critical_since is not None)
 
     @property
     def trace(self) -> Trace:
@@ -117,11 +134,18 @@ class Checks:
     """The checks of one agent, by ID. Updates are recorded in `changes`.
 
     Attributes:
-        on_status: called when a check is added or removed, has its first result, or changes its status.
+        on_status: called when a check is added or removed, has its first result, changes its
+            status, or begins or ends a series of failed runs.
+        on_reaped: called with a check that is removed because its service was `overdue`.
+        on_expired: called with a check whose TTL has run out.
+        runs_early: a check that starts critical gets the early runs of `Periodic`.
     """
 
     def __init__(self, node: str, changes: LocalChanges, runners: Runners) -> None:
         self.on_status: Callable[[], None] = lambda: None
+        self.on_reaped: Callable[[Check], None] = lambda _: None
+        self.on_expired: Callable[[Check], None] = lambda _: None
+        self.runs_early = False
         self._node = node
         self._changes = changes
         self._runners = runners
@@ -188,25 +212,54 @@ class Checks:
             check.critical_since = self._clock() if since is None else since
         self._by_id[definition.id] = check
         self._by_service.setdefault(definition.service_id, {})[definition.id] = check
-        if not self._repeats_ours(definition):
-            check.runner = self._runners.start(
-                definition, lambda result: self._report(check, result), lambda: self._expire(check)
-            )
-        if isinstance(check.runner, TtlClock) and state.left is not None:
-            check.runner.restart(min(state.left, definition.ttl))
-            check.keeps_status = True
-        elif isinstance(check.runner, TtlClock) and old is not None:
-            check.keeps_status = old.ran or old.keeps_status
+        self._start(check, old, state.left)
         if old is None or old.entry != entry:
             self._changes.note(Kind.CHECK, definition.id)
         self.on_status()
         return entry
+
+    def _start(self, check: Check, old: Check | None, ttl_left: float | None) -> None:
+        """Start the runner of a check that replaces `old`, or has `ttl_left` from before the start."""
+        definition = check.definition
+        if self._repeats_ours(definition):
+            return
+        is_early = self.runs_early and check.critical_since is not None
+        check.runner = self._runners.start(
+            definition,
+            lambda result: self._report(check, result),
+            lambda: self._expire(check),
+            check.needs_early_run if is_early else None,
+        )
+        if isinstance(check.runner, TtlClock) and ttl_left is not None:
+            check.runner.restart(min(ttl_left, definition.ttl))
+            check.keeps_status = True
+        elif isinstance(check.runner, TtlClock) and old is not None:
+            check.keeps_status = old.ran or old.keeps_status
+            check.missed_update = old.missed_update
+
+    def restore_expiry(self, check_id: str, expiry: Expiry) -> bool:
+        """Tell whether a check is still overdue after the agent's start, and mark it if so.
+
+        Otherwise each restart would hide a job that no longer runs for a whole TTL.
+        """
+        check = self._by_id.get(check_id)
+        if check is None or not isinstance(check.runner, TtlClock):
+            return False
+        ttl = check.definition.ttl
+        if not expiry.was_before_stop and expiry.age < ttl:
+            return False  # the TTL has been raised since the last update
+        is_overdue = ttl > (MAX_HEARTBEAT if expiry.was_before_stop else MAX_GRACE)
+        if is_overdue:
+            check.missed_update = f"TTL expired before the agent's start{_last(expiry.output)}"
+        return is_overdue
 
     def remove(self, check_id: str, *, is_reaped: bool = False) -> None:
         """Remove an existing check. It `is_reaped` if its service was `overdue`."""
         check = self._by_id[check_id]
         if check.definition.kind != MAINTENANCE:
             self._removed.note(check.trace, self._clock(), was_reaped=is_reaped)
+        if is_reaped:
+            self.on_reaped(check)
         self._forget(check)
         self._changes.note(Kind.CHECK, check_id)
         self.on_status()
@@ -290,12 +343,13 @@ class Checks:
             self._recovered_at = self._clock()
 
     def _expire(self, check: Check) -> None:
-        last = f" (last output before timeout follows): {check.note}" if check.note else ""
-        self._set(check, Status.CRITICAL, f"TTL expired{last}")
+        self._set(check, Status.CRITICAL, f"TTL expired{_last(check.note)}")
+        self.on_expired(check)
 
     def _report(self, check: Check, result: Result) -> None:
         """Apply a result once it has repeated often enough."""
         defined = check.definition
+        had_failed = check.failed > 0
         if result.status is Status.CRITICAL:
             if isinstance(check.runner, Periodic) and check.runner.is_trial:
                 self._note_failed_trial(check, check.runner.began_at, result.output)
@@ -313,6 +367,8 @@ class Checks:
             counts = check.passed >= defined.passing_after
         if counts:
             self._set(check, result.status, result.output)
+        if had_failed != (check.failed > 0):
+            self.on_status()
 
     def _note_failed_trial(self, check: Check, began_at: float, output: str) -> None:
         """Remember the failure apart from the status, which would end sessions and start reaping."""
@@ -336,6 +392,7 @@ class Checks:
         if status is not old.status or not check.ran:
             self.on_status()
         check.ran = True
+        check.missed_update = ""
         if (old.status, old.output) == (status, output):
             return
         check.entry = replace(old, status=status, output=output)
@@ -345,6 +402,10 @@ class Checks:
         elif check.critical_since is None:
             check.critical_since = self._clock()
         self._changes.note(Kind.CHECK, old.check_id, urgent=old.status is not status)
+
+
+def _last(output: str) -> str:
+    return f" (last output before timeout follows): {output}" if output else ""
 
 
 def _reason(output: str) -> Value:

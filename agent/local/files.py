@@ -20,8 +20,9 @@ import time
 from dataclasses import dataclass, field, replace
 from enum import Enum
 from itertools import islice
+from math import inf
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias, TypeVar
 
 from agent.decode import Body
 from agent.durations import format_duration
@@ -33,6 +34,7 @@ from agent.model.definitions import (
     status_of,
     target_fields,
 )
+from agent.model.entries import Status
 from agent.model.registrant import Registrant
 from agent.model.registrations import service_fields
 from gossip.errors import GossipError
@@ -45,10 +47,9 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from agent.model.definitions import CheckDefinition, ServiceDefinition
-    from agent.model.entries import Status
     from gossip.system.worker import Worker
 
-__all__ = ["Folder", "LocalFiles", "SavedStatus", "Stored", "check_data", "service_data"]
+__all__ = ["Expiry", "Folder", "LocalFiles", "SavedStatus", "Stored", "check_data", "service_data"]
 
 log = logging.getLogger(__name__)
 T = TypeVar("T")
@@ -84,19 +85,43 @@ class SavedStatus:
     left: float | None = field(default=None, compare=False)
 
 
+@dataclass(slots=True, frozen=True)
+class Expiry:
+    """The state of a TTL check whose TTL has run out before this start.
+
+    Attributes:
+        output: that of its last update.
+        age: the seconds since that update. Infinite in a file of 0.8.0, which lacks the time.
+        was_before_stop: the agent was still running when the TTL ran out.
+    """
+
+    output: str
+    age: float
+    was_before_stop: bool
+
+
+class _StateFile(NamedTuple):
+    """A file of `Folder.STATES`. Its times are Unix times."""
+
+    state: SavedStatus
+    expires_at: int
+    updated_at: int
+    has_expired: bool
+
+
 @dataclass(slots=True)
 class Stored:
     """Everything loaded from disk, by ID.
 
     Attributes:
         states: the TTL states that have not expired.
-        expired: the IDs of expired TTL states, whose files still exist.
+        expired: the others, whose files still exist.
     """
 
     services: dict[str, ServiceDefinition] = field(default_factory=dict)
     checks: dict[str, CheckDefinition] = field(default_factory=dict)
     states: dict[str, SavedStatus] = field(default_factory=dict)
-    expired: list[str] = field(default_factory=list)
+    expired: dict[str, Expiry] = field(default_factory=dict)
 
 
 Key: TypeAlias = tuple[Folder, str]
@@ -111,10 +136,10 @@ class LocalFiles:
         now: the wall clock, because TTLs must also expire while the agent is down.
     """
 
-    def __init__(self, data_dir: Path | None, now: Callable[[], float] = time.time) -> None:
+    def __init__(self, data_dir: Path | None, now: Callable[[], float] | None = None) -> None:
         self.failed = 0
         self._data_dir = data_dir
-        self._now = now
+        self._now = now or time.time
         self._at_once: dict[Key, bytes | None] = {}
         self._soon: dict[Key, bytes | None] = {}
         self._unwritten: dict[Key, bytes | None] = {}
@@ -136,15 +161,16 @@ class LocalFiles:
         stored = Stored()
         self._read_all(Folder.SERVICES, _read_service, stored.services)
         self._read_all(Folder.CHECKS, _read_check, stored.checks)
-        states: dict[str, tuple[SavedStatus, int]] = {}
+        states: dict[str, _StateFile] = {}
         self._read_all(Folder.STATES, _read_state, states)
         now = self._now()
-        stored.states = {
-            key: replace(state, left=expires + 1 - now)  # the file has whole seconds
-            for key, (state, expires) in states.items()
-            if expires >= now
-        }
-        stored.expired = [key for key in states if key not in stored.states]
+        for key, file in states.items():
+            if file.has_expired or file.expires_at < now:
+                age = now - file.updated_at if file.updated_at else inf
+                stored.expired[key] = Expiry(file.state.output, age, file.has_expired)
+            else:
+                left = file.expires_at + 1 - now  # the file has whole seconds
+                stored.states[key] = replace(file.state, left=left)
         return stored
 
     def _read_all(
@@ -211,6 +237,18 @@ class LocalFiles:
             "Status": str(state.status),
             "Output": state.output,
             "Expires": int(self._now() + seconds),
+            "Updated": int(self._now()),
+        }
+        self.save_soon({(Folder.STATES, check_id): data})
+
+    def save_expiry(self, check_id: str, output: str) -> None:
+        """Queue a note that a TTL has run out. To earlier releases, it is any expired state."""
+        data = {
+            "CheckID": check_id,
+            "Status": str(Status.CRITICAL),
+            "Output": output,
+            "Expires": 0,
+            "Expired": True,
         }
         self.save_soon({(Folder.STATES, check_id): data})
 
@@ -369,9 +407,12 @@ def _read_check(body: Body) -> tuple[str, CheckDefinition]:
     return definition.id, replace(definition, registrant=registrant)
 
 
-def _read_state(body: Body) -> tuple[str, tuple[SavedStatus, int]]:
+def _read_state(body: Body) -> tuple[str, _StateFile]:
     status = status_of(body.text("Status"), "invalid check status")
-    return body.text("CheckID"), (SavedStatus(status, body.text("Output")), body.number("Expires"))
+    state = SavedStatus(status, body.text("Output"))
+    has_expired = body.value("Expired", default=False) is True
+    file = _StateFile(state, body.number("Expires"), body.number("Updated"), has_expired)
+    return body.text("CheckID"), file
 
 
 def _body_of(file: Path) -> Body:

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 
 from agent.check_runners.alias import ALIAS
 from agent.check_runners.periodic import Periodic
+from agent.local.checks import MAX_HEARTBEAT
 from agent.model.definitions import MAINTENANCE
 from agent.model.entries import ServiceEntry, Status
 from gossip.consul_events import has_service
@@ -29,8 +30,6 @@ __all__ = ["add_local_state"]
 
 MAX_CRITICAL = 8
 """Critical checks that a report names."""
-MAX_HEARTBEAT = 300.0
-"""Seconds. A check with a TTL up to this is an application's heartbeat, whose update is always needed."""
 LOSS_SHOWN = 3600.0
 """Seconds for which later rollouts warn of a removed check, as when a failed job is repeated."""
 

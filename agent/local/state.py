@@ -17,8 +17,9 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from agent.check_runners.runners import Runners
+from agent.durations import format_duration
 from agent.local.changes import Kind, LocalChanges
-from agent.local.checks import Checks, Source
+from agent.local.checks import MAX_HEARTBEAT, Checks, Source
 from agent.local.files import Folder, LocalFiles, SavedStatus, check_data, service_data
 from agent.logs.lines import Value
 from agent.model.consul_fields import log_warnings
@@ -40,6 +41,7 @@ if TYPE_CHECKING:
 
     from agent.config.schema import AgentConfig
     from agent.forward.messages import Answer
+    from agent.local.checks import Check
     from agent.local.files import Key
     from agent.model.definitions import CheckDefinition, ServiceDefinition
     from agent.model.entries import ServiceEntry
@@ -88,6 +90,8 @@ class LocalState:
         self._runners = Runners()
         self._runners.token_digests = _token_digests(config)
         self.checks = Checks(config.node_name, self.changes, self._runners)
+        self.checks.runs_early = bool(config.report_checks)
+        self.checks.on_expired = self._save_expiry
         self._files = LocalFiles(data_dir)
         self._lock = asyncio.Lock()
         self._tasks = Tasks(log)
@@ -124,7 +128,10 @@ class LocalState:
                 state = stored.states.get(check_id, SavedStatus(Status.CRITICAL, ""))
                 self._add_check(check, Source.CLIENT, state)
         orphaned = [key for key in stored.states if not self.checks.get(key)]
-        gone |= {(Folder.STATES, key): None for key in (*orphaned, *stored.expired)}
+        gone |= {(Folder.STATES, key): None for key in orphaned}
+        for check_id, expiry in stored.expired.items():
+            if not self.checks.restore_expiry(check_id, expiry):
+                gone[Folder.STATES, check_id] = None
         self._files.save_soon(gone)
         self._tasks.spawn(self._reap())
         self._tasks.spawn(self._follow_aliases())
@@ -157,8 +164,13 @@ class LocalState:
 
     def follow(self, config: AgentConfig) -> None:
         """Apply a reloaded configuration; see `agent.daemon.reload`."""
+        has_new_delay = config.report_checks != self._config.report_checks
         self._config = config
         self._runners.token_digests = _token_digests(config)
+        self.checks.runs_early = bool(config.report_checks)
+        if has_new_delay:
+            for check in self.checks:
+                self._warn_of_early_reaping(check.definition)
         gone = self._follow_services(config) | self._follow_checks(config, {})
         for check in self.checks:
             if check.source is Source.CLIENT and (problem := self._unusable(check.definition)):
@@ -376,6 +388,9 @@ class LocalState:
         self, definition: CheckDefinition, source: Source, state: SavedStatus | None = None
     ) -> None:
         log_warnings(definition.warnings + definition.ignored, "check", definition.id)
+        old = self.checks.get(definition.id)
+        if old is None or old.definition.deregister_after != definition.deregister_after:
+            self._warn_of_early_reaping(definition)
         service = self.services.get(definition.service_id)
         entry = self.checks.add(definition, service.entry if service else None, source, state)
         is_new_ttl = source is Source.CLIENT and state is None and definition.kind == "ttl"
@@ -383,6 +398,21 @@ class LocalState:
             self._files.save_state(
                 definition.id, SavedStatus(entry.status, entry.output), definition.ttl
             )
+
+    def _warn_of_early_reaping(self, check: CheckDefinition) -> None:
+        delay = self._config.report_checks
+        if check.service_id and 0 < check.deregister_after < delay:
+            log.warning(
+                "a failure of this service may never be reported, because it is deregistered first"
+                " id=%s deregister_critical_service_after=%s report_checks=%s",
+                Value(check.service_id),
+                format_duration(check.deregister_after),
+                format_duration(delay),
+            )
+
+    def _save_expiry(self, check: Check) -> None:
+        if check.definition.ttl > MAX_HEARTBEAT:  # see `Checks.restore_expiry`
+            self._files.save_expiry(check.definition.id, check.note)
 
     def _remove_service(self, service_id: str, *, is_reaped: bool = False) -> dict[Key, None]:
         """Remove a service and its checks. Return the files to delete."""

@@ -9,7 +9,9 @@ from agent.pools.phrases import shorten
 from gossip.wire.report import FailingCheck
 
 if TYPE_CHECKING:
-    from agent.local.checks import Check, Checks
+    from collections.abc import Iterable
+
+    from agent.local.checks import Check
     from agent.local.reporting.troubles import Troubles
     from gossip.wire.report import Question, Report
 
@@ -23,7 +25,12 @@ MAX_OUTPUT = 512
 
 
 def add_failing_checks(
-    checks: Checks, troubles: Troubles, question: Question, report: Report, *, reports_checks: bool
+    checks: Iterable[Check],
+    troubles: Troubles,
+    question: Question,
+    report: Report,
+    *,
+    reports_checks: bool,
 ) -> Report:
     """Return the report with the checks that are critical, or are reported and have not recovered.
 
@@ -36,7 +43,7 @@ def add_failing_checks(
         check
         for check in checks
         if check.definition.kind != MAINTENANCE
-        if check.critical_since is not None or check.definition.id in keys
+        if check.is_failing or check.definition.id in keys
     ]
     failing.sort(key=lambda check: check.definition.id not in keys)
     with_output = question.wants_output and reports_checks
@@ -56,7 +63,7 @@ def _described(check: Check, key: str, *, with_output: bool) -> FailingCheck:
         name=shorten(entry.name, MAX_NAME),
         service=entry.service_name,  # whole, because rights go by it
         key=key,
-        is_critical=check.critical_since is not None,
+        is_critical=check.is_failing,
         has_result=check.has_result or bool(key and check.keeps_status),
-        output=shorten(entry.output, MAX_OUTPUT) if with_output else None,
+        output=shorten(check.missed_update or entry.output, MAX_OUTPUT) if with_output else None,
     )

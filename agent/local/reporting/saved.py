@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
     from agent.config.schema import AgentConfig
 
-__all__ = ["SavedKey", "path_of", "restore", "save", "saved_keys"]
+__all__ = ["SavedKey", "has_outdated_file", "path_of", "restore", "save", "saved_keys"]
 
 log = logging.getLogger(__name__)
 
@@ -47,6 +47,15 @@ class _Content(NamedTuple):
 def path_of(config: AgentConfig) -> Path | None:
     """Return the file of an agent with a data directory."""
     return config.local_dir and config.local_dir / "reported-checks"
+
+
+def has_outdated_file(config: AgentConfig) -> bool:
+    """Whether an agent starts without the setting, which closes the incidents in its file. Blocks.
+
+    Left in place, the file would mark the member as unhealthy whenever the setting returns.
+    """
+    path = path_of(config)
+    return not config.report_checks and path is not None and path.exists()
 
 
 def saved_keys(troubles: Troubles) -> tuple[SavedKey, ...]:

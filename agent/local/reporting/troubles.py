@@ -5,6 +5,9 @@
                            +------ good for the whole delay -----------+--> forgotten
 
 Critical time adds up across shorter good spells. So a crash loop counts, and a blip does not.
+
+A check that is removed is forgotten at once. But one that was reaped after lasting for the delay
+stays until its incident has opened. Otherwise the failure itself would remove its report.
 """
 
 from __future__ import annotations
@@ -21,6 +24,9 @@ if TYPE_CHECKING:
 
 __all__ = ["Reading", "Trouble", "Troubles"]
 
+TIME_TO_OPEN = 60.0
+"""Seconds from taking an incident ID by which the incident has opened, and has named its checks."""
+
 
 class Reading(Enum):
     """What is known of a check now."""
@@ -29,6 +35,8 @@ class Reading(Enum):
     CRITICAL = auto()
     EXCUSED = auto()  # critical during maintenance
     GOOD = auto()  # passing, or only a warning
+    UNSURE = auto()  # its last run failed, but too few have to make it critical
+    REAPED = auto()  # its service was deregistered for being critical
 
 
 @dataclass(slots=True)
@@ -45,6 +53,7 @@ class Trouble:
     reading: Reading = Reading.NO_RESULT
     critical_for: float = 0.0
     good_for: float = 0.0
+    reported_for: float = 0.0
 
     def advance(self, seconds: float) -> None:
         """Count the time that has passed with the last reading."""
@@ -52,6 +61,14 @@ class Trouble:
             self.critical_for += seconds
         elif self.reading is Reading.GOOD:
             self.good_for += seconds
+        if self.key:
+            self.reported_for += seconds
+
+    def awaits_incident(self, delay: float) -> bool:
+        """Whether it has lasted for the delay, and its incident may not have opened yet."""
+        if not self.key:
+            return self.critical_for >= delay
+        return not self.is_restored and self.reported_for < TIME_TO_OPEN
 
     def read(self, reading: Reading) -> None:
         """Take the present reading."""
@@ -85,7 +102,8 @@ class Troubles:
         before = self.keys()
         for check_id, trouble in list(self.by_check.items()):
             trouble.advance(elapsed)
-            if check_id not in readings:
+            is_reaped = readings.get(check_id) is Reading.REAPED
+            if check_id not in readings or (is_reaped and not trouble.awaits_incident(delay)):
                 self.incomplete.add(trouble.key)
                 del self.by_check[check_id]
             elif trouble.good_for >= delay:

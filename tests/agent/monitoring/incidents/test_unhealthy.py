@@ -7,79 +7,8 @@ from random import Random
 
 import pytest
 
-from agent.model.fail_tag import FAIL_TAG
-from simulations.selftest.incidents.fleet import RECEIVER, Fleet
-from simulations.selftest.incidents.plan import Plan
-from simulations.selftest.incidents.record import Record
-from simulations.virtual import VirtualLoop
-
-DELAY = 30
-TOLD = DELAY + 25
-"""Seconds from a failure or a repair by which its message has come."""
-
-
-class Pool:
-    """Agents whose applications have TTL checks, which a story sets."""
-
-    def __init__(self, fleet):
-        self.fleet = fleet
-
-    async def put(self, name, path, body=None):
-        data = json.dumps(body).encode() if body else b""
-        status, text = await self.fleet.request(name, "PUT", f"/v1/agent/{path}", data)
-        assert status == 200, text
-
-    async def add(self, name, check="web", status="passing"):
-        await self.put(name, "check/register", {"Name": check, "TTL": "10h", "Status": status})
-
-    async def fail(self, *names, check="web"):
-        for name in names:
-            await self.put(name, f"check/fail/{check}?note=SECRET")
-
-    async def repair(self, *names, check="web"):
-        for name in names:
-            await self.put(name, f"check/pass/{check}")
-
-    async def told(self, seconds=TOLD):
-        """Wait, and return the new messages of this kind: state or ending, and the members."""
-        await asyncio.sleep(seconds)
-        self.last = [one for one in self.fleet.inbox if one.kind == "unhealthy"]
-        self.fleet.inbox = []
-        return [" ".join((one.ending or one.state, *one.members)) for one in self.last]
-
-    async def history(self, name):
-        _, text = await self.fleet.request(name, "GET", "/v1/agent/history")
-        return [one for one in json.loads(text)["Entries"] if one["Kind"] == "unhealthy"]
-
-    def tag(self, name):
-        return self.fleet.monitor(name).agent.cluster.local_member().tags.get(FAIL_TAG)
-
-
-@pytest.fixture
-def play(tmp_path):
-    def run(story, *, names="abc", expects_back=True):
-        record = Record(Plan(1, tuple(names), (), expects_back=expects_back))
-        loop = VirtualLoop(1, limit=3600.0)
-        fleet = Fleet(loop, record, tmp_path)
-        fleet.settings["report_checks"] = DELAY
-
-        async def main():
-            pool = Pool(fleet)
-            await fleet.listen()
-            try:
-                for name in names:
-                    await fleet.start(name)
-                    await pool.add(name)
-                await asyncio.sleep(10)
-                await story(pool, fleet)
-            finally:
-                await fleet.close()
-
-        with fleet.simulated(), asyncio.Runner(loop_factory=lambda: loop) as runner:
-            runner.run(main())
-        assert not record.errors
-
-    return run
+from simulations.selftest.incidents.fleet import RECEIVER
+from tests.agent.monitoring.incidents.checked_pool import DELAY, TOLD
 
 
 def test_members_that_fail_together_are_one_message_and_one_recovery(play):

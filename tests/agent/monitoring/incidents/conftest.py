@@ -1,0 +1,35 @@
+import asyncio
+
+import pytest
+
+from simulations.selftest.incidents.fleet import Fleet
+from simulations.selftest.incidents.plan import Plan
+from simulations.selftest.incidents.record import Record
+from simulations.virtual import VirtualLoop
+from tests.agent.monitoring.incidents.checked_pool import DELAY, Pool
+
+
+@pytest.fixture
+def play(tmp_path):
+    def run(story, *, names="abc", expects_back=True, limit=3600.0):
+        record = Record(Plan(1, tuple(names), (), expects_back=expects_back, report_delay=DELAY))
+        loop = VirtualLoop(1, limit=limit)
+        fleet = Fleet(loop, record, tmp_path)
+
+        async def main():
+            pool = Pool(fleet)
+            await fleet.listen()
+            try:
+                for name in names:
+                    await fleet.start(name)
+                    await pool.add(name)
+                await asyncio.sleep(10)
+                await story(pool, fleet)
+            finally:
+                await fleet.close()
+
+        with fleet.simulated(), asyncio.Runner(loop_factory=lambda: loop) as runner:
+            runner.run(main())
+        assert not record.errors
+
+    return run

@@ -721,6 +721,7 @@ class Cluster(PoolInsight):
             index(relay_factor),
             timeout,
             bool(outcomes),
+            direct=name == NOTIFY_QUERY,  # silence grants the turn, so a miss repeats an alarm
         )
         replies = QueryReplies(self._stats)
         open_query = node.query(

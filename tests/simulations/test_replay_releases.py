@@ -7,7 +7,8 @@ Commit a24b55a wrote those of 0.3.0, in a server and in a library member that co
 had events with receipts, a burst of coalescable events and a query. Then ``db`` was killed.
 
 A server of commit f04233e7 wrote that of 0.8.0, before the modules of ``swim/`` moved. ``db`` was
-killed between two events with receipts, and returned at another port.
+killed between two events with receipts, and returned at another port. ``election.rec`` is of the
+same release, in virtual time: ``db`` was killed, and the agent won the turn to post the alarm.
 """
 
 from __future__ import annotations
@@ -26,6 +27,7 @@ from gossip import Cluster, Config, __version__
 from gossip.recording import checkpoint
 from gossip.recording.format import MAGIC, VERSION, read, write
 from gossip.recording.stored_names import STORED_MODULES
+from gossip.serf.incoming_queries import NOTIFY_QUERY
 from simulations.__main__ import main
 from simulations.fixture.base import Options
 from simulations.fixture.virtual import VirtualCluster
@@ -83,6 +85,18 @@ def test_a_record_of_0_8_0_replays_exactly(capsys):
     out = capsys.readouterr().out
     assert "db  failed -> alive" in out
     assert "Exact: all 141 packets and connections match" in out
+
+
+def test_a_record_of_0_8_0_with_an_election_replays_exactly():
+    """That release sent the election's queries only by gossip."""
+    data = RECORD_OF_0_8_0.with_name("election.rec").read_bytes()
+    _, _, *steps = read(data)
+
+    replay = Replay(data, {})
+    replay.run()
+
+    assert [values[1] for name, _, values, _ in steps if name == "query"] == [NOTIFY_QUERY] * 2
+    assert replay.difference is None
 
 
 def test_a_new_record_names_moved_modules_as_0_8_0_does():

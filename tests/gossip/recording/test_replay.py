@@ -25,6 +25,7 @@ from gossip.recording.cleaning import Cleaner
 from gossip.recording.export import export
 from gossip.recording.format import MAGIC, packer, read, write
 from gossip.serf import intents
+from gossip.serf.incoming_queries import NOTIFY_QUERY
 from gossip.serf.node import Node
 from gossip.serf.views import MARK, VIEW_QUERY
 from gossip.swim import merge, push_pull
@@ -98,6 +99,7 @@ async def turmoil(pool, own):
         cluster.query("hidden-query", PAYLOAD, nodes=nodes, request_ack=True, relay_factor=2)
         await asyncio.sleep(1)
     own.query("hidden-query").close()
+    own.query(NOTIFY_QUERY, PAYLOAD)  # also sent straight to the members
     own.query("hidden-unhandled", tags={"hidden-tag": ["^$", ".*"]}, outcomes=True)
     await pool.partition(["node1", "node2"], ["node4"])
     await pool.pause("node2", 8)

@@ -8,7 +8,7 @@ import pytest
 
 from gossip.errors import LimitError
 from gossip.events import QueryAck, QueryAnswer, QueryReceived, QueryReply
-from gossip.serf.outgoing_queries import MAX_OPEN_QUERIES, SPARE_REPLIES, Question
+from gossip.serf.outgoing_queries import DIRECT_FANOUT, MAX_OPEN_QUERIES, SPARE_REPLIES, Question
 from gossip.wire.serf import Query, QueryFlag, QueryResponse
 from gossip.wire.values import NodeFilter, TagFilter
 from tests.support.rigs import PORT, NodeRig, ip_of
@@ -80,6 +80,18 @@ def test_the_default_timeout_grows_with_the_pool(members: int, timeout: float) -
     asked = Asked(rig)
 
     assert asked.open_query.deadline - rig.now == pytest.approx(timeout)
+
+
+@pytest.mark.parametrize(("others", "copies"), [(8, 8), (100, DIRECT_FANOUT)])
+def test_a_direct_query_goes_once_to_each_of_a_bounded_number(others: int, copies: int) -> None:
+    rig = rig_with(*(f"n{index}" for index in range(others)))
+    rig.sent()
+
+    Asked(rig, direct=True)
+
+    receivers = [to for message, to in rig.sent_serf() if isinstance(message, Query)]
+    assert len(receivers) == len(set(receivers)) == copies
+    assert len(rig.queued("queries")) == 1
 
 
 def test_acks_and_answers_are_delivered_once_per_member() -> None:

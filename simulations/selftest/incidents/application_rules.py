@@ -192,7 +192,7 @@ def _stale(truth: Truth) -> Iterator[str]:
 
 def _unheld(truth: Truth) -> Iterator[str]:
     for one in _opens(truth):
-        holds = [truth.course.holds.get(name) for name in one.members]
+        holds = [truth.hold(name, one) for name in one.members]
         is_held = all(hold and hold.start + NEWS_TIME < one.at < hold.end for hold in holds)
         if is_held and not truth.was_apart([one.sender], Span(one.at - TELLING_TIME, one.at)):
             yield f"{_cite(one)}, during a hold"

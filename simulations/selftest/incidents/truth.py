@@ -5,6 +5,7 @@ from __future__ import annotations
 from math import inf
 from typing import TYPE_CHECKING
 
+from simulations.selftest.incidents.limits import hold_shortened_by
 from simulations.selftest.incidents.plan import CHECK_INTERVAL, CUTS, Ending, Kind
 from simulations.selftest.incidents.record import Span, Status
 
@@ -56,6 +57,16 @@ class Truth:
         """Return when a member was in maintenance."""
         spans = [self.course.maintenance[name]] if name in self.course.maintenance else []
         return spans + self._suffered(name, Kind.MAINTENANCE)
+
+    def hold(self, name: str, message: Message) -> Span | None:
+        """Return a member's hold, as far as the sender of a message had to respect it."""
+        hold = self.course.holds.get(name)
+        if hold is None:
+            return None
+        shortened_by = max(  # a member that runs dates its hold anew each minute
+            hold_shortened_by(self._episode, message, name, at) for at in (hold.start, message.at)
+        )
+        return Span(hold.start, hold.end - shortened_by)
 
     def blind(self, name: str) -> list[Span]:
         """Return when an agent ran no checks."""

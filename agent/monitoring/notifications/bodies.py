@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from agent.monitoring.incidents.incident import Incident
 
 __all__ = [
+    "MAX_TEXT",
     "Note",
     "alert",
     "chat_text",
@@ -45,12 +46,16 @@ _OF_MEMBERS = frozenset({Kind.FAILED, Kind.MISSING, Kind.FLAPPING, Kind.UNHEALTH
 
 
 class Note(NamedTuple):
-    """A message for Apprise. `text` is not escaped yet, and `type` is one of Apprise's four."""
+    """A message for Apprise. `text` is not escaped yet, and `type` is one of Apprise's four.
+
+    `step` is the end of `text` that tells the next step, if it has one.
+    """
 
     id: str
     text: str
     type: str
     is_end: bool
+    step: str = ""
 
 
 def state_of(incident: Incident) -> str:
@@ -113,7 +118,7 @@ def note(incident: Incident, config: AgentConfig) -> Note:
     else:
         kind = "failure" if _severity(incident) == "critical" else "warning"
     text = _chat_line(incident, config.datacenter)
-    return Note(incident.id, text, kind, is_end=incident.end is not None)
+    return Note(incident.id, text, kind, is_end=incident.end is not None, step=_step(incident))
 
 
 def alert(
@@ -219,12 +224,15 @@ def _severity(incident: Incident) -> str:
 def _chat_line(incident: Incident, datacenter: str) -> str:
     news = incident.news or f"{incident.text}. {incident.reason}"
     if incident.end is None:
-        step = f" Next: {incident.next}" if incident.next else ""
-        return f"Open in {datacenter}: {news}{step}"
+        return f"Open in {datacenter}: {news}{_step(incident)}"
     if incident.ending is None:  # queued by release 0.4.0
         return f"Closed in {datacenter} after {_length(incident)}: {incident.text}."
     heading = "Resolved" if incident.ending is Ending.RETURNED else "Closed"
     return f"{heading} in {datacenter}: {news}"
+
+
+def _step(incident: Incident) -> str:
+    return f" Next: {incident.next}" if incident.next and incident.end is None else ""
 
 
 def _length(incident: Incident) -> str:

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import json
+from functools import partial
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
 from agent.monitoring.notifications.bodies import chat_text, plain_text
 from agent.monitoring.notifications.errors import PostError
+from agent.monitoring.notifications.lengths import body_for
 from agent.monitoring.notifications.posting import warn_of_proxy
 from agent.net.apprise_child import COMMAND
 from agent.net.proxies import proxy_variables
@@ -50,11 +52,11 @@ async def send(receiver: Receiver, note: Note) -> None:
 
 
 def _job(receiver: Receiver, note: Note) -> dict[str, str]:
-    job = {"url": receiver.url, "type": note.type, "title": "", "body": plain_text(note.text)}
+    is_plain = receiver.scheme in _WITHOUT_MARKUP
+    body = body_for(receiver, note, plain_text if is_plain else partial(chat_text, entities=False))
+    job = {"url": receiver.url, "type": note.type, "title": "", "body": body}
     if receiver.scheme in _WITH_TITLE:
-        job["title"] = shorten(job["body"].partition(". ")[0], MAX_TITLE)
-    if receiver.scheme not in _WITHOUT_MARKUP:
-        job["body"] = chat_text(note.text, entities=False)
+        job["title"] = shorten(body.partition(". ")[0], MAX_TITLE)
     if receiver.scheme == "pagerduty":  # without these, an end would page somebody again
         action = "resolve" if note.is_end else "trigger"
         separator = "&" if "?" in receiver.url else "?"

@@ -4,6 +4,7 @@ import asyncio
 import json
 import socket
 import ssl
+from functools import partial
 from unittest.mock import AsyncMock, Mock
 
 import pytest
@@ -16,9 +17,11 @@ from agent.config.parse import parse
 from agent.config.schema import AgentConfigError
 from agent.flags import parse_flags
 from agent.model.receivers import Format, Receiver
-from agent.monitoring.notifications import services
-from agent.monitoring.notifications.bodies import Note
+from agent.monitoring.incidents.incident import Incident, Kind
+from agent.monitoring.notifications import bodies, services
+from agent.monitoring.notifications.bodies import Note, chat_text, plain_text
 from agent.monitoring.notifications.errors import PostError
+from agent.monitoring.notifications.lengths import body_for
 from agent.monitoring.notifications.posting import post
 from agent.monitoring.notifications.trial import send_tests
 from agent.net import apprise_child
@@ -224,6 +227,75 @@ async def test_names_stay_text_and_an_end_resolves_the_page(monkeypatch, tmp_pat
         ("trigger", "1f"),
         ("resolve", "1f"),
     ]
+
+
+STEP = "Run `gossip explain web.0`."
+
+
+def outage(word, count, step=STEP):
+    names = " ".join(f"{word}{number}" for number in range(count))
+    incident = Incident("1f", Kind.UNHEALTHY, "lan", (), 0, None, "", "", step, news=f"{names}.")
+    return bodies.note(incident, Mock(datacenter="dc1"))
+
+
+@pytest.mark.slow
+async def test_what_apprise_posts_is_within_the_services_limit(monkeypatch, tmp_path):
+    python, *_, child = services.COMMAND
+    monkeypatch.setattr(services, "COMMAND", (python, "-c", STAND_IN, child, f"{tmp_path}/sent"))
+
+    async def sent(url):
+        await services.send(Receiver(url, Format.APPRISE), outage("wéb.", 400))
+        return json.loads((tmp_path / "sent").read_text())
+
+    summary = (await sent(f"pagerduty://{SECRET}@key"))["payload"]["summary"]
+    content = (await sent(f"discord://{'1' * 18}/{SECRET}?ping=@everyone,@12,@34"))["content"]
+
+    assert 1010 < len(summary) <= 1024
+    assert summary.endswith(f" ... Next: {STEP}")
+    assert 1975 < len(content) <= 2000
+    assert "` ... Next: Run 'gossip explain `web.0`'." in content
+    assert "@everyone" in content
+
+
+@pytest.mark.parametrize(
+    "url",
+    [
+        "ntfy://host/topic",
+        "slack://a/b/c",
+        "pagerduty://a@b?overflow=split",
+        "discord://1/t?format=markdown",
+        "discord://1/t?template=/etc/embed.json",
+    ],
+)
+def test_a_service_that_takes_a_long_message_gets_it_as_it_is(url):
+    note = outage("web.", 400)
+
+    assert body_for(Receiver(url, Format.APPRISE), note, chat_text) == chat_text(note.text)
+
+
+@pytest.mark.parametrize(("extra", "is_cut"), [(0, False), (1, True)])
+def test_only_a_message_beyond_the_limit_is_cut(extra, is_cut):
+    note = outage("é" * (1024 + extra - len(outage("", 1).text)), 1)
+
+    body = body_for(Receiver("pagerduty://a@b", Format.APPRISE), note, plain_text)
+
+    assert body == (f"Open in dc1: ... Next: {STEP}" if is_cut else note.text)
+
+
+@pytest.mark.parametrize(
+    "note",
+    [outage("@<", 900), outage("🔥", 900), outage("web", 3, step=f"Ask {'@' * 3000}.")],
+    ids=["escapes", "emoji", "a long step"],
+)
+def test_a_cut_message_fits_with_its_escapes(note):
+    body = body_for(
+        Receiver("discord://1/t", Format.APPRISE), note, partial(chat_text, entities=False)
+    )
+
+    assert len(body.encode("utf-16-le")) <= 2 * 2000
+    assert body.count("`") % 2 == 0
+    assert body.startswith("Open in dc1: ")
+    assert " ... Next: " in body
 
 
 async def test_apprise_is_stopped_at_the_deadline(monkeypatch):

@@ -1,0 +1,71 @@
+"""Cuts a message for the services that refuse a long one. The next step at its end is kept."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from typing import TYPE_CHECKING
+from urllib.parse import parse_qsl
+
+from agent.monitoring.notifications.bodies import MAX_TEXT
+from agent.pools.phrases import shorten
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from agent.model.receivers import Receiver
+    from agent.monitoring.notifications.bodies import Note
+
+__all__ = ["body_for"]
+
+MAX_PAGERDUTY = 1024
+MAX_DISCORD = 2000
+"""Characters of an alert's summary, and of a message's content. Neither service counts bytes."""
+_OMITTED = "..."
+"""Not the ellipsis as one character, which `chat_text` would set as code."""
+_BEFORE_PINGS = "👉 "
+"""What Apprise puts between the body and the mentions of Discord's option ``ping``."""
+
+
+def body_for(receiver: Receiver, note: Note, escape: Callable[[str], str]) -> str:
+    """Return the escaped text of a note, without the last words of its news if it is too long."""
+    limit = _limit_of(receiver)
+    if limit is None:
+        return escape(note.text)
+
+    def excess(text: str) -> int:
+        # Escaping makes a text longer, and would itself cut the end off one beyond `MAX_TEXT`.
+        return max(len(text) - MAX_TEXT, _length(escape(text)) - limit)
+
+    if excess(note.text) <= 0:
+        return escape(note.text)
+    words = note.text.removesuffix(note.step).split()
+    step = shorten(note.step, MAX_PAGERDUTY // 2)  # it may quote a very long name
+
+    def cut(count: int) -> str:
+        return " ".join([*words[:count], _OMITTED]) + step
+
+    fitting = bisect_right(range(1, len(words) + 1), 0, key=lambda count: excess(cut(count)))
+    return escape(cut(fitting))
+
+
+def _limit_of(receiver: Receiver) -> int | None:
+    """Return the characters that the body may have, or None if it goes out whole."""
+    query = receiver.url.partition("?")[2].replace(";", "&")
+    options = {name.lower(): value.lower() for name, value in parse_qsl(query)}
+    if options.get("overflow") == "split":  # Apprise sends several messages
+        return None
+    if receiver.scheme == "pagerduty":
+        return MAX_PAGERDUTY
+    if receiver.scheme != "discord":
+        return None
+    if options.get("format") == "markdown" or "template" in options:  # an embed takes more
+        return None
+    if pings := options.get("ping"):
+        # Apprise may complete each "@12" to "<@12>", and put a space before it.
+        return MAX_DISCORD - _length(_BEFORE_PINGS + pings) - 3 * pings.count("@")
+    return MAX_DISCORD
+
+
+def _length(text: str) -> int:
+    """Count in units of UTF-16, since a service may take an emoji for two characters."""
+    return len(text.encode("utf-16-le", "surrogatepass")) // 2

@@ -112,8 +112,7 @@ class Outages:
     def lesser(self) -> list[Finding]:
         """Return the findings that rank just below a failed member."""
         return [
-            *self._critical(),
-            *self._unhealthy(),
+            *self._failing(),
             *self._deployments(),
             *self._handlers(),
             *self._aside(),
@@ -208,6 +207,16 @@ class Outages:
                 return stray_ping(change, wan=True)
         return None
 
+    def _failing(self) -> list[Finding]:
+        """Return the findings about checks. The one that shows more of an outage comes first."""
+        listed = [check for check in self.checks.listed if not is_maintenance(check)]
+        nodes = {folded(check.node) for check in listed}
+        unlisted = [name for name in self.unhealthy if folded(name) not in nodes]
+        # Without a server, only this agent's checks are listed, however many members are unhealthy.
+        if len(listed) == self.checks.failing and len(self.unhealthy) > len(nodes):
+            return [*self._unhealthy(self.unhealthy), *self._critical()]
+        return [*self._critical(), *self._unhealthy(unlisted)]
+
     def _critical(self) -> Iterator[Finding]:
         listed = [check for check in self.checks.listed if not is_maintenance(check)]
         if not (count := self.checks.failing):
@@ -228,10 +237,8 @@ class Outages:
         step = f"Look at {subjects[0]} on {listed[0].node}." if listed else ""
         yield Finding("critical", headline, reason, step, named)
 
-    def _unhealthy(self) -> Iterator[Finding]:
-        """Name the unhealthy members whose checks are not listed. A repaired one still counts."""
-        listed = {folded(check.node) for check in self.checks.listed if not is_maintenance(check)}
-        names = [name for name in self.unhealthy if folded(name) not in listed]
+    def _unhealthy(self, names: list[str]) -> Iterator[Finding]:
+        """Name these unhealthy members. A repaired one still counts."""
         if not names:
             return
         if len(names) == 1:

@@ -24,12 +24,13 @@ if TYPE_CHECKING:
     from agent.monitoring.incidents.schedule import Schedule
     from agent.pools.pool import Pool
     from agent.pools.unhealthy import Group, UnhealthyMembers
+    from gossip.wire.report import FailingCheck
 
 __all__ = ["UnhealthyEntries"]
 
 MAX_CHECKS = 4
 MAX_CHECK_NAME = 80
-"""The checks of one member that a message names, and the characters of each."""
+"""The services or checks of one member that a message names, and the characters of each."""
 
 
 class UnhealthyEntries:
@@ -109,9 +110,26 @@ class UnhealthyEntries:
 
 
 def _names_under(key: str, report: Report) -> tuple[str, ...]:
-    """Name the checks of one incident as people know them: by their service, if they have one."""
-    checks = (check for check in report.failing_checks or () if check.key == key)
-    names = sorted({shorten(one.service or one.name or one.id, MAX_CHECK_NAME) for one in checks})
+    """Name the checks of one incident. Those of a service follow it, as in "shop (http, queue)"."""
+    subjects: dict[str, set[str]] = {}
+    for check in report.failing_checks or ():
+        if check.key == key:
+            within = subjects.setdefault(check.service or check.name or check.id, set())
+            if name := _name_within_service(check):
+                within.add(name)
+    names = []
+    for subject, within in sorted(subjects.items()):
+        checks = f" ({shorten(', '.join(sorted(within)), MAX_CHECK_NAME)})" if within else ""
+        names.append(shorten(subject, MAX_CHECK_NAME) + checks)
     if len(names) > MAX_CHECKS:
         return (*names[:MAX_CHECKS], "others")
     return tuple(names)
+
+
+def _name_within_service(check: FailingCheck) -> str:
+    """Return what tells a check from the others of its service, or "" if that would say nothing."""
+    if not check.service:
+        return ""
+    is_unnamed = check.name in {"", check.service, f"Service '{check.service}' check"}
+    name = check.id if is_unnamed else check.name
+    return "" if name in {check.service, f"service:{check.service}"} else name

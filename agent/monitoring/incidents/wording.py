@@ -230,7 +230,9 @@ def _unhealthy(entry: Entry, names: list[str]) -> _Texts:
         text = f"{_with_verb(down, 'is', 'are', MAX_NAMED)} unhealthy"
         reason = "A check has stayed critical there, while the agent runs."
         step = f"For the check's output, run `gossip explain {_argument(down[0])}`."
-        news = f"{text}. {_failing_checks(entry, down)}"
+        news = f"{text}. No answer has named the failing checks."
+        if checks := _known_checks(entry, down):
+            news = f"{text}. Failing: {checks}."
         if former := sorted(set(names) - set(down)):
             text += f"; earlier also {some_names(former)}"
         return _Texts(text, reason, step, news)
@@ -239,23 +241,26 @@ def _unhealthy(entry: Entry, names: list[str]) -> _Texts:
         subject = _with_verb(recovered, "has", "have", MAX_NAMED)
         sentences.append(f"{subject} recovered {_after(entry)}.")
     if entry.gone:
-        subject = _with_verb(sorted(entry.gone), "has", "have", MAX_NAMED)
-        sentences.append(f"{subject} left or stopped reporting a check; no recovery was seen.")
+        subject = _with_verb(sorted(entry.gone), "is", "are", MAX_NAMED)
+        verbs = "have or report" if len(entry.gone) > 1 else "has or reports"
+        sentences.append(
+            f"{subject} no longer in the pool, or no longer {verbs} the check; no recovery was seen."
+        )
     outcome = "no recovery seen" if entry.gone else "recovered"
     text = f"{_with_verb(names, 'was', 'were', MAX_NAMED)} unhealthy ({outcome})"
-    return _Texts(text, " ".join(sentences), news=" ".join(sentences))
+    reason = " ".join(sentences)
+    checks = _known_checks(entry, names)
+    return _Texts(text, reason, news=f"{reason} Was failing: {checks}." if checks else reason)
 
 
-def _failing_checks(entry: Entry, down: list[str]) -> str:
-    """Name the checks that are known, once for members with the same ones."""
+def _known_checks(entry: Entry, down: list[str]) -> str:
+    """Name the checks, once for members with the same ones. Only `_Texts.news` may have them."""
     members: dict[tuple[str, ...], list[str]] = {}
     for name in down:
         if checks := entry.checks.get(name):
             members.setdefault(checks, []).append(name)
-    if not members:
-        return "No answer has named the failing checks."
     parts = (f"{listing(checks)} on {listing(names)}" for checks, names in members.items())
-    return f"Failing: {'; '.join(parts)}."
+    return "; ".join(parts)
 
 
 def _argument(name: str) -> str:

@@ -119,6 +119,21 @@ async def test_overview_and_metric_name_an_unhealthy_member_without_asking_it(mo
         assert questions == []
 
 
+async def test_the_headline_names_all_unhealthy_members_before_the_agents_own_check():
+    async with pair() as (one, two):
+        await fail(two)
+        await announce(two)
+        await one.agent.cluster.set_tags(
+            {**one.agent.cluster.local_member().tags, FAIL_TAG: f"unhealthy:{12 * 'b'}"}
+        )
+        await eventually(lambda: "one" in two.agent.unhealthy.names)
+
+        seen = await read(two, "/v1/agent/overview")
+
+    assert (seen["Headline"], seen["More"]) == ("one and two are unhealthy", 1)
+    assert seen["Reason"].endswith("Also: 1 check is critical: shop on two.")
+
+
 async def test_explain_prints_the_reason_and_the_last_run_as_text(capsys):
     async with pair(report_checks=600) as (one, two), handling(two, "user:deploy=true"):
         await one.put("/v1/event/fire/deploy?receipts=handled", b"v2")

@@ -146,6 +146,46 @@ def test_a_second_check_or_a_later_member_gets_a_message_of_its_own(play):
     play(story)
 
 
+def test_each_message_of_a_service_names_its_check_and_the_history_none(play):
+    async def story(pool, _):
+        checks = [{"TTL": "10h", "Status": "passing", **more} for more in ({"Name": "http"}, {})]
+        await pool.put("a", "service/register", {"Name": "shop", "Checks": checks})
+        for check, words in (("service:shop:1", "http"), ("service:shop:2", "`service:shop:2`")):
+            await pool.fail("a", check=check)
+            assert await pool.told() == ["open a"]
+            assert f"Failing: shop ({words}) on a." in pool.last[0].text
+
+        await pool.repair("a", check="service:shop:1")
+        assert await pool.told() == ["returned a"]
+        assert "Was failing: shop (http) on a." in pool.last[0].text
+        await pool.put("a", "service/deregister/shop")
+        assert await pool.told() == ["removed a"]
+        assert pool.last[0].text == (
+            "Closed in dc1: a is no longer in the pool, or no longer has or reports the check; "
+            "no recovery was seen. Was failing: shop (`service:shop:2`) on a."
+        )
+        for name in "abcde":
+            assert "shop" not in str(await pool.history(name))
+
+    play(story, names="abcde")
+
+
+def test_the_return_of_a_crashed_member_says_that_it_is_still_unhealthy(play):
+    async def story(pool, fleet):
+        await pool.fail("a")
+        assert await pool.told() == ["open a"]
+        for name, is_unhealthy in (("a", True), ("b", False)):
+            await fleet.kill(name)
+            await pool.told(25)
+            await fleet.start(name)
+            await asyncio.sleep(15)
+            (back,) = fleet.inbox
+            assert back.text.startswith(f"Resolved in dc1: {name} is back")
+            assert (f"But {name} is still unhealthy" in back.text) is is_unhealthy
+
+    play(story)
+
+
 def test_a_ttl_checks_last_update_counts_after_a_restart(play):
     async def story(pool, fleet):
         await pool.add("a", "never updated", status="critical")

@@ -26,6 +26,8 @@ LINE_INTERVAL = 30.0
 """Seconds between any further lines."""
 RESULT_DELAY = 5.0
 """Seconds for which a check's last result may be missing without a line. Every turn waits for it."""
+START_DELAY = 5.0
+"""Seconds after a handler in which no check is named. A good application needs them to start."""
 
 
 class Holdups:
@@ -35,6 +37,7 @@ class Holdups:
         self._note = note
         self._named: dict[str, set[str]] = {}
         self._awaited_since: dict[str, float] = {}
+        self._at_gate_since: dict[str, float] = {}
         self._lines = 0
         self._printed_at = -inf
 
@@ -69,12 +72,14 @@ class Holdups:
             self._awaited_since.pop(name, None)
         if turn.receipt["State"] != UNHEALTHY:
             return ""
+        started_by = self._at_gate_since.setdefault(name, now) + START_DELAY
         if observed.unhealthy:
-            return observed.unhealthy
+            return observed.unhealthy if now >= started_by else ""
         if turn.awaits_check:
             is_late = now >= self._awaited_since.setdefault(name, now) + RESULT_DELAY
             return turn.receipt["Problem"] if is_late and observed.unchecked else ""
         is_named = any(observed.recovered in cause for cause in self._named.get(name, ()))
-        if observed.recovered and not is_named:  # it was critical only between two looks
+        was_starting = now - observed.healthy_for < started_by
+        if observed.recovered and not (is_named or was_starting):  # critical between two looks
             return f"{observed.recovered} was critical, so the time of -healthy began again"
         return ""

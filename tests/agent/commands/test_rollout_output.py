@@ -98,7 +98,7 @@ async def test_a_timeout_shows_the_handlers_words_and_the_pasted_resume_is_accep
     assert b"needs the same payload again" in (await process.communicate())[1]
 
 
-async def test_a_job_is_told_at_once_of_a_critical_check_as_far_as_its_token_may_know(pool):
+async def test_a_job_is_told_of_a_critical_check_as_far_as_its_token_may_know(pool):
     rules = 'event "deploy" { policy = "write" } node "" { policy = "read" }'
     tokens = {
         "new": rules + ' service "" { policy = "read" }',

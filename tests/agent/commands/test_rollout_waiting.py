@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from agent.commands.rollout.holdups import LINE_INTERVAL, PROMPT_LINES, Holdups
+from agent.commands.rollout.holdups import LINE_INTERVAL, PROMPT_LINES, START_DELAY, Holdups
 from agent.commands.rollout.report import ROLLBACK_ADVICE
 from agent.commands.rollout.turn import Turn
 from agent.deploy.verdict import ObservedState
@@ -75,19 +75,27 @@ async def test_no_longer_wait_is_advised_for_a_removed_check(fleet):  # noqa: F8
     assert "longer -wait" not in text
 
 
-def test_a_critical_check_is_named_at_the_first_look_after_the_handler():
+async def test_an_application_that_only_starts_is_not_named(fleet):  # noqa: F811
+    fleet.on_deploy["w1"] = lambda: fleet.sicken("w1", lasting=3)
+
+    status, text, _ = await fleet.roll_out("-healthy=10s -wait=1m")
+
+    assert (status, waits(text)) == (0, [])
+
+
+def test_a_critical_check_is_named_a_few_seconds_after_the_handler():
     sick = WELL._replace(unhealthy='check "db" is critical', healthy_for=0)
 
-    lines = said(sick._replace(receipt={"State": "running"}), sick, sick)
+    lines = said(sick._replace(receipt={"State": "running"}), *[sick] * 9)
 
-    assert lines == [(1, 'Waiting for w1: check "db" is critical')]
+    assert lines == [(1 + START_DELAY, 'Waiting for w1: check "db" is critical')]
 
 
 def test_a_check_that_was_critical_between_two_looks_is_named():
     recovered = WELL._replace(healthy_for=0.2, recovered='check "db"')
 
-    assert said(WELL, recovered, recovered) == [
-        (1, 'Waiting for w1: check "db" was critical, so the time of -healthy began again')
+    assert said(*[WELL._replace(healthy_for=1)] * 6, recovered, recovered) == [
+        (6, 'Waiting for w1: check "db" was critical, so the time of -healthy began again')
     ]
 
 

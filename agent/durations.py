@@ -18,6 +18,8 @@ _UNIT_NS = {
     "m": 60 * 1_000_000_000,
     "h": 3600 * 1_000_000_000,
 }
+_NEXT_UNIT = {"h": "m", "m": "s", "s": "ms"}
+_DAYS = ("d", "day", "days")
 _LIMIT_NS = 2**63  # Go keeps nanoseconds in an int64: about 292 years
 _LIMIT = _LIMIT_NS / 1e9  # seconds; the last nanoseconds below it round up to it
 _LIMIT_TEXT = 128  # characters; far above any sensible duration, and bounds the work
@@ -41,6 +43,7 @@ def parse_duration(text: str) -> float:
     if not rest:
         raise ValueError(f'invalid duration "{text}"')
     total = 0
+    likely = "s"  # the unit that a number without one probably has
     while rest:
         number, rest = _split(rest, "0123456789.")
         unit, rest = _split_unit(rest)
@@ -48,9 +51,13 @@ def parse_duration(text: str) -> float:
         if "." in fraction or not (whole or fraction):
             raise ValueError(f'invalid duration "{text}"')
         if not unit:
-            raise ValueError(f'missing unit in duration "{text}", for example "{text}s"')
+            raise ValueError(f'missing unit in duration "{text}", for example "{text}{likely}"')
         if unit not in _UNIT_NS:
-            raise ValueError(f'unknown unit "{unit}" in duration "{text}" (ns, us, ms, s, m, h)')
+            hint = '; write a day as "24h"' if unit.strip().lower() in _DAYS else ""
+            raise ValueError(
+                f'unknown unit "{unit}" in duration "{text}" (ns, us, ms, s, m, h){hint}'
+            )
+        likely = _NEXT_UNIT.get(unit, unit)
         scale = _UNIT_NS[unit]
         total += int(whole or "0") * scale
         total += int(fraction or "0") * scale // 10 ** len(fraction)

@@ -163,7 +163,8 @@ class HttpConfig:
     allow_origins: tuple[str, ...] = setting(
         (),
         "Sites, such as `http://localhost:3000`, whose pages may change state, and read events, "
-        "members and the streams.",
+        "members and the streams. An entry with `*` or outside ASCII matches no page, and gets a "
+        "warning.",
     )
     block_endpoints: tuple[str, ...] = setting(
         (), "Path prefixes, such as `/v1/agent/join`, that answer 403."

@@ -19,6 +19,8 @@ _ESCAPE = re.compile(
     r"|\\(?:x([0-9a-fA-F]{2})|u([0-9a-fA-F]{4})|U([0-9a-fA-F]{8})|([0-7]{3})|(.)|$)",
     re.DOTALL,
 )
+_UNIT = re.compile(r"(?:ms|[smhd])(?:\d+(?:ms|[smh])?)*\b(?![ \t]*[={])")
+"""The rest of a duration after its first number. The lexer would take it for the next key."""
 _CHARACTERS = {
     "a": "\a",
     "b": "\b",
@@ -74,6 +76,11 @@ class _Reader:
             self._value = self._string()
         elif self._kind == "NUMBER" and self._is_octal(token.lexpos):
             raise self._error("a number that begins with 0")
+        elif self._kind in {"NUMBER", "FLOAT"} and self._has_unit():
+            raise self._error('a duration that needs quotes, like "10s",')
+
+    def _has_unit(self) -> bool:
+        return bool(_UNIT.match(self._lexer.lex.lexdata, self._lexer.lex.lexpos))
 
     def _is_octal(self, start: int) -> bool:
         text = self._lexer.lex.lexdata[start : self._lexer.lex.lexpos].lstrip("-")

@@ -21,7 +21,7 @@ from agent.config.spellings import SETTINGS
 from agent.decode import Body
 from agent.durations import parse_duration
 from agent.flags import looks_secret, suggest
-from agent.model.definitions import check_definition, service_definition
+from agent.model.definitions import DefinitionError, check_definition, service_definition
 from agent.model.secrets import secrets_in
 from gossip.errors import GossipError
 from gossip.system.discovery.forms import Source, discover_problem
@@ -48,6 +48,7 @@ _UNSERVED = ("ports.rpc",)
 """Settings that are reported and otherwise do nothing."""
 _DOTTED = "telemetry.disable_compat_1.9"
 """The only key whose own name contains a dot."""
+_UNKNOWN_KEYS = "unknown or unsupported keys"
 _NEAR = 0.75
 """Minimum `difflib` similarity for suggesting a key."""
 
@@ -296,9 +297,11 @@ def _definitions(read: Callable[[Body], T], values: list[Any]) -> tuple[T, ...]:
         try:
             found.append(read(body))
         except GossipError as error:
-            raise ValueError(f"{where}{error}") from None
+            typos = error.unknown if isinstance(error, DefinitionError) else ()
+            cause = f"; {_UNKNOWN_KEYS}: {', '.join(typos)}" if typos else ""
+            raise ValueError(f"{where}{error}{cause}") from None
         if unknown := body.unknown():
-            raise ValueError(f"{where}unknown or unsupported keys: {', '.join(unknown)}")
+            raise ValueError(f"{where}{_UNKNOWN_KEYS}: {', '.join(unknown)}")
     return tuple(found)
 
 

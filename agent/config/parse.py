@@ -27,8 +27,13 @@ if TYPE_CHECKING:
 
     from agent.config.declaration import Setting
 
-__all__ = ["AGENT_FLAGS", "AGENT_FLAG_GROUPS", "SECRET_FLAGS", "parse"]
+__all__ = ["AGENT_FLAGS", "AGENT_FLAG_GROUPS", "ONLY_KEYS", "SECRET_FLAGS", "parse"]
 
+ONLY_KEYS = {
+    key.replace("_", "-"): f"there is no such flag; set the key, as in -hcl='{key}=\"10m\"'"
+    for key in ("reconnect_timeout", "reconnect_timeout_wan")
+}
+"""Settings that people try as flags, with the error for each."""
 _CONFIG_FLAGS = (
     Flag(
         "config-file",
@@ -55,6 +60,7 @@ _CONFIG_FLAGS = (
         secret=True,
     ),
     Flag("snapshot", "Serf flag that is refused (key snapshot_file).", value="path", hidden=True),
+    *(Flag(name, "Refused: only a key.", value="duration", hidden=True) for name in ONLY_KEYS),
     *(
         Flag(
             name,
@@ -110,6 +116,7 @@ def parse(argv: Sequence[str], secrets: SecretFlags | None = None) -> AgentConfi
             "flag -snapshot: -data-dir keeps the snapshot; to use another file, set the key"
             " snapshot_file, as in -hcl='snapshot_file=\"PATH\"'"
         )
+    errors += [f"flag -{name}: {ONLY_KEYS[name]}" for name in parsed.values if name in ONLY_KEYS]
     skipped: list[str] = []
     layers = Layers()
     form = _form(parsed.text("config-format"), errors)

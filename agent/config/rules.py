@@ -19,6 +19,7 @@ from agent.config.blocks import MAX_BODY
 from agent.config.dns_rules import dns_warnings
 from agent.config.handler_rules import identical_handlers
 from agent.config.pools import lan_config, member_tags, wan_config
+from agent.config.slips import slips
 from agent.config.store_rules import store_problems
 from agent.config.tls_rules import https_warnings, tls_problems, token_warnings
 from agent.durations import format_duration
@@ -510,6 +511,7 @@ def find_warnings(config: UncheckedConfig, encrypted: bool) -> Iterator[str]:  #
             yield f"limits.{key} is lowered to {MAX_BODY} bytes, the largest request between agents"
     yield from _definition_warnings(config)
     yield from identical_handlers(config)
+    yield from slips(config)
 
 
 def _reconnect_warnings(config: UncheckedConfig) -> Iterator[str]:

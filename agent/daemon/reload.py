@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any
 
 from agent.config.handler_rules import identical_handlers
 from agent.config.settings import DECLARED
+from agent.config.slips import slips
 from agent.pools.seeds import SeedSettings
 from gossip.errors import GossipError
 
@@ -78,7 +79,7 @@ class Reloader:
 
 def _notes(config: AgentConfig) -> list[str]:
     """Return the warnings that a reload logs if they are new."""
-    return [*config.notes, *identical_handlers(config)]
+    return [*config.notes, *identical_handlers(config), *slips(config)]
 
 
 async def take_over(agent: Agent, config: AgentConfig) -> list[str]:

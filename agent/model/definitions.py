@@ -89,11 +89,18 @@ NOT_RUN = {
 Rejecting it would reject its service, and Nomad's retries would then delay other services."""
 _TARGET_KEYS = {kind: key for key, kind in _KINDS.items() if kind == "grpc" or kind in NOT_RUN}
 _PERIODIC = frozenset(_KINDS.values()) - {"ttl", "alias"}
+_DURATION_KEYS = ("ttl", "interval", "timeout", "deregister_critical_service_after")
+_SECOND_NS = 10**9
 _SETTLED = (Status.PASSING, Status.WARNING, Status.CRITICAL)
 
 
 class DefinitionError(GossipError, ValueError):
-    """A definition is invalid. The message matches Consul's where there is one."""
+    """A definition is invalid. The message matches Consul's where there is one.
+
+    `unknown` has the keys that mean nothing, if one of them may be the misspelt key that is missing.
+    """
+
+    unknown: tuple[str, ...] = ()
 
 
 @dataclass(slots=True, frozen=True, kw_only=True)
@@ -124,11 +131,14 @@ class CheckDefinition:
         passing_after: consecutive successes required to recover.
         warning_after: consecutive failures before a warning; 0 skips that stage.
         critical_after: consecutive failures before the check is critical.
+        alert_only: rollouts and ``gossip receipts`` leave the check out. Consul has no such key.
         token: replaces the agent's token for catalog writes.
         registrant: the client whose rights limit the check; None for a configuration file or a
             trusted local client. No request can set it.
         warnings: messages to log on registration.
         ignored: the same for fields without effect. They are compared, so a reload logs new ones.
+        bare_numbers: the keys whose duration is a number that comes to less than a second, each
+            with that number. It counts nanoseconds, which the author of a file hardly meant.
     """
 
     id: str
@@ -158,10 +168,12 @@ class CheckDefinition:
     passing_after: int = 0
     warning_after: int = 0
     critical_after: int = 0
+    alert_only: bool = False
     token: str = field(default="", repr=False)
     registrant: Registrant | None = field(default=None, repr=False)
     warnings: tuple[str, ...] = field(default=(), compare=False)
     ignored: tuple[str, ...] = ()
+    bare_numbers: tuple[tuple[str, float], ...] = field(default=(), compare=False)
 
 
 @dataclass(slots=True, frozen=True, kw_only=True)
@@ -348,7 +360,7 @@ def _definition(
 ) -> CheckDefinition:
     if check_id == SERF_CHECK:
         raise DefinitionError(f'CheckID "{SERF_CHECK}" is reserved for gossip')
-    body.known("Maintenance")
+    body.known("Maintenance", "Status")
     body.ignore(CHECK)
     shell, args, script_args = body.text("Script"), body.texts("Args"), body.texts("ScriptArgs")
     args = args or script_args or (("sh", "-c", shell) if shell else ())
@@ -387,11 +399,24 @@ def _definition(
         passing_after=body.number("SuccessBeforePassing"),
         warning_after=body.number("FailuresBeforeWarning"),
         critical_after=body.number("FailuresBeforeCritical"),
+        alert_only=body.truth("AlertOnly") and kind != MAINTENANCE,
         token=body.text("Token"),
+        bare_numbers=tuple(_bare_numbers(body)),
     )
-    _check_kind(check)
+    try:
+        _check_kind(check)
+    except DefinitionError as error:
+        error.unknown = tuple(body.unknown())  # only here have all keys been read
+        raise
     status = status_of(body.text("Status") or Status.CRITICAL, bad_status)
     return replace(check, status=status, warnings=tuple(warnings), ignored=body.warnings())
+
+
+def _bare_numbers(body: Body) -> Iterator[tuple[str, float]]:
+    for key in _DURATION_KEYS:
+        value = body.value(key, None)
+        if type(value) in {int, float} and 0 < value < _SECOND_NS:
+            yield key, value
 
 
 def _raised(body: Body, key: str, least: float, warnings: list[str]) -> float:

@@ -6,6 +6,7 @@ from functools import partial
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 
+from agent.config.slips import slips
 from agent.http.access import lists, own_node, reads, writes
 from agent.http.answers import row_json
 from agent.http.api.debug_config import debug_config
@@ -16,6 +17,7 @@ from agent.http.query import blocking
 from agent.logs.lines import level_of
 from agent.logs.stream import LogEntry, lost
 from agent.monitoring.member_texts import MemberTexts
+from agent.pools.phrases import shorten
 from agent.process.runtime import runtime_stats
 from agent.version import API_LEVEL, REVISION, VERSION
 from gossip.events import Gap
@@ -25,6 +27,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 
     from agent.agent import Agent
+    from agent.config.schema import AgentConfig
     from agent.logs.stream import LogStream
     from agent.monitoring.monitor import Monitor
     from agent.pools.pool import Pool
@@ -38,6 +41,9 @@ MEMBERS_WAIT = 300.0
 ALL_SEGMENTS = "_all"
 RESTART_NEEDED = "X-Restart-Needed"
 """Response header of a reload: the changed keys that need a restart, joined by ", "."""
+MAX_SLIPS = 3
+MAX_SLIP = 200
+"""Warnings about values that the response to a reload has, and the characters of each."""
 NODE_FOUND = "X-Node-Found"
 """Response header of a force-leave: whether any member knows the name."""
 
@@ -175,13 +181,22 @@ async def reload(call: Call) -> Reply:
     """Reload the configuration. If it is invalid, answer 500 with all errors.
 
     Unlike in Consul, the header ``X-Restart-Needed`` lists changed settings that need a restart,
-    and ``X-Reload-Warning`` says if HTTPS still does not work.
+    and ``X-Reload-Warning`` says if HTTPS still does not work, or if a value is probably a mistake.
     """
     restart = await call.agent.reload()
     headers = {RESTART_NEEDED: ", ".join(restart)} if restart else {}
-    if problems := call.monitor.https_problems():
+    if problems := call.monitor.https_problems() + _first_slips(call.agent.config):
         headers["X-Reload-Warning"] = "; ".join(problems).encode("unicode_escape").decode()
     return Reply(headers=headers)
+
+
+def _first_slips(config: AgentConfig) -> list[str]:
+    """Return as many warnings as fit into a header."""
+    found = slips(config)
+    shown = [shorten(text, MAX_SLIP) for text in found[:MAX_SLIPS]]
+    if len(found) > MAX_SLIPS:
+        shown.append(f"the agent's log has {len(found) - MAX_SLIPS} more")
+    return shown
 
 
 def render_coordinate(coordinate: Coordinate) -> dict[str, Any]:

@@ -30,6 +30,7 @@ from agent.commands.setup.guards import (
     gate_warnings,
     older_check_warnings,
     plan_guards,
+    timer_warnings,
 )
 from agent.commands.setup.inherited import inherited_warnings, missing_for_pool
 from agent.commands.setup.invitation import read_invitation
@@ -38,7 +39,7 @@ from agent.commands.setup.running import await_agent, client_for, https_problem,
 from agent.commands.setup.settings import plan_settings, settings_without_ci
 from agent.commands.support.base import Command, CommandError
 from agent.config.consul_keys import CONSUL_FLAGS
-from agent.config.parse import AGENT_FLAGS
+from agent.config.parse import AGENT_FLAGS, ONLY_KEYS
 from agent.config.schema import AgentConfigError
 from agent.daemon import handler_socket
 from agent.flags import Flag, UsageError
@@ -60,6 +61,7 @@ _REFUSED = {
         f"put your files into {service.CONFIG_DIR} or -dir, where they are checked and kept",
     ),
     **dict.fromkeys(("snapshot", *CONSUL_FLAGS), "this agent has no such setting"),
+    **ONLY_KEYS,
 }
 """The agent's flags that cannot be written to a file."""
 _SHOWN = {
@@ -67,6 +69,8 @@ _SHOWN = {
     *("hcl", "node", "notify", "notify-file", "report-checks", "retry-join", "tag"),
 }
 """The agent's flags that the help repeats."""
+_RELOADABLE = ("check-*.hcl", "report-checks.hcl", "notify.hcl")
+"""The files whose settings need no restart."""
 
 
 def run(context: Context) -> int:
@@ -143,6 +147,7 @@ def _warnings(flags: ParsedFlags, config: AgentConfig, *, installs: bool) -> Ite
             yield f"flag -may-restart: this machine has no {unit} yet"
         for unit in service.unknown_units(checked_units(flags.list("check"))):
             yield f"flag -check: this machine has no {unit} yet, so its check is critical"
+        yield from timer_warnings(flags.list("check"))
         yield from service.service_warnings(flags.list("may-restart"))
     yield from gate_warnings(config)
     if "invitation" in flags.values and "dir" in flags.values and is_first(config):
@@ -194,7 +199,8 @@ def _set_up(context: Context) -> None:
         must_join = has_seeds and has_pools_key and _expects_members(context, config)
         lines.append(_start(context, files, config, must_join=must_join))
     elif missing and Path(config.data_dir, "node-id").exists():
-        step = "reload" if all(file.path.suffix == ".pem" for file in missing) else "restart"
+        can_reload = all(file.path.suffix == ".pem" or _is_reloadable(file) for file in missing)
+        step = "reload" if can_reload else "restart"
         context.note(f"if the agent runs, {step} it to apply the new files")
     steps = _next_steps(config, None if is_service else folder, flags)
     if context.json:
@@ -242,13 +248,19 @@ def _write(context: Context, files: Sequence[File], group: str | None) -> None:
             context.print(f"Wrote {file.path}{' (secret)' if file.is_secret else ''}")
 
 
+def _is_reloadable(file: File) -> bool:
+    return any(file.path.match(pattern) for pattern in _RELOADABLE)
+
+
 def _start(context: Context, files: Sequence[File], config: AgentConfig, *, must_join: bool) -> str:
     """Start the service, and describe the agent once it answers."""
-    if is_older := service.start(files):
-        context.note(
-            "the running agent is older than some of its files, so these may not apply yet."
-            " When no deployment runs: sudo systemctl restart gossip-agent"
-        )
+    newer = service.start(files)
+    needs_restart = not all(map(_is_reloadable, newer))
+    stale = "the running agent is older than some of its files, so these may not apply yet."
+    if newer and not needs_restart:
+        context.note(f"{stale} To apply them: sudo gossip reload")
+    if needs_restart:
+        context.note(f"{stale} When no deployment runs: sudo systemctl restart gossip-agent")
         if (
             not config.http_config.trusts_local_tcp
             and not Path(config.data_dir, handler_socket.NAME).exists()
@@ -257,7 +269,7 @@ def _start(context: Context, files: Sequence[File], config: AgentConfig, *, must
             return f"Until that restart, the agent {no_ci}trusts local users."
     alive = await_agent(config, must_join=must_join)
     if context.flags.text("ci") and (problem := https_problem(config)):
-        if is_older:  # it has not tried the new files yet
+        if needs_restart:  # it has not tried the new files yet
             return f"Until that restart, the agent does not serve CI. {problem}."
         raise CommandError(
             f"The agent runs, but CI cannot reach it. {problem}.\n"

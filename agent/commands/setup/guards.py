@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 from agent.commands.setup.files import File, is_in_place
 from agent.commands.setup.hcl_text import to_hcl
 from agent.commands.setup.running import socket_address
-from agent.commands.setup.service import unit_name
+from agent.commands.setup.service import CONFIG_DIR, timers_of, unit_name
 from agent.commands.support.base import CommandError
 from agent.config.files import config_files
 from agent.config.parse import parse
@@ -27,7 +27,13 @@ if TYPE_CHECKING:
     from agent.config.schema import AgentConfig
     from agent.flags import ParsedFlags
 
-__all__ = ["checked_units", "gate_warnings", "older_check_warnings", "plan_guards"]
+__all__ = [
+    "checked_units",
+    "gate_warnings",
+    "older_check_warnings",
+    "plan_guards",
+    "timer_warnings",
+]
 
 INTERVAL = "5s"
 MAX_NAME = 200
@@ -97,11 +103,25 @@ def checked_units(checks: Sequence[str]) -> list[str]:
 
 def gate_warnings(config: AgentConfig) -> Iterator[str]:
     """Say what ``-healthy`` cannot see with these settings."""
-    if not config.checks and not any(service.checks for service in config.services):
+    checks = [*config.checks, *(check for one in config.services for check in one.checks)]
+    if all(check.alert_only for check in checks):
+        lack = "only checks with alert_only" if checks else "no check"
         yield (
-            "these settings have no check, so a deployment's -healthy sees only that the agent"
+            f"these settings have {lack}, so a deployment's -healthy sees only that the agent"
             " runs, and passes an application that has crashed; add -check=UNIT or -check=URL"
         )
+
+
+def timer_warnings(checks: Sequence[str]) -> Iterator[str]:
+    """Warn of units that are probably jobs, which are inactive when all is well. Asks systemd."""
+    for unit in checked_units(checks):
+        if timers := timers_of(unit):
+            yield (
+                f"flag -check: {timers[0]} starts {unit}. If that is a job, its check is critical"
+                " between its runs, and stops every rollout. Then drop the flag, remove"
+                f" {_unit_check(unit, CONFIG_DIR).path}, and let the job update a check that has a"
+                " ttl and alert_only = true"
+            )
 
 
 def older_check_warnings(checks: Sequence[str], folder: Path) -> Iterator[str]:

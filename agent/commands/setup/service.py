@@ -36,6 +36,7 @@ __all__ = [
     "service_files",
     "service_warnings",
     "start",
+    "timers_of",
     "unit_name",
     "unknown_units",
     "user_may",
@@ -175,6 +176,13 @@ def unknown_units(names: Sequence[str]) -> list[str]:
     return [name for name in map(unit_name, names) if _run("systemctl", "cat", name).returncode]
 
 
+def timers_of(unit: str) -> list[str]:
+    """Return the timers that start a unit, as far as systemd has loaded them."""
+    shown = _run("systemctl", "show", "--value", "--property=TriggeredBy", unit)
+    triggers = [] if shown.returncode else shown.stdout.split()
+    return [name for name in triggers if name.endswith(".timer")]
+
+
 def create_user(may_write: Sequence[str]) -> list[str]:
     """Create the service's user, its home and its missing folders, and return warnings.
 
@@ -199,8 +207,8 @@ def create_user(may_write: Sequence[str]) -> list[str]:
     return warnings
 
 
-def start(files: Sequence[File]) -> bool:
-    """Enable and start the service. Return whether it has run since before one of `files`.
+def start(files: Sequence[File]) -> list[File]:
+    """Enable and start the service. Return those of `files` that are newer than its start.
 
     It is never restarted, because that would interrupt a deployment.
     """
@@ -216,7 +224,7 @@ def start(files: Sequence[File]) -> bool:
         "systemctl", "show", "--value", "--property=ExecMainStartTimestampMonotonic", _UNIT
     )
     started_at = time.time() - time.monotonic() + int(started_us) / 1e6
-    return any(file.path.stat().st_mtime > started_at for file in files)
+    return [file for file in files if file.path.stat().st_mtime > started_at]
 
 
 def _example(name: str) -> str:

@@ -7,8 +7,11 @@ import pytest
 
 from agent.commands import init as command
 from agent.commands.setup import service
+from agent.commands.setup.files import File
+from agent.commands.setup.guards import timer_warnings
 from agent.commands.support.base import CommandError, Context
 from agent.config.parse import parse
+from agent.daemon.reload import RELOADABLE
 from agent.flags import parse_flags
 from agent.tls.https import names_in
 from tests.agent.commands.fake_agent import Answer
@@ -186,11 +189,12 @@ def test_a_new_token_reads_checks_and_one_of_0_6_0_is_kept(init, folder):
 def start(fake, monkeypatch):
     """Runs the last step of ``init -ci``, at an agent that reports this HTTPS port."""
 
-    def run(port, *, is_older=False):
+    def run(port, *, newer=()):
         warnings = "" if port > 0 else "HTTPS is not served: cannot bind ports.https: in use"
         own = {"Config": {"Ports": {"HTTPS": port}}, "Stats": {"agent": {"warnings": warnings}}}
         fake.answer("/v1/agent/self", Answer.of(own))
-        monkeypatch.setattr(service, "start", lambda _: is_older)
+        files = [File(service.CONFIG_DIR / name, "") for name in newer]
+        monkeypatch.setattr(service, "start", lambda _: files)
         monkeypatch.setattr(command, "await_agent", lambda *_, **__: 1)
         config = parse(["-dev", f"-http-port={fake.server.server_address[1]}"])
         context = Context(parse_flags(command.COMMAND.flags, ["-ci=deploy"]), [])
@@ -201,6 +205,56 @@ def start(fake, monkeypatch):
 
 def test_init_fails_if_https_is_not_served(start):
     assert "Live members: 1" in start(8501)
-    assert "Until that restart, the agent does not serve CI" in start(-1, is_older=True)
+    assert "Until that restart, the agent does not serve CI" in start(-1, newer=["ci.hcl"])
     with pytest.raises(CommandError, match=r"HTTPS is not served: cannot bind ports\.https"):
         start(-1)
+
+
+@pytest.mark.parametrize(
+    ("newer", "advice"),
+    [
+        (["check-web.service.hcl", "report-checks.hcl", "notify.hcl"], "sudo gossip reload"),
+        (["check-web.service.hcl", "root-only.hcl"], "sudo systemctl restart gossip-agent"),
+    ],
+)
+def test_a_restart_is_advised_only_if_a_reload_is_not_enough(start, capsys, newer, advice):
+    start(8501, newer=newer)
+
+    (note,) = capsys.readouterr().err.splitlines()
+    assert note.endswith(advice)
+
+
+def test_a_reload_is_enough_for_the_checks_and_receivers_of_a_later_run(init, folder):
+    init(*POOL)
+    before = read(folder)
+    (folder / "data").mkdir(exist_ok=True)
+    (folder / "data/node-id").write_text("")
+
+    result = init(*POOL, "-check=web", "-report-checks=1m", "-notify=http://127.0.0.1:1/")
+
+    assert "if the agent runs, reload it" in result.err
+    changed = {key for key, value in vars(read(folder)).items() if value != getattr(before, key)}
+    assert {"checks", "report_checks", "notify"} <= changed <= RELOADABLE
+
+
+def test_checks_that_only_alert_are_no_gate(init):
+    result = init(*POOL, '-hcl=check { name="backup" ttl="25h" alert_only=true }')
+
+    assert "have only checks with alert_only, so a deployment's -healthy" in result.err
+
+
+def test_a_unit_that_a_timer_starts_gets_a_warning(tmp_path, monkeypatch):
+    program = tmp_path / "systemctl"
+    program.write_text("""#!/bin/sh
+case "$*" in
+*TriggeredBy\\ backup.service) echo backup.path nightly.timer ;;
+*TriggeredBy\\ web.service) echo web.socket ;;
+esac
+""")
+    program.chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+
+    (warning,) = timer_warnings(["web", "backup", "backup.timer", "http://127.0.0.1/"])
+
+    assert "nightly.timer starts backup.service" in warning
+    assert "remove /etc/gossip-agent/check-backup.service.hcl" in warning

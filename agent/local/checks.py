@@ -124,6 +124,11 @@ class Check:
         return self.last_good_at == -inf or (self.ran and self.critical_since is not None)
 
     @property
+    def can_be_lost(self) -> bool:
+        """Whether a rollout misses it once it is removed, and takes it for a replacement."""
+        return self.definition.kind != MAINTENANCE and not self.definition.alert_only
+
+    @property
     def trace(self) -> Trace:
         """What `RemovedChecks` needs of it. A removal is no recovery, whichever run has failed."""
         has_result = self.ran or self.doubted_since is not None
@@ -256,7 +261,7 @@ class Checks:
     def remove(self, check_id: str, *, is_reaped: bool = False) -> None:
         """Remove an existing check. It `is_reaped` if its service was `overdue`."""
         check = self._by_id[check_id]
-        if check.definition.kind != MAINTENANCE:
+        if check.can_be_lost:
             self._removed.note(check.trace, self._clock(), was_reaped=is_reaped)
         if is_reaped:
             self.on_reaped(check)
@@ -300,12 +305,12 @@ class Checks:
         return check.kind == ALIAS and folded(check.alias_node) in {"", folded(self._node)}
 
     def since_recovery(self) -> float:
-        """Return the seconds since a check last stopped being critical."""
+        """Return the seconds since a check without `alert_only` last stopped being critical."""
         return self._clock() - self._recovered_at
 
     def losses(self, seconds: float) -> list[Loss]:
         """Return the checks that were removed in the last `seconds`, and not replaced."""
-        present = (check.trace for check in self if check.definition.kind != MAINTENANCE)
+        present = (check.trace for check in self if check.can_be_lost)
         return self._removed.losses(self._clock() - seconds, present)
 
     def overdue(self) -> set[str]:
@@ -338,7 +343,7 @@ class Checks:
             del self._by_service[service_id]
 
     def _note_recovery(self, check: Check) -> None:
-        if check.critical_since is not None:
+        if check.critical_since is not None and not check.definition.alert_only:
             self.recovered = check.entry
             self._recovered_at = self._clock()
 

@@ -380,6 +380,7 @@ def check_data(check: CheckDefinition) -> dict[str, Any]:
         "SuccessBeforePassing": check.passing_after,
         "FailuresBeforeWarning": check.warning_after,
         "FailuresBeforeCritical": check.critical_after,
+        **({"AlertOnly": True} if check.alert_only else {}),  # 0.8.0 ignores it in a saved file
         "Token": check.token,
         **_registrant_fields(check.registrant),
     }

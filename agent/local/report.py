@@ -4,6 +4,9 @@ A check's status may be older than the version that a handler has just installed
 ``-healthy`` has the checks run when the handler has ended, while they fail, and at the end of the period.
 ``gossip receipts -expect`` has them run until each has had one good result. Those are extra runs,
 whose failures count only in its reports; see `Check.doubted_since`.
+
+A check with `alert_only` is left out of all this. The member decides that, so it holds for askers
+of every release.
 """
 
 from __future__ import annotations
@@ -37,7 +40,7 @@ LOSS_SHOWN = 3600.0
 def add_local_state(local: LocalState, question: Question, report: Report) -> Report:
     """Return the report with what a rollout needs for ``-service`` and ``-healthy``."""
     services = (service.entry for service in local.services.values())
-    checks = list(local.checks)
+    checks = [check for check in local.checks if not check.definition.alert_only]
     if question.excuses_maintenance:
         checks = [check for check in checks if not _is_excused(check, question, local)]
     critical = [check for check in checks if _counts_as_critical(check, question)]

@@ -7,8 +7,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from agent.durations import format_duration
-
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -27,8 +25,8 @@ def _bare_durations(config: UncheckedConfig) -> Iterator[str]:
     for check in (*config.checks, *of_services):
         for key, number in check.bare_numbers:
             yield (
-                f"check {check.id!r}: {key} = {number} has no unit, so it is read as"
-                f' {format_duration(number / 1e9)}. For seconds, write "{number}s"'
+                f"check {check.id!r}: {key} = {number} has no unit, so it counts nanoseconds."
+                f' For seconds, write "{number}s"'
             )
 
 

@@ -104,7 +104,7 @@ def checked_units(checks: Sequence[str]) -> list[str]:
 def gate_warnings(config: AgentConfig) -> Iterator[str]:
     """Say what ``-healthy`` cannot see with these settings."""
     checks = [*config.checks, *(check for one in config.services for check in one.checks)]
-    if all(check.alert_only for check in checks):
+    if all(check.alert_only for check in checks):  # also if there are none
         lack = "only checks with alert_only" if checks else "no check"
         yield (
             f"these settings have {lack}, so a deployment's -healthy sees only that the agent"

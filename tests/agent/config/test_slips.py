@@ -10,7 +10,7 @@ from agent.config.schema import AgentConfigError
 from agent.daemon.reload import Reloader
 from tests.support.agents import running
 
-BARE = "check 'api': timeout = 5 has no unit, so it is read as 5ns. For seconds, write \"5s\""
+BARE = "check 'api': timeout = 5 has no unit, so it counts nanoseconds. For seconds, write \"5s\""
 API = 'name="api" tcp="127.0.0.1:1" interval="1000h"'
 
 

@@ -16,7 +16,7 @@ __all__ = ["slips"]
 
 
 def slips(config: UncheckedConfig) -> list[str]:
-    """Return the warnings. A reload applies all of these settings, so it repeats the warnings."""
+    """Return the warnings. All are about reloadable settings, so a reload shows them too."""
     return [*_bare_durations(config), *_unmatchable_origins(config)]
 
 

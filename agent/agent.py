@@ -13,7 +13,6 @@ from collections import Counter
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from ipaddress import ip_address
-from itertools import chain
 from typing import TYPE_CHECKING
 
 from agent.acl.own_tokens import OwnTokens
@@ -425,8 +424,8 @@ class Agent:
         if not self.config.event_handler_send_stderr:
             report = report.without_stderr()
         report = add_failing_checks(
-            chain(self.local.checks, self.check_reporter.reaped.values()),
-            self.check_reporter.troubles,
+            self.local.checks,
+            self.check_reporter,
             question,
             report,
             reports_checks=bool(self.config.report_checks),

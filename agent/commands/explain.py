@@ -11,6 +11,7 @@ from agent.commands.support.client import ApiError, segment
 from agent.commands.support.last_runs import run_text
 from agent.commands.support.moments import length_of, local_moment
 from agent.commands.support.requests import heading, known, unknown
+from agent.commands.support.troubles import trouble_lines
 from agent.flags import Flag, UsageError
 
 TYPE_CHECKING = False
@@ -78,6 +79,8 @@ def _lines(found: dict[str, Any]) -> Iterator[str]:
     doubt = found["Checks"]["Problem"] if "Checks" in found and found["State"] == "alive" else ""
     if doubt:
         yield _line("  ", f"Its checks are unknown: {doubt}.")
+    for lead, text in trouble_lines(found.get("Checks", {})):
+        yield _line(lead, text)
     for last in found.get("LastRuns", ()):
         yield _line("  Last run: ", run_text(last))
     for problem in found.get("Problems", ()):  # older agents report none
@@ -100,7 +103,7 @@ COMMAND = Command(
     "explain",
     "[options] name",
     "Tells why a member has its status: who suspected it, on what evidence, and what to do next. "
-    "A live member is asked for its failing checks, and for what it ran last. "
+    "A live member is asked for its failing checks, warnings, past troubles and last runs. "
     "The answer is one agent's view. Times are local, and UTC in JSON.",
     flags=(
         Flag("ask", "Also ask the accusers, and the member if it is back, for their evidence."),

@@ -1,7 +1,8 @@
-"""Formats a member's failing checks and last runs for `explain`, as far as the token may see them."""
+"""Formats a member's checks, past troubles and last runs for `explain`, as far as the token may see."""
 
 from __future__ import annotations
 
+from math import ceil
 from typing import TYPE_CHECKING, Any
 
 from agent.acl.needs import may_read
@@ -9,7 +10,7 @@ from agent.model.entries import CheckEntry, Status
 from agent.monitoring.critical import is_maintenance
 from agent.monitoring.incidents.listing import timestamp
 from agent.monitoring.outages import as_argument, check_story
-from agent.pools.phrases import counted
+from agent.pools.phrases import counted, roughly
 from gossip.wire.receipt import ReceiptState
 
 if TYPE_CHECKING:
@@ -17,12 +18,15 @@ if TYPE_CHECKING:
 
     from agent.acl.rights import Rights
     from agent.monitoring.inquiries import Statement
-    from gossip.wire.report import FailingCheck, Run
+    from gossip.wire.report import FailingCheck, PastTrouble, Run
 
 __all__ = ["Condition", "may_read_output"]
 
 MAX_CHECKS = 5
 """Checks of the overview that an explanation repeats."""
+NOT_REPORTED = (
+    "Warnings are not reported. A program's exit status 1 is a warning, and 2 is critical."
+)
 
 
 def may_read_output(rights: Rights | None, member: str) -> bool:
@@ -55,6 +59,12 @@ class Condition:
         # Only a member that tells the pool of its failures reveals that a hidden check has one.
         hidden = 0 if statement.reports_checks else len(statement.checks) - len(self._failing)
         self._omitted = statement.total - len(self._failing) - hidden
+        # The pool is not told of warnings, so hidden ones are not counted. It was told of troubles.
+        warnings, troubles = statement.warnings or (), statement.troubles or ()
+        self._warnings = [check for check in warnings if self._may_see(check)]
+        self._warnings_omitted = statement.warning_total - len(warnings)
+        self._troubles = [one for one in reversed(troubles) if self._may_see(one.check)]
+        self._troubles_omitted = len(troubles) - len(self._troubles)
         self._runs = [
             run for run in statement.runs if rights is None or rights.reads("event", run.name)
         ]
@@ -63,7 +73,15 @@ class Condition:
     def notes(self) -> list[str]:
         """Return a sentence for each check. Commands of older releases print only these."""
         notes = [*map(check_story, self._only_listed()), *self._stated_notes()]
-        if self._failing and self._statement.in_maintenance and self._statement.reports_checks:
+        if overdue := self._statement.maintenance_overdue:
+            silence = (
+                " It reports no check until that ends." if self._statement.reports_checks else ""
+            )
+            notes.append(
+                f"{self._name} is still in maintenance, although its -for ran out"
+                f" {roughly(overdue)} ago.{silence}"
+            )
+        elif self._failing and self._statement.in_maintenance and self._statement.reports_checks:
             notes.append(
                 f"{self._name} or one of its services is in maintenance, whose checks it does not"
                 " report. `gossip maint -disable` there ends that."
@@ -71,8 +89,11 @@ class Condition:
         return notes
 
     def next_step(self) -> str:
-        """Return what to do about the checks and the runs, if anything."""
-        return f"{self._step_for_checks()} {self._step_for_runs()}".strip()
+        """Return what to do about the checks, the runs and the maintenance, if anything."""
+        steps = [self._step_for_checks(), self._step_for_runs()]
+        if self._statement.maintenance_overdue:
+            steps.append(f"If the work is done, run `gossip maint -disable` on {self._name}.")
+        return " ".join(filter(None, steps))
 
     def _step_for_runs(self) -> str:
         """Advise on the newest failure. Only the receipts have its error and the other members."""
@@ -100,6 +121,8 @@ class Condition:
             return f"Look at {subjects[0]} on {name}."
         if self._omitted or (self._is_unhealthy and self._statement.problem):
             return f"Run `gossip top` on {name} for its checks."
+        if self._warnings:
+            return f"Look at {self._warnings[0].service or self._warnings[0].name} on {name}."
         if any(check.is_critical for check in self._failing):
             return f"Wait for the first result. If none comes, look at the check on {name}."
         if self._failing or self._is_unhealthy:
@@ -109,6 +132,8 @@ class Condition:
     def render(self) -> dict[str, Any]:
         """Return the fields ``Checks`` and ``LastRuns``."""
         statement = self._statement
+        warnings = list(map(_render_output, self._warnings))
+        troubles = list(map(_render_trouble, self._troubles))
         return {
             "Checks": {
                 "Known": not statement.problem,
@@ -118,6 +143,11 @@ class Condition:
                 "Omitted": self._omitted,
                 "OutputHidden": self._why_no_output(),
                 "Notes": self._stated_notes(),
+                "Warnings": None if statement.warnings is None else warnings,
+                "WarningsOmitted": self._warnings_omitted,
+                "Troubles": None if statement.troubles is None else troubles,
+                "TroublesOmitted": self._troubles_omitted,
+                "MaintenanceOverdue": ceil(statement.maintenance_overdue),
             },
             "LastRuns": list(map(_render_run, self._runs)),
         }
@@ -148,22 +178,37 @@ class Condition:
         notes = list(map(self._story, checks))
         if self._omitted:
             notes.append(f"Not shown: {counted(self._omitted, 'failing check')} of {self._name}.")
-        if checks and (why := self._why_no_output()):
+        notes += self._warning_notes()
+        if (checks or self._warnings) and (why := self._why_no_output()):
             notes.append(why)
         return notes
 
-    def _story(self, check: FailingCheck) -> str:
+    def _warning_notes(self) -> list[str]:
+        notes = [
+            _with_output(f"{self._subject(check)} has a warning", check) for check in self._warnings
+        ]
+        if self._warnings_omitted:
+            notes.append(
+                f"Not shown: {counted(self._warnings_omitted, 'warning')} of {self._name}."
+            )
+        return [*notes, NOT_REPORTED] if notes else []
+
+    def _subject(self, check: FailingCheck) -> str:
         service = f" of {check.service}" if check.service else ""
-        subject = f'The check "{check.name}"{service} on {self._name}'
+        return f'The check "{check.name}"{service} on {self._name}'
+
+    def _story(self, check: FailingCheck) -> str:
+        subject = self._subject(check)
+        if check.is_removed:
+            return _with_output(f"{subject} was critical, so its service was deregistered", check)
         if not check.has_result:
             return f"{subject} has no result yet."
         if not check.is_critical:
             return f"{subject} was reported, and is not critical now."
-        output = " ".join((check.output or "").split()).rstrip(".")
-        return f"{subject} is critical: {output}." if output else f"{subject} is critical."
+        return _with_output(f"{subject} is critical", check)
 
     def _why_no_output(self) -> str:
-        if not self._failing or self._statement.problem:
+        if not (self._failing or self._warnings or self._troubles) or self._statement.problem:
             return ""
         if not self._statement.reports_checks:
             return f"{self._name} sends no output of checks, because it lacks report_checks."
@@ -172,15 +217,37 @@ class Condition:
         return ""
 
 
+def _with_output(text: str, check: FailingCheck) -> str:
+    output = " ".join((check.output or "").split()).rstrip(".")
+    return f"{text}: {output}." if output else f"{text}."
+
+
+def _render_names(check: FailingCheck) -> dict[str, Any]:
+    return {"CheckID": check.id, "Name": check.name, "ServiceName": check.service}
+
+
+def _render_output(check: FailingCheck) -> dict[str, Any]:
+    return {**_render_names(check), "Output": check.output}
+
+
+def _render_trouble(trouble: PastTrouble) -> dict[str, Any]:
+    return {
+        **_render_output(trouble.check),
+        "Start": timestamp(trouble.start) if trouble.start else None,
+        "End": timestamp(trouble.end) if trouble.end else None,
+        "Ending": trouble.ending,
+        "SpansRestart": trouble.spans_restart,
+    }
+
+
 def _render_check(check: FailingCheck) -> dict[str, Any]:
     return {
-        "CheckID": check.id,
-        "Name": check.name,
-        "ServiceName": check.service,
+        **_render_names(check),
         "Critical": check.is_critical,
         "HasResult": check.has_result,
         "Reported": bool(check.key),
         "Output": check.output,
+        "Removed": check.is_removed,
     }
 
 

@@ -11,13 +11,16 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from agent.deploy.observer import is_in_maintenance
 from agent.local.maintenance import NODE_CHECK, SERVICE_CHECK
-from agent.local.reporting.failing import MAX_FAILING, MAX_NAME, MAX_OUTPUT
+from agent.local.reporting.excerpts import MAX_NAME, MAX_SUBJECT
+from agent.local.reporting.failing import MAX_FAILING
+from agent.local.reporting.past import MAX_TROUBLES
 from agent.model.fail_tag import FAIL_TAG
 from agent.pools.phrases import shorten
+from agent.process.captured import MAX_EXCERPT
 from gossip.api.handlers.journal import MAX_LAST_RUNS, MAX_PAYLOAD
 from gossip.api.reports import MAX_ASKED, TIMEOUT, NoReport
 from gossip.swim.evidence import State
-from gossip.wire.report import FailingCheck, Question, Run
+from gossip.wire.report import FailingCheck, PastTrouble, Question, Run, TroubleEnding
 from gossip.wire.user_event import MILLISECONDS_MAX
 
 if TYPE_CHECKING:
@@ -35,8 +38,6 @@ MAX_OPEN = MAX_ASKED // 2
 """Questions that wait for an answer. The other channels stay free for rollouts and receipts."""
 MAX_WAIT = TIMEOUT + 0.5
 """Seconds for a question, with its wait for a free channel."""
-MAX_SUBJECT = 1024
-"""Characters of a service's or an event's name. Rights go by it, so a longer one is not cut but omitted."""
 MAX_COUNT = 1_000_000
 """The largest number of checks that is believed."""
 
@@ -48,6 +49,9 @@ class Statement(NamedTuple):
         problem: why it has sent no list of `checks`, if it has not.
         total: the number of failing checks, listed or not.
         in_maintenance: the member is, or one of its services.
+        warnings: the first of `warning_total`. None unless it has listed them, like `troubles`.
+        troubles: the ended ones, oldest first, and then the open ones.
+        maintenance_overdue: the seconds by which its maintenance has outlasted ``maint -for``.
     """
 
     problem: str = ""
@@ -56,6 +60,10 @@ class Statement(NamedTuple):
     reports_checks: bool = False
     runs: tuple[Run, ...] = ()
     in_maintenance: bool = False
+    warnings: tuple[FailingCheck, ...] | None = None
+    warning_total: int = 0
+    troubles: tuple[PastTrouble, ...] | None = None
+    maintenance_overdue: float = 0.0
 
 
 class _Key(NamedTuple):
@@ -107,19 +115,22 @@ class Inquiries:
 
 
 async def _inquire(pool: Pool, key: _Key) -> Statement:
-    question = Question("", wants_checks=True, wants_output=key.wants_output, wants_runs=True)
+    question = Question(
+        "", wants_checks=True, wants_output=key.wants_output, wants_runs=True, wants_troubles=True
+    )
     try:
         async with asyncio.timeout(MAX_WAIT):
             report, silence = await pool.cluster.internals.reports.inquire(key.member, question)
     except TimeoutError:
         return Statement("no answer came in time")
     if isinstance(report, NoReport):
-        return Statement(_cut(silence or report.value, MAX_OUTPUT))
+        return Statement(_cut(silence or report.value, MAX_EXCERPT))
     if report.failing_checks is None:
         return _without_list(report)
     checks = report.failing_checks
-    return Statement(
-        checks=_bounded_checks(checks, with_output=key.wants_output and report.reports_checks),
+    with_output = key.wants_output and report.reports_checks
+    statement = Statement(
+        checks=_bounded_checks(checks, with_output=with_output),
         total=min(max(report.failing_count, len(checks)), MAX_COUNT),
         reports_checks=report.reports_checks,
         in_maintenance=is_in_maintenance(report),
@@ -127,6 +138,18 @@ async def _inquire(pool: Pool, key: _Key) -> Statement:
             _bounded_run(run)
             for run in report.last_runs[:MAX_LAST_RUNS]
             if len(run.name) <= MAX_SUBJECT
+        ),
+        maintenance_overdue=_bounded_time(report.maintenance_overdue),
+    )
+    if report.warning_checks is None or report.troubles is None:
+        return statement
+    return statement._replace(
+        warnings=_bounded_checks(report.warning_checks, with_output=with_output),
+        warning_total=min(max(report.warning_count, len(report.warning_checks)), MAX_COUNT),
+        troubles=tuple(
+            _bounded_trouble(trouble, with_output=with_output)
+            for trouble in report.troubles[-MAX_TROUBLES:]
+            if len(trouble.check.service) <= MAX_SUBJECT
         ),
     )
 
@@ -151,16 +174,31 @@ def _bounded_checks(
             name=_cut(check.name or check.id, MAX_NAME),
             service=_cut(check.service, MAX_SUBJECT),
             key=_cut(check.key, MAX_NAME),
-            output=_cut(check.output or "", MAX_OUTPUT) if with_output else None,
+            output=_cut(check.output or "", MAX_EXCERPT) if with_output else None,
         )
         for check in checks[:MAX_FAILING]
         if len(check.service) <= MAX_SUBJECT
     )
 
 
+def _bounded_trouble(trouble: PastTrouble, *, with_output: bool) -> PastTrouble:
+    (check,) = _bounded_checks((trouble.check,), with_output=with_output)
+    is_understood = trouble.ending in {"", *TroubleEnding}
+    return trouble._replace(
+        check=check,
+        start=_bounded_time(trouble.start),
+        end=_bounded_time(trouble.end),
+        ending=trouble.ending if is_understood else TroubleEnding.UNKNOWN.value,
+    )
+
+
+def _bounded_time(seconds: float) -> float:
+    return min(max(seconds, 0.0), MILLISECONDS_MAX / 1000)
+
+
 def _bounded_run(run: Run) -> Run:
     """Keep only what an explanation shows."""
-    at = min(max(run.at, 0.0), MILLISECONDS_MAX / 1000)
+    at = _bounded_time(run.at)
     payload = _bounded_payload(run.payload)
     name = _cut(run.name, MAX_SUBJECT)
     return Run(name, "", 0, at, run.state, run.exit, payload=payload, is_unknown=run.is_unknown)

@@ -9,10 +9,15 @@ from agent.secrets.in_urls import hide
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-__all__ = ["MAX_OUTPUT", "Tail", "cut"]
+__all__ = ["MAX_EXCERPT", "MAX_OUTPUT", "Tail", "both_ends", "cut"]
 
 MAX_OUTPUT = 4096
 """Bytes of a check's output."""
+MAX_EXCERPT = 512
+"""Characters of it that a member tells others."""
+EXCERPT_HEAD = 192
+"""Those from its start. The end gets more, because a traceback has its cause there."""
+GAP = " […] "
 
 
 class Tail:
@@ -39,6 +44,14 @@ class Tail:
         if self.total <= MAX_OUTPUT:
             return self.text()
         return f"Captured {MAX_OUTPUT} of {self.total} bytes\n...\n{self.text()}"
+
+
+def both_ends(output: str) -> str:
+    """Cut the middle out of an output that is longer than `MAX_EXCERPT`."""
+    if len(output) <= MAX_EXCERPT:
+        return output
+    tail = MAX_EXCERPT - EXCERPT_HEAD - len(GAP)
+    return f"{output[:EXCERPT_HEAD]}{GAP}{output[-tail:]}"
 
 
 def cut(text: str) -> str:

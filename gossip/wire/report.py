@@ -1,11 +1,12 @@
 """What a member reports about the events of one name; see `gossip.api.reports`.
 
-These records travel as JSON objects, and `Run` and `Rollout` are also stored in that form. Do not
-rename a field or change its default, which is what a missing field stands for.
+These records travel as JSON objects, and `Run`, `Rollout` and `PastTrouble` are also stored in that
+form. Do not rename a field or change its default, which is what a missing field stands for.
 """
 
 from __future__ import annotations
 
+from enum import StrEnum
 from typing import NamedTuple
 
 from gossip.wire.receipt import Receipt, ReceiptState
@@ -14,11 +15,13 @@ from gossip.wire.retained import EventSelector
 __all__ = [
     "CriticalCheck",
     "FailingCheck",
+    "PastTrouble",
     "Question",
     "Report",
     "Rollout",
     "RolloutOptions",
     "Run",
+    "TroubleEnding",
     "Turn",
 ]
 
@@ -44,6 +47,7 @@ class Question(NamedTuple):
             release 0.8.0 it does, unless the check has a threshold of failures.
         wants_checks: `Report.failing_checks` is wanted, and with `wants_output` their output.
         wants_runs: `Report.last_runs` is wanted.
+        wants_troubles: with `wants_checks`, also `Report.warning_checks` and `Report.troubles`.
     """
 
     name: str
@@ -61,6 +65,7 @@ class Question(NamedTuple):
     wants_checks: bool = False
     wants_output: bool = False
     wants_runs: bool = False
+    wants_troubles: bool = False
 
 
 class Run(NamedTuple):
@@ -212,10 +217,13 @@ class CriticalCheck(NamedTuple):
 class FailingCheck(NamedTuple):
     """A check that is critical, or that its member has reported and that has not recovered yet.
 
+    It also describes a warning, and the check of a `PastTrouble`.
+
     Attributes:
         key: that of its incident, if the member has reported it.
         has_result: False while it only has the status with which it started.
         output: None unless it was wanted, and the member `reports_checks`.
+        is_removed: its service was deregistered for being critical. It is listed for a short time.
     """
 
     id: str
@@ -225,6 +233,34 @@ class FailingCheck(NamedTuple):
     is_critical: bool = True
     has_result: bool = True
     output: str | None = None
+    is_removed: bool = False
+
+
+class TroubleEnding(StrEnum):
+    """How a `PastTrouble` ended. It travels as plain text, so that a later release can add more."""
+
+    RECOVERED = "recovered"
+    REMOVED = "removed"
+    UNWATCHED = "unwatched"  # ``report_checks`` was turned off
+    UNKNOWN = "unknown"
+
+
+class PastTrouble(NamedTuple):
+    """A failure that a member has reported. Times are Unix times on its clock, or 0 if unknown.
+
+    Attributes:
+        check: its names, its incident ID and the output of the failure. The status is not used.
+        start: the check's first critical result.
+        end: the first of the good results with which it recovered, or its removal.
+        ending: a `TroubleEnding`, or empty while it lasts.
+        spans_restart: the agent was stopped meanwhile, so the true end may be earlier.
+    """
+
+    check: FailingCheck
+    start: float = 0.0
+    end: float = 0.0
+    ending: str = ""
+    spans_restart: bool = False
 
 
 class Report(NamedTuple):
@@ -267,6 +303,10 @@ class Report(NamedTuple):
             since the handler ended.
         next_run_in: with that too, the seconds until the next run of any check that lacks a result.
             Releases up to 0.8.0 report neither.
+        warning_checks: the first of `warning_count` checks whose status is ``warning``.
+        troubles: the last ended ones, oldest first, and then the open ones. Both lists are for
+            `Question.wants_troubles`, and None from releases up to 0.8.0.
+        maintenance_overdue: the seconds by which its maintenance has outlasted ``maint -for``, or 0.
     """
 
     now: float
@@ -301,6 +341,10 @@ class Report(NamedTuple):
     last_runs: tuple[Run, ...] = ()
     failed_runs: int = 0
     next_run_in: float = 0.0
+    warning_checks: tuple[FailingCheck, ...] | None = None
+    warning_count: int = 0
+    troubles: tuple[PastTrouble, ...] | None = None
+    maintenance_overdue: float = 0.0
 
     def without_stderr(self) -> Report:
         """Return the report without what its handlers printed."""

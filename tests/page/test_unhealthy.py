@@ -46,6 +46,9 @@ async def test_an_open_page_follows_a_failure_and_its_recovery(page, monkeypatch
         await shows(page, "#verdict.alive h1", "All 2 members are alive")
         await shows(page, "#member-checks", "It lists no failing check.")
         await shows(page, "#incidents", "web was unhealthy (recovered)")
+        await shows(page, "#member-troubles", f"recovered {check['Name']}From ")
+        await shows(page, "#member-troubles .output", f"{MARKUP}U+202EWWW")
+        assert await page.evaluate("member.scrollWidth <= member.clientWidth")
 
 
 async def test_an_unhealthy_member_comes_first_and_is_not_drawn_as_down(page):
@@ -83,6 +86,8 @@ async def test_the_panel_says_what_it_cannot_see_and_asks_rarely(page):
         (known | {"Failing": failing, "OutputHidden": "No right."}, "critical appNo right."),
         (known | {"Reports": False}, "It lacks report_checks"),
         (known | {"Omitted": 2}, "Not shown: 2 failing checks."),
+        (known | {"Warnings": failing}, "warning appWarnings are not reported."),
+        (known | {"Warnings": None}, "Its warnings are unknown"),
     )
     checks, requests = unknown, []
 

@@ -236,6 +236,7 @@ SHOWS_THE_TIME = {
     "agent.pools.absences": {"time"},  # checks the date of a hold against its countdown
     "agent.pools.own_absence": {"time"},  # a hold outlasts a reboot
     # Dates the key of an incident, and sees that one is new. A wrong clock can split one message.
+    # The reporter also dates the past troubles.
     "agent.local.reporting.reporter": {"time"},
     "agent.pools.unhealthy": {"time"},
     "agent.dns.records": {"time"},  # the serial number of the SOA record

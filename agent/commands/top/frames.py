@@ -233,6 +233,10 @@ def _condition(explanation: Json) -> list[Line]:
     lines = list(map(_check_line, checks.get("Failing", ())))
     if omitted := checks.get("Omitted"):
         lines.append(Line(f"Failing checks that are not shown: {omitted}", RED))
+    lines += (
+        Line(f"? warning, not reported  {_with_output(_named(check), check)}", YELLOW)
+        for check in checks.get("Warnings") or ()
+    )
     if problem := checks.get("Problem"):
         lines.append(Line(f"Its checks are unknown: {problem}.", YELLOW))
     if hidden := checks.get("OutputHidden"):
@@ -240,8 +244,15 @@ def _condition(explanation: Json) -> list[Line]:
     return lines + [Line(f"Last run: {run_text(run)}") for run in explanation.get("LastRuns", ())]
 
 
+def _named(check: Json) -> str:
+    service = f" of {check['ServiceName']}" if check["ServiceName"] else ""
+    return f"{check['Name']}{service}"
+
+
 def _check_line(check: Json) -> Line:
-    what = f"{check['Name']} of {check['ServiceName']}" if check["ServiceName"] else check["Name"]
+    what = _named(check)
+    if check.get("Removed"):
+        return Line(f"✕ critical, so deregistered  {_with_output(what, check)}", RED)
     if not check["HasResult"]:
         return Line(f"? no result yet  {what}", YELLOW)
     if not check["Critical"]:

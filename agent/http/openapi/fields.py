@@ -127,13 +127,29 @@ MEANINGS: dict[str, dict[str, str]] = {
         "Omitted": "The number of further ones, with those that the token may not read.",
         "OutputHidden": "Why the checks have no `Output`, or empty.",
         "Notes": "Those of the explanation's `Notes` that only repeat these fields.",
+        "Warnings": "Up to 16 checks whose status is `warning`. Null if the member has not said.",
+        "WarningsOmitted": "The number of those beyond 16.",
+        "Troubles": "Up to 8 open troubles, and then the last 8 that have ended, newest first. Null "
+        "if the member has not said.",
+        "TroublesOmitted": "The number of those that the token may not read.",
+        "MaintenanceOverdue": "The seconds by which its maintenance has outlasted `-for`, or 0.",
     },
     "FailingCheck": {
         "Critical": "False during the delay after a repair.",
         "HasResult": "False while the check only has the status with which it started.",
         "Reported": "The member has told the pool of it.",
-        "Output": "Up to 512 characters. Null unless the member has `report_checks`, and the token "
-        "has `agent` read for it.",
+        "Output": "Up to 512 characters, from both ends. Null unless the member has "
+        "`report_checks`, and the token has `agent` read for it.",
+        "Removed": "Its service was deregistered for being critical. It is listed for up to a minute.",
+    },
+    "WarningCheck": {"Output": "As in a `FailingCheck`."},
+    "Trouble": {
+        "Output": "The last critical one before the report. Otherwise as in a `FailingCheck`.",
+        "Start": "The first critical result, by the member's clock. Null if that is unknown.",
+        "End": "When the check became good, or was removed. Null with any other `Ending`.",
+        "Ending": "`recovered`, `removed`, `unwatched` if `report_checks` was turned off, `unknown`, "
+        "or empty while it lasts.",
+        "SpansRestart": "The member's agent was stopped meanwhile, so the true end may be earlier.",
     },
     "MemberRun": {
         "Payload": "Its first 512 bytes, or null if the member has not kept it.",

@@ -50,6 +50,7 @@ BOOLEAN: Schema = {"type": "boolean"}
 COUNT: Schema = {"type": "integer", "minimum": 0}
 _NUMBER: Schema = {"type": "number"}
 _TIME = TEXT | {"format": "date-time"}
+_CHECK_OUTPUT = {"CheckID": TEXT, "Name": TEXT, "ServiceName": TEXT, "Output": _nullable(TEXT)}
 _EVENT = {
     "ID": TEXT,
     "Name": TEXT,
@@ -295,6 +296,11 @@ _SHAPES: dict[str, Schema] = {
             "Omitted": COUNT,
             "OutputHidden": TEXT,
             "Notes": TEXTS,
+            "Warnings": _nullable(array(ref("WarningCheck"))),
+            "WarningsOmitted": COUNT,
+            "Troubles": _nullable(array(ref("Trouble"))),
+            "TroublesOmitted": COUNT,
+            "MaintenanceOverdue": COUNT,
         }
     ),
     "FailingCheck": _object(
@@ -306,6 +312,17 @@ _SHAPES: dict[str, Schema] = {
             "HasResult": BOOLEAN,
             "Reported": BOOLEAN,
             "Output": _nullable(TEXT),
+            "Removed": BOOLEAN,
+        }
+    ),
+    "WarningCheck": _object(_CHECK_OUTPUT),
+    "Trouble": _object(
+        {
+            **_CHECK_OUTPUT,
+            "Start": _nullable(_TIME),
+            "End": _nullable(_TIME),
+            "Ending": TEXT,
+            "SpansRestart": BOOLEAN,
         }
     ),
     "MemberRun": _object({"Name": TEXT, "Payload": _EVENT["Payload"], **_RECEIPT, "Time": _TIME}),

@@ -9,4 +9,6 @@ It knows nothing of incidents or messages. The path of a failure:
    `agent/monitoring/incidents/unhealthy.py` makes an incident of each incident ID.
 4. An agent that needs the names of the checks asks the member, and
    `agent/local/reporting/failing.py` answers.
+5. `agent/local/reporting/past.py` remembers the failure for ``explain``, and
+   `agent/local/reporting/past_file.py` keeps that across a restart.
 """

@@ -1,32 +1,30 @@
-"""Names this agent's failing checks in its report, for a message or an explanation elsewhere."""
+"""Names this agent's failing checks in its report, for a message or an explanation elsewhere.
+
+An explanation also gets the warnings and the past troubles.
+"""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from agent.local.reporting.excerpts import excerpt_of
 from agent.model.definitions import MAINTENANCE
-from agent.pools.phrases import shorten
-from gossip.wire.report import FailingCheck
+from agent.model.entries import Status
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from agent.local.checks import Check, Checks
+    from agent.local.reporting.reporter import CheckReporter
+    from gossip.wire.report import FailingCheck, Question, Report
 
-    from agent.local.checks import Check
-    from agent.local.reporting.troubles import Troubles
-    from gossip.wire.report import Question, Report
-
-__all__ = ["MAX_FAILING", "MAX_NAME", "MAX_OUTPUT", "add_failing_checks"]
+__all__ = ["MAX_FAILING", "add_failing_checks"]
 
 MAX_FAILING = 16
-"""Checks that a report lists. The others are counted."""
-MAX_NAME = 256
-MAX_OUTPUT = 512
-"""Characters of a name or an ID, and of a check's output."""
+"""Failing checks that a report lists, and warnings. The others are counted."""
 
 
 def add_failing_checks(
-    checks: Iterable[Check],
-    troubles: Troubles,
+    checks: Checks,
+    reporter: CheckReporter,
     question: Question,
     report: Report,
     *,
@@ -38,32 +36,41 @@ def add_failing_checks(
     """
     if not question.wants_checks:
         return report
-    keys = {check_id: one.key for check_id, one in troubles.by_check.items() if one.key}
+
+    def shown(check: FailingCheck) -> FailingCheck:
+        return check if question.wants_output and reports_checks else check._replace(output=None)
+
+    keys = {check_id: one.key for check_id, one in reporter.troubles.by_check.items() if one.key}
     failing = [
         check
-        for check in checks
+        for check in (*checks, *reporter.reaped.values())
         if check.definition.kind != MAINTENANCE
         if check.is_failing or check.definition.id in keys
     ]
     failing.sort(key=lambda check: check.definition.id not in keys)
-    with_output = question.wants_output and reports_checks
     listed = (
-        _described(check, keys.get(check.definition.id, ""), with_output=with_output)
+        _described(check, keys.get(check.definition.id, ""), checks)
         for check in failing[:MAX_FAILING]
     )
+    report = report._replace(
+        failing_checks=tuple(map(shown, listed)),
+        failing_count=len(failing),
+        reports_checks=reports_checks,
+    )
+    if not question.wants_troubles:
+        return report
+    warnings = [one for one in checks if one.entry.status is Status.WARNING and not one.is_failing]
     return report._replace(
-        failing_checks=tuple(listed), failing_count=len(failing), reports_checks=reports_checks
+        warning_checks=tuple(shown(excerpt_of(check)) for check in warnings[:MAX_FAILING]),
+        warning_count=len(warnings),
+        troubles=tuple(one._replace(check=shown(one.check)) for one in reporter.past_troubles()),
     )
 
 
-def _described(check: Check, key: str, *, with_output: bool) -> FailingCheck:
-    entry = check.entry
-    return FailingCheck(
-        id=shorten(entry.check_id, MAX_NAME),
-        name=shorten(entry.name, MAX_NAME),
-        service=entry.service_name,  # whole, because rights go by it
+def _described(check: Check, key: str, present: Checks) -> FailingCheck:
+    return excerpt_of(check)._replace(
         key=key,
         is_critical=check.is_failing,
         has_result=check.has_result or bool(key and check.keeps_status),
-        output=shorten(check.missed_update or entry.output, MAX_OUTPUT) if with_output else None,
+        is_removed=present.get(check.definition.id) is not check,
     )

@@ -37,7 +37,7 @@ function findings({ Notes, Checks, Problems = [], Next }) {
 /** Whether an answer can change without a sign in the stream, as by a repair or the end of a run. */
 function isUnsettled(name, { Checks, LastRuns = [] }) {
   const isRunning = LastRuns.some(({ State }) => State === "running");
-  return isRunning || isUnhealthy(name) || Checks?.Failing.length > 0;
+  return isRunning || isUnhealthy(name) || Checks?.Failing.length > 0 || Checks?.Warnings?.length > 0;
 }
 
 /** Load the history, the findings and the member's own report. The old ones stay until the answers come. */

@@ -18,7 +18,7 @@ from agent.monitoring import inquiries
 from agent.monitoring.metrics import sources
 from gossip.api.reports import REPORT_QUERY
 from gossip.wire.receipt import ReceiptState
-from gossip.wire.report import CriticalCheck, FailingCheck, Rollout, Run
+from gossip.wire.report import CriticalCheck, FailingCheck, PastTrouble, Rollout, Run
 from tests.agent.watches.test_event_handlers import handling
 from tests.support.agents import eventually, running
 from tests.support.metrics import JSON, scrape
@@ -244,6 +244,51 @@ async def test_an_older_member_is_explained_by_the_ids_of_its_critical_checks():
         answer_with(two, failing_checks=None, critical=critical)
         found = await read(one, EXPLAIN)
         assert (found["Checks"]["Known"], found["Next"]) == (False, "Look at disk on two.")
+
+
+async def test_a_warning_is_named_apart_from_failures_and_needs_the_same_rights(capsys):
+    async with pair(report_checks=600) as (one, two):
+        await two.put("/v1/agent/check/warn/web?note=SECRET")
+        text = await printed(one, capsys)
+        assert '"web" of shop on two has a warning: SECRET.\n  Warnings are not reported.' in text
+        assert text.endswith("Next: Look at shop on two.\n")
+
+        checks = (await read(one, EXPLAIN, CI))["Checks"]
+        assert (checks["Failing"], checks["Omitted"], "SECRET" in str(checks)) == ([], 0, False)
+        assert [check["CheckID"] for check in checks["Warnings"]] == ["web"]
+        found = await read(one, EXPLAIN, NO_SERVICE)
+        assert (found["Notes"], found["Next"], found["Checks"]["WarningsOmitted"]) == ([], "", 0)
+
+
+async def test_past_troubles_are_cut_and_need_the_rights_of_failing_checks(capsys):
+    check = FailingCheck("web", service="shop", output=OUTPUT + 999 * "o")
+    trouble = PastTrouble(check, -1.0, 1e300, "of a later release")
+    async with pair(report_checks=600) as (one, two):
+        answer_with(two, troubles=40 * (trouble,))
+        text = await printed(one, capsys)
+        assert text.count("its end is unknown.\n    Output: SECRET \\x1b[2J inactive") == 16
+        assert text.endswith("Next: Nothing to do.\n")
+
+        assert len((await read(one, EXPLAIN, OPERATOR))["Checks"]["Troubles"][0]["Output"]) == 512
+        checks = (await read(one, EXPLAIN, CI))["Checks"]
+        assert ("SECRET" in str(checks), "agent read" in checks["OutputHidden"]) == (False, True)
+        found = await read(one, EXPLAIN, NO_SERVICE)
+        assert (found["Checks"]["TroublesOmitted"], "shop" in str(found)) == (16, False)
+
+
+async def test_a_member_that_lists_no_troubles_is_not_said_to_have_none(capsys):
+    async with pair() as (one, two):
+        answer_with(two, troubles=None, warning_checks=None)
+        checks = (await read(one, EXPLAIN))["Checks"]
+        assert (checks["Known"], checks["Troubles"], checks["Warnings"]) == (True, None, None)
+        assert "past troubles are unknown" in await printed(one, capsys)
+
+
+async def test_a_long_output_keeps_both_ends():
+    async with pair(report_checks=600) as (one, two):
+        await two.put(f"/v1/agent/check/fail/web?note=Traceback{900 * '.'}cause")
+        (check,) = (await read(one, EXPLAIN))["Checks"]["Failing"]
+    assert check["Output"] == f"Traceback{183 * '.'} […] {310 * '.'}cause"
 
 
 async def test_an_oversized_report_is_cut():

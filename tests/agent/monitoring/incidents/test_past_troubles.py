@@ -277,9 +277,9 @@ def test_a_file_of_version_1_opens_whole():
     found = read(ROOT / "tests/data/past-troubles-1")
 
     assert [(one.check.id, one.ending, one.spans_restart) for one in found] == [
-        ("web", "recovered", True),
         ("queue", "removed", False),
+        ("web", "recovered", True),
         ("disk", "", False),
     ]
-    assert (found[0].check.service, found[0].check.output[-12:]) == ("shop", "no database\n")
-    assert 0 < found[0].start < found[0].end
+    assert (found[1].check.service, found[1].check.output[-12:]) == ("shop", "no database\n")
+    assert round(found[1].end - found[1].start) == 7

@@ -430,6 +430,8 @@ class Agent:
             report,
             reports_checks=bool(self.config.report_checks),
         )
+        if question.wants_troubles:
+            report = report._replace(maintenance_overdue=self.absence.maintenance_overdue())
         is_leaving = self.leaving or self.absence.is_stopping
         return add_local_state(self.local, question, report._replace(is_leaving=is_leaving))
 

@@ -19,7 +19,7 @@ from agent.model.entries import Status
 from agent.model.registrant import HEADER
 from agent.net.dial import ClientTls, DialError
 from agent.net.http_client import AnswerError, Request, send
-from agent.process.captured import Tail
+from agent.process.captured import MAX_OUTPUT, Tail, both_ends
 from agent.secrets.in_urls import hide, shown_url, url_secrets
 
 if TYPE_CHECKING:
@@ -84,7 +84,9 @@ class _Found:
         """Convert the response to a check result."""
         shown = f"{self.status} {hide(self._reason, self._secrets)}".rstrip()
         asked = f"HTTP {self._check.method} {shown_url(self._check.url)}"
-        return Result(_status_of(self.status or 0), f"{asked}: {shown} Output: {self._tail.text()}")
+        lead, tail = f"{asked}: {shown} Output: ", self._tail
+        excerpt = both_ends(lead + tail.with_start()) if tail.total > MAX_OUTPUT else ""
+        return Result(_status_of(self.status or 0), lead + tail.text(), excerpt)
 
 
 def _request(check: CheckDefinition) -> Request:

@@ -29,10 +29,11 @@ EARLY_RUN = 60.0
 
 
 class Result(NamedTuple):
-    """The result of one run."""
+    """The result of one run. If `output` has lost an end of a long text, `excerpt` has both."""
 
     status: Status
     output: str
+    excerpt: str = ""
 
 
 Probe: TypeAlias = "Callable[[], Awaitable[Result]]"

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from agent.check_runners.periodic import Result
 from agent.durations import format_duration
 from agent.model.entries import Status
-from agent.process.captured import Tail
+from agent.process.captured import MAX_OUTPUT, Tail, both_ends
 from agent.process.programs import Leftovers, run_program
 
 if TYPE_CHECKING:
@@ -36,4 +36,5 @@ async def run_script(
         return Result(Status.CRITICAL, f"{text}\n\n{seen}" if seen else text)
     except OSError as error:
         return Result(Status.CRITICAL, f"cannot run {args[0]}: {error.strerror or error}")
-    return Result(_BY_EXIT_CODE.get(code, Status.CRITICAL), tail.captured())
+    excerpt = both_ends(tail.with_start()) if tail.total > MAX_OUTPUT else ""
+    return Result(_BY_EXIT_CODE.get(code, Status.CRITICAL), tail.captured(), excerpt)

@@ -23,7 +23,7 @@ from agent.local.removed_checks import RemovedChecks, Trace
 from agent.logs.lines import Value
 from agent.model.definitions import MAINTENANCE
 from agent.model.entries import CheckEntry, Status, folded
-from agent.process.captured import cut
+from agent.process.captured import both_ends, cut
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:
@@ -82,6 +82,7 @@ class Check:
         failed_trials: the loop times at which its last failed extra runs began.
         missed_update: for a TTL check that was overdue at the agent's start, what is reported as
             its output until it has a result. Its status is that of a new check, as in Consul.
+        excerpt: both ends of the last result's text, if the output in `entry` may lack one.
     """
 
     definition: CheckDefinition
@@ -100,6 +101,7 @@ class Check:
     doubted_since: float | None = None
     failed_trials: tuple[float, ...] = ()
     missed_update: str = ""
+    excerpt: str = ""
 
     @property
     def is_failing(self) -> bool:
@@ -282,7 +284,7 @@ class Checks:
             raise GossipError(f'CheckID "{check_id}" does not have associated TTL')
         check.note = cut(output)
         check.good_at = -inf if status is Status.CRITICAL else self._clock()
-        self._set(check, status, check.note)
+        self._set(check, status, check.note, both_ends(output))
         check.runner.restart()
         return SavedStatus(status, check.note), check.definition.ttl
 
@@ -366,7 +368,7 @@ class Checks:
                 check.last_good_at = check.good_at
             counts = check.passed >= defined.passing_after
         if counts:
-            self._set(check, result.status, result.output)
+            self._set(check, result.status, result.output, result.excerpt)
         if had_failed != (check.failed > 0):
             self.on_status()
 
@@ -381,7 +383,7 @@ class Checks:
             ident = Value(check.entry.check_id)
             log.warning("check failed an extra run id=%s output=%s", ident, _reason(output))
 
-    def _set(self, check: Check, status: Status, output: str) -> None:
+    def _set(self, check: Check, status: Status, output: str, excerpt: str = "") -> None:
         old = check.entry
         if status is not Status.CRITICAL:
             check.doubted_since = None
@@ -393,6 +395,7 @@ class Checks:
             self.on_status()
         check.ran = True
         check.missed_update = ""
+        check.excerpt = excerpt
         if (old.status, old.output) == (status, output):
             return
         check.entry = replace(old, status=status, output=output)

@@ -6,7 +6,7 @@ import asyncio
 import logging
 import os
 import time
-from math import ceil
+from math import ceil, inf
 from typing import TYPE_CHECKING
 
 from agent.durations import format_duration
@@ -64,6 +64,16 @@ class OwnAbsence:
         self._in_maintenance = in_maintenance
         self._countdown: asyncio.Task[None] | None = None
         self._changing = asyncio.Lock()
+        self._hold_ends_at = inf
+
+    @property
+    def is_holding(self) -> bool:
+        """Whether notifications are held back now."""
+        return HOLD_TAG in self.tags
+
+    def maintenance_overdue(self) -> float:
+        """Return the seconds by which the node's maintenance has outlasted its hold, or 0."""
+        return max(time.monotonic() - self._hold_ends_at, 0.0) if self._in_maintenance() else 0.0
 
     async def promise_return(self, seconds: float) -> None:
         """Tell the pools to expect this agent back within `seconds`, and let the news spread."""
@@ -112,6 +122,7 @@ class OwnAbsence:
 
     async def _begin(self, seconds: float) -> None:
         await self._publish_hold(seconds)
+        self._hold_ends_at = time.monotonic() + seconds if seconds else inf
         if self._countdown is not None:
             self._countdown.cancel()
         if seconds > 0:

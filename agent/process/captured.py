@@ -21,16 +21,21 @@ GAP = " […] "
 
 
 class Tail:
-    """The last `MAX_OUTPUT` bytes of a stream. `total` counts all bytes received."""
+    """The last `MAX_OUTPUT` bytes of a stream. `total` counts all bytes received.
+
+    It also keeps as many from the start, for `with_start`.
+    """
 
     def __init__(self, secrets: Iterable[str] = ()) -> None:
         self._secrets = tuple(secrets)
+        self._first = bytearray()
         self._kept = bytearray()
         self.total = 0
 
     def add(self, data: bytes) -> None:
         """Append data, discarding the oldest bytes beyond the limit."""
         self.total += len(data)
+        self._first += data[: MAX_OUTPUT - len(self._first)]
         self._kept += data[-MAX_OUTPUT:]
         del self._kept[:-MAX_OUTPUT]
 
@@ -38,6 +43,15 @@ class Tail:
         """Return the text with secrets redacted and invalid UTF-8 replaced."""
         text = self._kept.decode("utf-8", "replace")
         return hide(text, self._secrets, cut=self.total > MAX_OUTPUT)
+
+    def with_start(self) -> str:
+        """Return `text`, preceded by the start of the stream if that was dropped."""
+        if self.total <= MAX_OUTPUT:
+            return self.text()
+        start = hide(self._first.decode("utf-8", "replace"), self._secrets)
+        # It may end in the middle of a secret, which `hide` cannot recognize.
+        safe = len(start) - max(map(len, self._secrets), default=0)
+        return f"{start[: max(safe, 0)]}{GAP}{self.text()}"
 
     def captured(self) -> str:
         """Return the text, preceded by a notice if it was truncated."""

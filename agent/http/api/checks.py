@@ -23,7 +23,7 @@ from agent.http.error_responses import HttpError
 from agent.http.filters.fields import CHECK
 from agent.http.guard import proxy_header
 from agent.http.query import parse_truth
-from agent.local.maintenance import maintain_node
+from agent.local.maintenance import NODE_CHECK, maintain_node
 from agent.model.definitions import check_definition, status_of
 from agent.model.entries import Status
 from agent.pools.own_absence import MAX_HOLD
@@ -107,13 +107,15 @@ async def maintenance(call: Call) -> Reply:
     """Turn maintenance mode of the node on or off. ``?for=2h`` also holds back notifications."""
     enable = parse_enable(call)
     seconds = _parse_hold(call, enable=enable)
+    is_new = call.agent.local.checks.get(NODE_CHECK) is None
     await maintain_node(
         call.agent.local,
         enable=enable,
         reason=reason_of(call),
         token=call.given_token,
     )
-    if seconds or not enable:
+    # An earlier maintenance whose check was deregistered has left the end of its hold behind.
+    if seconds or not enable or (is_new and not call.agent.absence.is_holding):
         await call.agent.absence.hold(seconds)
     await call.agent.sync.wait_synced()
     # Consul and older agents ignore the parameter. The body shows that this one did not.

@@ -26,5 +26,5 @@ def excerpt_of(check: Check) -> FailingCheck:
         id=shorten(entry.check_id, MAX_NAME),
         name=shorten(entry.name or entry.check_id, MAX_NAME),
         service=entry.service_name[: MAX_SUBJECT + 1],  # a name that is too long must stay so
-        output=both_ends(check.missed_update or entry.output),
+        output=both_ends(check.missed_update or check.excerpt or entry.output),
     )

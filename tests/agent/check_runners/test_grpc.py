@@ -14,6 +14,7 @@ from h2.connection import H2Connection
 from h2.events import StreamEnded
 
 from agent.check_runners.grpc_check import NEEDS_EXTRA, GrpcClient
+from agent.check_runners.periodic import Result
 from agent.decode import Body
 from agent.model.definitions import check_definition
 from agent.net.dial import Dialer
@@ -59,7 +60,7 @@ async def ask(target, within=30, **fields):
 )
 async def test_only_a_serving_service_is_passing(health, service, status, output):
     target = health.plain + service
-    assert await ask(target) == (status, output.format(target))
+    assert await ask(target) == Result(status, output.format(target))
 
 
 @pytest.mark.parametrize(
@@ -86,7 +87,7 @@ async def test_a_closed_port_and_a_silent_server_are_critical():
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
         target = f"127.0.0.1:{taken.getsockname()[1]}"
-        assert await ask(target) == (
+        assert await ask(target) == Result(
             "critical",
             (
                 'rpc error: code = Unavailable desc = connection error: desc = "transport: Error while'
@@ -94,7 +95,7 @@ async def test_a_closed_port_and_a_silent_server_are_critical():
             ),
         )
         taken.listen()
-        assert await ask(target, 0.2) == (
+        assert await ask(target, 0.2) == Result(
             "critical",
             "rpc error: code = DeadlineExceeded desc = context deadline exceeded",
         )

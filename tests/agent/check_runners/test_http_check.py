@@ -12,6 +12,7 @@ import pytest
 
 from agent.check_runners import http_check as http
 from agent.check_runners.http_check import MAX_BODY
+from agent.check_runners.periodic import Result
 from agent.decode import Body
 from agent.model.definitions import check_definition
 from agent.model.entries import Status
@@ -22,8 +23,6 @@ from agent.net.unreachable import why_unreachable
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable
-
-    from agent.check_runners.periodic import Result
 
     Converse = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 
@@ -115,7 +114,9 @@ async def ask(url: str, *, within: float = LONG, **values: Any) -> Result:
 async def test_the_status_line_decides(line: str, status: Status) -> None:
     body = b"" if line.startswith("304") else b"body"
     async with site(answer(line, body)) as web:
-        assert await ask(web.url) == (status, f"HTTP GET {web.url}: {line} Output: {body.decode()}")
+        assert await ask(web.url) == Result(
+            status, f"HTTP GET {web.url}: {line} Output: {body.decode()}"
+        )
 
 
 async def test_the_request_has_consuls_defaults_and_the_configured_values() -> None:
@@ -138,18 +139,18 @@ async def test_the_request_has_consuls_defaults_and_the_configured_values() -> N
 
 async def test_long_and_endless_bodies_are_truncated() -> None:
     async with site(answer("200 OK", b"x" * 100_000 + b"end")) as web:
-        _, output = await ask(web.url)
+        _, output, _ = await ask(web.url)
         assert output.endswith("xend")
         assert len(output) < 4300
     async with site(answer("200 OK", b"x" * 2 * MAX_BODY)) as web:
-        status, output = await ask(web.url)
+        status, output, _ = await ask(web.url)
         assert status is Status.PASSING
         assert len(output) < 4300
 
 
 async def test_a_silent_server_is_critical_after_the_timeout() -> None:
     async with site() as web:
-        assert await ask(web.url, within=0.3) == (
+        assert await ask(web.url, within=0.3) == Result(
             Status.CRITICAL,
             f'Get "{web.url}": no answer within 300ms',
         )
@@ -157,7 +158,7 @@ async def test_a_silent_server_is_critical_after_the_timeout() -> None:
 
 async def test_an_unreachable_server_is_critical(ports) -> None:
     url = f"http://127.0.0.1:{ports.take()}/"
-    assert await ask(url) == (
+    assert await ask(url) == Result(
         Status.CRITICAL,
         f'Get "{url}": dial tcp {url[7:-1]}: connect: connection refused',
     )
@@ -270,7 +271,7 @@ async def test_a_closed_connection_is_reported_as_eof() -> None:
 
     async with serving(hang_up) as port:
         url = f"http://127.0.0.1:{port}/"
-        assert await ask(url) == (Status.CRITICAL, f'Get "{url}": EOF')
+        assert await ask(url) == Result(Status.CRITICAL, f'Get "{url}": EOF')
 
 
 async def test_a_server_without_tls_is_reported_as_a_tls_error() -> None:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from agent.check_runners.periodic import Result
 from agent.check_runners.script import run_script
 from agent.model.entries import Status
 from agent.process.programs import Leftovers
@@ -19,7 +20,6 @@ from tests.support.processes import is_alive, pid_in
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from agent.check_runners.periodic import Result
 
 LONG = 60.0
 
@@ -41,7 +41,7 @@ async def test_a_program_that_a_signal_ends_is_critical() -> None:
 
 
 async def test_stdout_and_stderr_are_combined() -> None:
-    assert await shell("echo out; echo err >&2") == (Status.PASSING, "out\nerr\n")
+    assert await shell("echo out; echo err >&2") == Result(Status.PASSING, "out\nerr\n")
 
 
 async def test_no_shell_reads_the_arguments() -> None:
@@ -50,21 +50,21 @@ async def test_no_shell_reads_the_arguments() -> None:
 
 async def test_long_output_keeps_its_tail() -> None:
     code = "import sys; sys.stdout.write('x' * 1_000_000 + 'end')"
-    _, output = await run_script([sys.executable, "-c", code], LONG, Counter())
+    _, output, _ = await run_script([sys.executable, "-c", code], LONG, Counter())
     assert output.startswith("Captured 4096 of 1000003 bytes\n...\nxxx")
     assert output.endswith("xend")
     assert len(output) < 4200
 
 
 async def test_a_missing_program_is_critical() -> None:
-    assert await run_script(["/nonexistent/x"], LONG, Counter()) == (
+    assert await run_script(["/nonexistent/x"], LONG, Counter()) == Result(
         Status.CRITICAL,
         "cannot run /nonexistent/x: No such file or directory",
     )
 
 
 async def test_stdin_is_empty() -> None:
-    assert await shell("cat") == (Status.PASSING, "")
+    assert await shell("cat") == Result(Status.PASSING, "")
 
 
 @pytest.mark.slow
@@ -72,7 +72,7 @@ async def test_a_timeout_kills_the_group_and_keeps_the_output(tmp_path: Path) ->
     stats: Counter[str] = Counter()
     file = tmp_path / "pid"
     text = f"echo begun; (trap '' TERM; exec sleep 1000) & echo $! >{file}; wait"
-    status, output = await run_script(["sh", "-c", text], 2, stats)
+    status, output, _ = await run_script(["sh", "-c", text], 2, stats)
     assert (status, stats["timeouts"]) == (Status.CRITICAL, 1)
     assert output in {
         "Timed out (2s) running check\n\nbegun\n",
@@ -104,7 +104,7 @@ async def test_a_process_outside_the_group_does_not_block_the_check(tmp_path: Pa
 
 
 async def test_a_child_that_keeps_the_output_is_killed_and_is_no_timeout() -> None:
-    status, output = await shell("sleep 1000 & echo $!", within=20)
+    status, output, _ = await shell("sleep 1000 & echo $!", within=20)
     assert status is Status.PASSING
     await eventually(lambda: not is_alive(int(output)))
 

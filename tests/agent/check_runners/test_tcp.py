@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from agent.check_runners.periodic import Result
 from agent.check_runners.tcp import connect
 from agent.model.entries import Status
 from agent.net.dial import ClientTls, Dialer
@@ -33,7 +34,7 @@ async def test_an_open_port_is_passing(family: socket.AddressFamily, bind: str, 
         require_ipv6()
     with socket.create_server((bind, 0), family=family) as server:
         target = f"{host}:{server.getsockname()[1]}"
-        assert await connect(target, 30, Dialer(Names())) == (
+        assert await connect(target, 30, Dialer(Names())) == Result(
             Status.PASSING,
             f"TCP connect {target}: Success",
         )
@@ -43,7 +44,7 @@ async def test_a_closed_port_is_critical() -> None:
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
         target = f"127.0.0.1:{taken.getsockname()[1]}"
-        assert await connect(target, 30, Dialer(Names())) == (
+        assert await connect(target, 30, Dialer(Names())) == Result(
             Status.CRITICAL,
             f"dial tcp {target}: connect: connection refused",
         )
@@ -58,7 +59,7 @@ async def test_an_invalid_host_name_is_critical() -> None:
 
     names = Empty()
     for host in ("a" * 64, "nonexistent.invalid"):
-        status, output = await connect(f"{host}:1", 30, Dialer(names))
+        status, output, _ = await connect(f"{host}:1", 30, Dialer(names))
         assert status is Status.CRITICAL
         assert output.startswith(f"dial tcp {host}:1: ")
     names.close()

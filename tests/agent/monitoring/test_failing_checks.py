@@ -291,6 +291,35 @@ async def test_a_long_output_keeps_both_ends():
     assert check["Output"] == f"Traceback{183 * '.'} […] {310 * '.'}cause"
 
 
+@pytest.mark.parametrize("kind", ["ttl", "script", "http"])
+async def test_an_output_above_4_kib_keeps_both_ends_although_its_route_shows_one(kind):
+    text = f"Traceback{5000 * '.'}cause"
+
+    async def answer(reader, writer):
+        await reader.readuntil(b"\r\n\r\n")
+        writer.write(f"HTTP/1.0 500 Broken\r\n\r\n{text}".encode())
+        writer.close()
+
+    async with (
+        await asyncio.start_server(answer, "127.0.0.1", 0) as server,
+        pair(report_checks=600, enable_script_checks=True) as (one, two),
+    ):
+        url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}/"
+        definition = {
+            "ttl": {"TTL": "1h"},
+            "script": {"Args": ["sh", "-c", f"printf {text}; exit 2"], "Interval": "1s"},
+            "http": {"HTTP": url, "Interval": "1s"},
+        }[kind]
+        await two.put("/v1/agent/check/register", json.dumps({"Name": "x", **definition}).encode())
+        if kind == "ttl":
+            await two.put(f"/v1/agent/check/fail/x?note={text}")
+        await eventually(lambda: two.agent.local.checks.get("x").ran)
+        (check,) = (await read(one, EXPLAIN))["Checks"]["Failing"]
+        shown = (await read(two, "/v1/agent/checks"))["x"]["Output"]
+    assert ("Traceback." in check["Output"], check["Output"][-6:]) == (True, ".cause")
+    assert ("Traceback" in shown, "cause" in shown) == (kind == "ttl", kind != "ttl")
+
+
 async def test_an_oversized_report_is_cut():
     check = FailingCheck(999 * "i", "\ud800" + 999 * "n", output=999 * "o")
     run = Run("deploy", "", 1, 1e300, ReceiptState.HANDLED, payload="é")

@@ -23,6 +23,14 @@ def test_the_tail_is_independent_of_chunk_boundaries(sizes: list[int]) -> None:
     assert tail.captured() == prefix + tail.text()
 
 
+def test_the_start_of_a_long_stream_has_no_part_of_a_secret() -> None:
+    tail = Tail(["0123456789"])
+    for piece in (b"first 01234", b"56789", 4075 * b".", b"0123456789", 5000 * b".", b"last"):
+        tail.add(piece)
+    text = tail.with_start()
+    assert (text[:6], text[-4:], "0" in text) == ("first ", "last", False)
+
+
 def test_invalid_utf8_is_replaced() -> None:
     tail = Tail()
     tail.add(b"a\xffb")

@@ -251,6 +251,26 @@ def test_a_trouble_from_a_release_without_the_file_has_no_start(play):
     play(story, names="a")
 
 
+def test_a_maintenance_that_outlasts_its_hold_is_named_also_after_a_restart(play):
+    async def story(pool, fleet):
+        await pool.put("a", "maintenance?enable=true&for=1m")
+        assert (await explained(fleet))["Checks"]["MaintenanceOverdue"] == 0
+        await asyncio.sleep(130)
+        for _ in range(2):
+            found = await explained(fleet, at="b")
+            assert "its -for ran out 1 minute ago. It reports no check" in found["Notes"][-1]
+            assert "run `gossip maint -disable` on a." in found["Next"]
+            await fleet.stop("a")
+            await fleet.start("a")
+            await asyncio.sleep(5)
+
+        await pool.put("a", "check/deregister/_node_maintenance")
+        await pool.put("a", "maintenance?enable=true")
+        assert (await explained(fleet))["Checks"]["MaintenanceOverdue"] == 0
+
+    play(story, names="ab")
+
+
 def read(folder):
     return PastFile(agent_config("web-1", data_dir=str(folder)), tuple).read()
 

@@ -5,6 +5,7 @@ a random fraction of the interval. This spreads out the checks of agents that st
 
 A check whose failures are reported should not wait a day for its first result, nor for its second
 after a failure at boot. So it can have *early runs*: one within a minute, and more with a backoff.
+They come on top of the regular runs, whose times they leave as they are.
 """
 
 from __future__ import annotations
@@ -25,7 +26,9 @@ __all__ = ["Periodic", "Probe", "Result"]
 MIN_PAUSE = 1.0
 """Seconds after a run in which no extra one begins."""
 EARLY_RUN = 60.0
-"""Seconds by which the first early run begins, and from its end to the second."""
+"""Seconds by which the first early run begins, and the first pause of their backoff."""
+HEAD_START = 5.0
+"""Seconds by which a repeat is early, so that one failure does not last for a delay of a minute."""
 
 
 class Result(NamedTuple):
@@ -49,6 +52,7 @@ class Periodic:
     Attributes:
         began_at: the loop's time at which the last run began.
         is_trial: that run was an extra one; see `run_now`.
+        is_early: it was an early one.
     """
 
     def __init__(
@@ -67,9 +71,14 @@ class Periodic:
         self._clock = asyncio.get_running_loop().time
         self._needs_early_run = needs_early_run
         self._backoff = EARLY_RUN
-        self._due_at = self._clock() + self._first_pause(chance())
+        fraction = chance()
+        self._due_at = self._clock() + interval * fraction
+        self._early_at = inf
+        if needs_early_run is not None:  # the second half of the minute leaves some time to boot
+            self._early_at = self._clock() + EARLY_RUN * (1 + fraction) / 2
         self.began_at = -inf
         self.is_trial = False
+        self.is_early = False
         self._is_due = False
         self._ended_at = -inf
         self._hurry = asyncio.Event()
@@ -93,35 +102,38 @@ class Periodic:
         """The seconds until a run begins without further `run_now`. It is 0 during a run."""
         if self._hurry.is_set():
             return 0.0
-        return max(0.0, self._due_at - self._clock())
+        return max(0.0, min(self._due_at, self._early_at) - self._clock())
 
     async def _run(self) -> None:
         while True:
-            try:
-                async with asyncio.timeout_at(self._due_at):
-                    await self._hurry.wait()
-            except TimeoutError:
-                self._is_due = True
-            self.is_trial = not self._is_due
+            await self._wait_for_turn()
             self.began_at = self._clock()
             self._report(await self._probe())
             self._ended_at = self._clock()
             self._hurry.clear()
             self._is_due = False
+            if not (self.is_trial or self.is_early):
+                self._due_at = self._ended_at + self._interval
             if not self.is_trial:
-                self._due_at = self._ended_at + self._next_pause()
+                self._plan_early_run()
 
-    def _first_pause(self, fraction: float) -> float:
-        regular = self._interval * fraction
-        if self._needs_early_run is None:
-            return regular
-        # The second half of the minute leaves a machine some time to boot.
-        return min(regular, EARLY_RUN * (1 + fraction) / 2)
+    async def _wait_for_turn(self) -> None:
+        """Wait for the next run, and note of which kind it is."""
+        is_early = False
+        try:
+            async with asyncio.timeout_at(min(self._due_at, self._early_at)):
+                await self._hurry.wait()
+        except TimeoutError:
+            is_early = self._early_at < self._due_at
+            self._is_due |= not is_early
+        self.is_early = is_early and not self._is_due
+        self.is_trial = not (self._is_due or is_early)
 
-    def _next_pause(self) -> float:
-        if self._needs_early_run is None or not self._needs_early_run():
+    def _plan_early_run(self) -> None:
+        is_needed = self._needs_early_run is not None and self._needs_early_run()
+        if is_needed and self._backoff < self._interval:
+            self._early_at = self._ended_at + self._backoff - HEAD_START
+            self._backoff *= 2
+        else:
+            self._early_at = inf
             self._needs_early_run = None
-            return self._interval
-        pause = min(self._backoff, self._interval)
-        self._backoff = 2 * pause
-        return pause

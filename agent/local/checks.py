@@ -80,6 +80,7 @@ class Check:
         doubted_since: the loop time of a failed extra run that would have made it critical, had it
             been a regular one. None again after the good results that would have ended that.
         failed_trials: the loop times at which its last failed extra runs began.
+        early_failures: the number of early runs that have failed since its last good result.
         missed_update: for a TTL check that was overdue at the agent's start, what is reported as
             its output until it has a result. Its status is that of a new check, as in Consul.
         excerpt: both ends of the last result's text, if the output in `entry` may lack one.
@@ -100,6 +101,7 @@ class Check:
     added_at: float = -inf
     doubted_since: float | None = None
     failed_trials: tuple[float, ...] = ()
+    early_failures: int = 0
     missed_update: str = ""
     excerpt: str = ""
 
@@ -145,14 +147,15 @@ class Checks:
             status, or begins or ends a series of failed runs.
         on_reaped: called with a check that is removed because its service was `overdue`.
         on_expired: called with a check whose TTL has run out.
-        runs_early: a check that starts critical gets the early runs of `Periodic`.
+        are_reported: the agent has ``report_checks``. A check that starts critical then gets the
+            early runs of `Periodic`, and an overdue one gets its `Check.missed_update`.
     """
 
     def __init__(self, node: str, changes: LocalChanges, runners: Runners) -> None:
         self.on_status: Callable[[], None] = lambda: None
         self.on_reaped: Callable[[Check], None] = lambda _: None
         self.on_expired: Callable[[Check], None] = lambda _: None
-        self.runs_early = False
+        self.are_reported = False
         self._node = node
         self._changes = changes
         self._runners = runners
@@ -230,7 +233,7 @@ class Checks:
         definition = check.definition
         if self._repeats_ours(definition):
             return
-        is_early = self.runs_early and check.critical_since is not None
+        is_early = self.are_reported and check.critical_since is not None
         check.runner = self._runners.start(
             definition,
             lambda result: self._report(check, result),
@@ -245,7 +248,7 @@ class Checks:
             check.missed_update = old.missed_update
 
     def restore_expiry(self, check_id: str, expiry: Expiry) -> bool:
-        """Tell whether a check is still overdue after the agent's start, and mark it if so.
+        """Tell whether a check is still overdue after the agent's start, and have that reported.
 
         Otherwise each restart would hide a job that no longer runs for a whole TTL.
         """
@@ -253,10 +256,10 @@ class Checks:
         if check is None or not isinstance(check.runner, TtlClock):
             return False
         ttl = check.definition.ttl
-        if not expiry.was_before_stop and expiry.age < ttl:
+        if expiry.age < ttl:
             return False  # the TTL has been raised since the last update
         is_overdue = ttl > (MAX_HEARTBEAT if expiry.was_before_stop else MAX_GRACE)
-        if is_overdue:
+        if is_overdue and self.are_reported:
             check.missed_update = f"TTL expired before the agent's start{_last(expiry.output)}"
         return is_overdue
 
@@ -361,6 +364,9 @@ class Checks:
             if isinstance(check.runner, Periodic) and check.runner.is_trial:
                 self._note_failed_trial(check, check.runner.began_at, result.output)
                 return
+            if isinstance(check.runner, Periodic) and check.runner.is_early:
+                self._note_early_failure(check, result)
+                return
             check.failed, check.passed = check.failed + 1, 0
             check.good_at = -inf
             counts = check.failed >= defined.critical_after or bool(self._runners.obstacle(defined))
@@ -368,6 +374,7 @@ class Checks:
                 counts, result = True, result._replace(status=Status.WARNING)
         else:
             check.passed, check.failed = check.passed + 1, 0
+            check.early_failures = 0
             if isinstance(check.runner, Periodic):
                 check.good_at = check.runner.began_at
                 check.last_good_at = check.good_at
@@ -376,6 +383,17 @@ class Checks:
             self._set(check, result.status, result.output, result.excerpt)
         if had_failed != (check.failed > 0):
             self.on_status()
+
+    def _note_early_failure(self, check: Check, result: Result) -> None:
+        """Give a check that is critical anyway its result. Any other status stays.
+
+        A change of the status could end sessions and start reaping sooner than regular runs would.
+        """
+        check.early_failures += 1
+        check.passed, check.good_at = 0, -inf
+        has_repeated = check.early_failures + check.failed >= check.definition.critical_after
+        if has_repeated and check.critical_since is not None:
+            self._set(check, Status.CRITICAL, result.output, result.excerpt)
 
     def _note_failed_trial(self, check: Check, began_at: float, output: str) -> None:
         """Remember the failure apart from the status, which would end sessions and start reaping."""

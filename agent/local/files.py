@@ -166,7 +166,8 @@ class LocalFiles:
         now = self._now()
         for key, file in states.items():
             if file.has_expired or file.expires_at < now:
-                age = now - file.updated_at if file.updated_at else inf
+                latest = max(now, file.expires_at)  # the clock may have been set back
+                age = latest - file.updated_at if file.updated_at else inf
                 stored.expired[key] = Expiry(file.state.output, age, file.has_expired)
             else:
                 left = file.expires_at + 1 - now  # the file has whole seconds
@@ -241,13 +242,15 @@ class LocalFiles:
         }
         self.save_soon({(Folder.STATES, check_id): data})
 
-    def save_expiry(self, check_id: str, output: str) -> None:
+    def save_expiry(self, check_id: str, output: str, ttl: float) -> None:
         """Queue a note that a TTL has run out. To earlier releases, it is any expired state."""
+        expired_at = int(self._now()) - 1  # in the past, even for a restart within this second
         data = {
             "CheckID": check_id,
             "Status": str(Status.CRITICAL),
             "Output": output,
-            "Expires": 0,
+            "Expires": expired_at,
+            "Updated": int(expired_at - ttl),
             "Expired": True,
         }
         self.save_soon({(Folder.STATES, check_id): data})

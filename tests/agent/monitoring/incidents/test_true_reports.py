@@ -3,9 +3,12 @@
 import asyncio
 import json
 import logging
+from functools import partial
+from unittest.mock import patch
 
 import pytest
 
+from agent.check_runners.periodic import Periodic
 from agent.decode import Body
 from agent.model.definitions import check_definition
 from tests.agent.monitoring.incidents.checked_pool import DELAY, TOLD
@@ -29,6 +32,11 @@ async def restart(fleet, *, off_for=0):
     await fleet.stop("a")
     fleet.clock_errors["a"] += off_for
     await fleet.start("a")
+
+
+def define_backup(fleet, ttl):
+    fields = {"Name": "backup", "TTL": ttl, "Status": "passing"}
+    fleet.own_settings["a"]["checks"] = (check_definition(Body(fields)),)
 
 
 def runs(fleet):
@@ -114,15 +122,11 @@ def test_a_job_stays_overdue_across_restarts(play, ttl, expires_before_stop, is_
 @pytest.mark.parametrize(("new_ttl", "told"), [("25h", ["open a"]), ("200h", [])])
 def test_an_overdue_job_keeps_consuls_status_and_is_judged_by_its_present_ttl(play, new_ttl, told):
     async def story(pool, fleet):
-        def define(ttl):
-            fields = {"Name": "backup", "TTL": ttl, "Status": "passing"}
-            fleet.own_settings["a"]["checks"] = (check_definition(Body(fields)),)
-
-        define("25h")
+        define_backup(fleet, "25h")
         await fleet.reload("a")
         await pool.put("a", "check/deregister/web")
         await pool.repair("a", check="backup")
-        define(new_ttl)
+        define_backup(fleet, new_ttl)
         await restart(fleet, off_for=26 * HOUR)
 
         assert await pool.told() == told
@@ -201,13 +205,56 @@ def test_no_early_run_without_the_setting_or_for_a_check_that_starts_well(play, 
     play(story, names="a")
 
 
-def test_early_runs_do_not_bring_reaping_forward(play):
+@pytest.mark.parametrize(
+    "thresholds", [{}, {"FailuresBeforeWarning": 1, "FailuresBeforeCritical": 3}]
+)
+def test_early_runs_change_no_status_and_leave_the_regular_run_in_place(play, thresholds):
+    """The regular run comes after 270 s, and saves the service. The next early one would be late."""
+
     async def story(pool, fleet):
         fleet.broken[TARGET] = "refused"
-        service = service_with(TCP=TARGET, Interval="24h", DeregisterCriticalServiceAfter="5m")
-        await pool.put("a", "service/register", service)
-        await asyncio.sleep(299)
-        assert (runs(fleet), await status_of(fleet, "service:orders")) == (3, "critical")
+        limit = {"DeregisterCriticalServiceAfter": "6m"}
+        service = service_with(TCP=TARGET, Interval="5m", **limit, **thresholds)
+        with patch("agent.check_runners.runners.Periodic", partial(Periodic, chance=lambda: 0.9)):
+            await pool.put("a", "service/register", service)
+        for _ in range(4):
+            await asyncio.sleep(60)
+            assert await status_of(fleet, "service:orders") == "critical"
+        assert runs(fleet) == 3
+
+        del fleet.broken[TARGET]
+        await asyncio.sleep(200)
+        assert (runs(fleet), await status_of(fleet, "service:orders")) == (4, "passing")
+
+    play(story, names="a")
+
+
+def test_one_failed_early_run_does_not_last_for_a_delay_of_a_minute(play):
+    async def story(pool, fleet):
+        fleet.own_settings["a"]["report_checks"] = 60
+        await fleet.reload("a")
+        fleet.broken[TARGET] = "still booting"
+        await pool.put("a", "check/register", {"Name": "cert", "TCP": TARGET, "Interval": "24h"})
+        await asyncio.sleep(60)
+        assert runs(fleet) == 1
+        del fleet.broken[TARGET]
+        assert await pool.told(200) == []
+
+    play(story, names="a")
+
+
+@pytest.mark.parametrize(("ttl", "delay"), [("26h", DELAY), ("301s", 0)])
+def test_no_expiry_is_shown_after_the_ttl_was_raised_or_without_the_setting(play, ttl, delay):
+    async def story(pool, fleet):
+        define_backup(fleet, "301s")
+        await fleet.reload("a")
+        await asyncio.sleep(302)
+        define_backup(fleet, ttl)
+        fleet.own_settings["a"]["report_checks"] = delay
+        await restart(fleet)
+
+        assert await pool.told() == []
+        assert await failing_checks(fleet) == []
 
     play(story, names="a")
 

@@ -46,8 +46,7 @@ class Periodic:
     """Runs one probe every `interval` seconds and passes each result to `report`.
 
     The probe must enforce its own timeout and never raise. `chance` returns the fraction of the
-    interval to wait before the first run. With `needs_early_run`, there are early runs until it
-    returns False after one of them.
+    interval to wait before the first run.
 
     Attributes:
         began_at: the loop's time at which the last run began.
@@ -62,20 +61,17 @@ class Periodic:
         report: Callable[[Result], None],
         tasks: Tasks,
         chance: Callable[[], float] = random.random,
-        *,
-        needs_early_run: Callable[[], bool] | None = None,
     ) -> None:
         self._probe = probe
         self._interval = interval
         self._report = report
         self._clock = asyncio.get_running_loop().time
-        self._needs_early_run = needs_early_run
-        self._backoff = EARLY_RUN
-        fraction = chance()
-        self._due_at = self._clock() + interval * fraction
+        self._fraction = chance()
+        self._due_at = self._clock() + interval * self._fraction
         self._early_at = inf
-        if needs_early_run is not None:  # the second half of the minute leaves some time to boot
-            self._early_at = self._clock() + EARLY_RUN * (1 + fraction) / 2
+        self._backoff = EARLY_RUN
+        self._needs_early_run: Callable[[], bool] | None = None
+        self._pause: asyncio.Timeout | None = None
         self.began_at = -inf
         self.is_trial = False
         self.is_early = False
@@ -96,6 +92,14 @@ class Periodic:
         if self._clock() - self._ended_at >= MIN_PAUSE:
             self._is_due |= not as_trial
             self._hurry.set()
+
+    def begin_early_runs(self, is_needed: Callable[[], bool]) -> None:
+        """Add early runs, until `is_needed` returns False after a run."""
+        self._needs_early_run = is_needed
+        # The second half of the minute leaves a machine some time to boot.
+        self._early_at = self._clock() + EARLY_RUN * (1 + self._fraction) / 2
+        if self._pause is not None and not self._pause.expired():
+            self._pause.reschedule(min(self._due_at, self._early_at))
 
     @property
     def next_run_in(self) -> float:
@@ -121,11 +125,13 @@ class Periodic:
         """Wait for the next run, and note of which kind it is."""
         is_early = False
         try:
-            async with asyncio.timeout_at(min(self._due_at, self._early_at)):
+            async with asyncio.timeout_at(min(self._due_at, self._early_at)) as self._pause:
                 await self._hurry.wait()
         except TimeoutError:
             is_early = self._early_at < self._due_at
             self._is_due |= not is_early
+        finally:
+            self._pause = None
         self.is_early = is_early and not self._is_due
         self.is_trial = not (self._is_due or is_early)
 

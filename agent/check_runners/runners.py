@@ -86,24 +86,16 @@ class Runners:
         check: CheckDefinition,
         report: Callable[[Result], None],
         expire: Callable[[], None],
-        needs_early_run: Callable[[], bool] | None = None,
     ) -> Runner | None:
         """Start a check's runner, or return None if its kind has none.
 
-        `report` receives each result. `expire` is called when a TTL runs out. See `Periodic` for
-        `needs_early_run`.
+        `report` receives each result. `expire` is called when a TTL runs out.
         """
         match check.kind:
             case "ttl":
                 return TtlClock(check.ttl, expire)
             case "script" | "http" | "tcp" | "grpc":
-                return Periodic(
-                    self._probe(check),
-                    check.interval,
-                    report,
-                    self._tasks,
-                    needs_early_run=needs_early_run,
-                )
+                return Periodic(self._probe(check), check.interval, report, self._tasks)
             case "alias" if check.alias_node and self.ask_catalog is not None:
                 return Periodic(self._probe(check), ALIAS_INTERVAL, report, self._tasks)
             case _:

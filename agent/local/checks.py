@@ -123,7 +123,13 @@ class Check:
         was_updated = (self.entry.status, self.entry.output) != (self.definition.status, "")
         return self.ran or bool(self.missed_update) or (self.keeps_status and was_updated)
 
-    def needs_early_run(self) -> bool:
+    def begin_early_runs(self) -> None:
+        """Give it the early runs of `Periodic`, if it is critical and has never passed."""
+        is_unproven = self.critical_since is not None and self.last_good_at == -inf
+        if is_unproven and isinstance(self.runner, Periodic):
+            self.runner.begin_early_runs(self._needs_early_run)
+
+    def _needs_early_run(self) -> bool:
         """Whether no run has passed yet, or too few have to end a failure that would be reported."""
         return self.last_good_at == -inf or (self.ran and self.critical_since is not None)
 
@@ -147,15 +153,13 @@ class Checks:
             status, or begins or ends a series of failed runs.
         on_reaped: called with a check that is removed because its service was `overdue`.
         on_expired: called with a check whose TTL has run out.
-        are_reported: the agent has ``report_checks``. A check that starts critical then gets the
-            early runs of `Periodic`, and an overdue one gets its `Check.missed_update`.
     """
 
     def __init__(self, node: str, changes: LocalChanges, runners: Runners) -> None:
         self.on_status: Callable[[], None] = lambda: None
         self.on_reaped: Callable[[Check], None] = lambda _: None
         self.on_expired: Callable[[Check], None] = lambda _: None
-        self.are_reported = False
+        self._are_reported = False
         self._node = node
         self._changes = changes
         self._runners = runners
@@ -171,6 +175,13 @@ class Checks:
 
     def __iter__(self) -> Iterator[Check]:
         return iter(list(self._by_id.values()))
+
+    def set_reported(self, *, are_reported: bool) -> None:
+        """Follow ``report_checks``. With it, checks have early runs and `Check.missed_update`."""
+        if are_reported and not self._are_reported:
+            for check in self:
+                check.begin_early_runs()
+        self._are_reported = are_reported
 
     def get(self, check_id: str) -> Check | None:
         """The check with this ID."""
@@ -233,13 +244,11 @@ class Checks:
         definition = check.definition
         if self._repeats_ours(definition):
             return
-        is_early = self.are_reported and check.critical_since is not None
         check.runner = self._runners.start(
-            definition,
-            lambda result: self._report(check, result),
-            lambda: self._expire(check),
-            check.needs_early_run if is_early else None,
+            definition, lambda result: self._report(check, result), lambda: self._expire(check)
         )
+        if self._are_reported:
+            check.begin_early_runs()
         if isinstance(check.runner, TtlClock) and ttl_left is not None:
             check.runner.restart(min(ttl_left, definition.ttl))
             check.keeps_status = True
@@ -259,7 +268,7 @@ class Checks:
         if expiry.age < ttl:
             return False  # the TTL has been raised since the last update
         is_overdue = ttl > (MAX_HEARTBEAT if expiry.was_before_stop else MAX_GRACE)
-        if is_overdue and self.are_reported:
+        if is_overdue and self._are_reported:
             check.missed_update = f"TTL expired before the agent's start{_last(expiry.output)}"
         return is_overdue
 

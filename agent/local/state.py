@@ -90,7 +90,7 @@ class LocalState:
         self._runners = Runners()
         self._runners.token_digests = _token_digests(config)
         self.checks = Checks(config.node_name, self.changes, self._runners)
-        self.checks.are_reported = bool(config.report_checks)
+        self.checks.set_reported(are_reported=bool(config.report_checks))
         self.checks.on_expired = self._save_expiry
         self._files = LocalFiles(data_dir)
         self._lock = asyncio.Lock()
@@ -167,7 +167,7 @@ class LocalState:
         has_new_delay = config.report_checks != self._config.report_checks
         self._config = config
         self._runners.token_digests = _token_digests(config)
-        self.checks.are_reported = bool(config.report_checks)
+        self.checks.set_reported(are_reported=bool(config.report_checks))
         if has_new_delay:
             for check in self.checks:
                 self._warn_of_early_reaping(check.definition)

@@ -84,7 +84,7 @@ class Condition:
         elif self._failing and self._statement.in_maintenance and self._statement.reports_checks:
             notes.append(
                 f"{self._name} or one of its services is in maintenance, whose checks it does not"
-                " report. `gossip maint -disable` there ends that."
+                " report. `gossip maint -disable` there ends that; for a service, add -service=ID."
             )
         return notes
 
@@ -109,7 +109,7 @@ class Condition:
             *(
                 one.service or one.name
                 for one in self._failing
-                if one.is_critical and one.has_result
+                if (one.is_critical and one.has_result) or one.failed_runs > 0
             ),
             *(
                 one.service_name or one.name
@@ -201,6 +201,9 @@ class Condition:
         subject = self._subject(check)
         if check.is_removed:
             return _with_output(f"{subject} was critical, so its service was deregistered", check)
+        if check.failed_runs > 0:
+            runs = counted(check.failed_runs, "run")
+            return f"{subject} has just failed {runs}, which is below its failures_before_critical."
         if not check.has_result:
             return f"{subject} has no result yet."
         if not check.is_critical:

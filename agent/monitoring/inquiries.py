@@ -174,6 +174,7 @@ def _bounded_checks(
             name=_cut(check.name or check.id, MAX_NAME),
             service=_cut(check.service, MAX_SUBJECT),
             key=_cut(check.key, MAX_NAME),
+            failed_runs=min(check.failed_runs, MAX_COUNT),
             output=_cut(check.output or "", MAX_EXCERPT) if with_output else None,
         )
         for check in checks[:MAX_FAILING]

@@ -150,6 +150,8 @@ class Outages:
         reason = "This is deliberate, and takes services out of rotation."
         reason += f" {check_story(listed[0])}" if listed else ""
         step = "When the work is done, end it with `gossip maint -disable` on that node."
+        if any(check.service_name for check in listed):
+            step += " For a service, add -service=ID."
         return [Finding("maintenance", headline, reason, step, some_names(names, MAX_NAMED))]
 
     def limits(self) -> Iterator[str]:

@@ -224,6 +224,7 @@ class FailingCheck(NamedTuple):
         has_result: False while it only has the status with which it started.
         output: None unless it was wanted, and the member `reports_checks`.
         is_removed: its service was deregistered for being critical. It is listed for a short time.
+        failed_runs: its last runs that have failed, if they are too few to make it critical.
     """
 
     id: str
@@ -234,6 +235,7 @@ class FailingCheck(NamedTuple):
     has_result: bool = True
     output: str | None = None
     is_removed: bool = False
+    failed_runs: int = 0
 
 
 class TroubleEnding(StrEnum):

@@ -68,9 +68,11 @@ def add_failing_checks(
 
 
 def _described(check: Check, key: str, present: Checks) -> FailingCheck:
+    is_told = check.is_failing and check.has_result
     return excerpt_of(check)._replace(
         key=key,
         is_critical=check.is_failing,
         has_result=check.has_result or bool(key and check.keeps_status),
         is_removed=present.get(check.definition.id) is not check,
+        failed_runs=0 if is_told else check.failed + check.early_failures,
     )

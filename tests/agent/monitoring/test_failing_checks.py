@@ -261,6 +261,7 @@ async def test_an_older_member_is_explained_by_the_ids_of_its_critical_checks():
         assert (found["Checks"]["Known"], found["Next"]) == (False, "Look at disk on two.")
 
 
+@pytest.mark.promise("The same holds for the output of warnings and of past troubles.")
 async def test_a_warning_is_named_apart_from_failures_and_needs_the_same_rights(capsys):
     async with pair(report_checks=600) as (one, two):
         await two.put("/v1/agent/check/warn/web?note=SECRET")
@@ -275,6 +276,7 @@ async def test_a_warning_is_named_apart_from_failures_and_needs_the_same_rights(
         assert (found["Notes"], found["Next"], found["Checks"]["WarningsOmitted"]) == ([], "", 0)
 
 
+@pytest.mark.promise("The same holds for the output of warnings and of past troubles.")
 async def test_past_troubles_are_cut_and_need_the_rights_of_failing_checks(capsys):
     check = FailingCheck("web", service="shop", output=OUTPUT + 999 * "o")
     trouble = PastTrouble(check, -1.0, 1e300, "of a later release")

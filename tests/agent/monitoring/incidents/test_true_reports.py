@@ -259,6 +259,35 @@ def test_no_expiry_is_shown_after_the_ttl_was_raised_or_without_the_setting(play
     play(story, names="a")
 
 
+def test_a_reload_that_turns_the_setting_on_runs_a_check_without_a_result(play):
+    async def story(pool, fleet):
+        fleet.own_settings["a"]["report_checks"] = 0
+        await fleet.reload("a")
+        fleet.broken[TARGET] = "expired"
+        await pool.put("a", "check/register", {"Name": "cert", "TCP": TARGET, "Interval": "2400h"})
+        await asyncio.sleep(100)
+        del fleet.own_settings["a"]["report_checks"]
+        await fleet.reload("a")
+        assert await pool.told(60 + TOLD) == ["open a"]
+
+    play(story, names="a")
+
+
+def test_explain_counts_failed_runs_that_are_too_few_for_a_result(play):
+    async def story(pool, fleet):
+        fleet.broken[TARGET] = "expired"
+        check = {"Name": "cert", "TCP": TARGET, "Interval": "24h", "FailuresBeforeCritical": 3}
+        await pool.put("a", "check/register", check)
+        await asyncio.sleep(120)
+        _, text = await fleet.request("a", "GET", "/v1/agent/members/a/explain")
+        found = json.loads(text)
+        assert "has just failed 2 runs, which is below" in found["Checks"]["Notes"][0]
+        assert "Look at cert on a." in found["Next"]
+        assert await pool.told(115 + TOLD) == ["open a"]
+
+    play(story, names="a")
+
+
 def test_a_start_without_the_setting_removes_what_was_reported(play):
     async def story(pool, fleet):
         await pool.fail("a")

@@ -107,6 +107,8 @@ def _run(args: list[str]) -> int:
 
 
 def _run_command(name: str, argv: list[str]) -> int:
+    if name == "agent" and os.getpid() == 1:
+        _end_on_sigterm()
     command = command_of(name)
     flags = parse_flags(
         command.flags, argv, flags_first=command.flags_first, secret_args=command.secret_args
@@ -135,6 +137,17 @@ def _run_command(name: str, argv: list[str]) -> int:
         return error.code
     except KeyboardInterrupt:
         return 0 if context.following else INTERRUPTED
+
+
+def _end_on_sigterm() -> None:
+    """Let SIGTERM end an agent that is still loading. Its own handler replaces this one later.
+
+    The kernel drops a signal for which process 1 of a container has no handler. The agent would
+    then join its pool, be killed after the grace period, and count as failed.
+    """
+    import signal  # noqa: PLC0415 - other commands start faster without it
+
+    signal.signal(signal.SIGTERM, lambda _number, _frame: os._exit(0))
 
 
 def _usage() -> str:

@@ -1,11 +1,17 @@
-"""The gossip ports accept connections while the agent loads."""
+"""While the agent loads, its gossip ports accept connections, and SIGTERM ends it."""
 
+import os
 import signal
 import socket
+import subprocess
 import sys
+from pathlib import Path
+
+import pytest
 
 from simulations.cluster import LocalCluster
 from simulations.local.wait import eventually
+from tests.support.prerequisites import require_process_namespace
 
 HELD_AT_AIOHTTP = """
 import signal, sys
@@ -36,3 +42,19 @@ async def test_both_pools_listen_before_the_heavy_imports_and_take_their_ports_o
             agent.process.signal(signal.SIGUSR1)
             await agent.ready(60)
             await peers.agents[0].join([agent.gossip])
+
+
+@pytest.mark.system
+def test_sigterm_ends_an_agent_that_loads_as_process_1():
+    held = HELD_AT_AIOHTTP.replace("aiohttp", "agent.config.parse").replace(
+        "signal.sigwait({signal.SIGUSR1})", "sys.stdin.read()"
+    )
+    command = [*require_process_namespace(), sys.executable, "-c", held, "agent", "-dev"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as unshare:
+        try:
+            assert unshare.stdout.readline() == b"held\n"
+            children = Path(f"/proc/{unshare.pid}/task/{unshare.pid}/children")
+            os.kill(int(children.read_text()), signal.SIGTERM)
+            assert unshare.wait(30) == 0
+        finally:
+            unshare.kill()

@@ -15,7 +15,7 @@ from agent.config.addresses import UNIX
 from agent.forward.messages import TOKEN_HEADER, Answer
 from agent.http import keep_alive
 from agent.http.api.routes import new_router
-from agent.http.cors import cors_headers
+from agent.http.cors import ALLOW_METHODS, cors_headers
 from agent.http.dispatcher import Dispatcher
 from agent.http.endpoint import Call
 from agent.http.gate import GateLimits
@@ -144,6 +144,10 @@ class HttpServer(Listener):
                 return answer
         else:
             answer = await answering
+        if answer.status == 301 and ALLOW_METHODS in cors:
+            answer = Answer(
+                200
+            )  # a browser follows the redirect of a request, not of its preflight
         if answer.lines is not None:
             return await self._send_lines(request, answer.lines, answer.headers, cors)
         return self._respond(answer.status, answer.body, answer.headers | cors)

@@ -15,15 +15,17 @@ if TYPE_CHECKING:
     from agent.http.endpoint import Call
     from agent.http.guard import Guard
 
-__all__ = ["cors_headers"]
+__all__ = ["ALLOW_METHODS", "cors_headers"]
 
+ALLOW_METHODS = "Access-Control-Allow-Methods"
+"""The header that only the answer to a preflight has."""
 FIRE = "/v1/event/fire/"
 READS = frozenset({
     "/v1/event/list", "/v1/event/stream",
     "/v1/agent/members", "/v1/agent/members/stream", "/v1/agent/stream",
 })  # fmt: skip
 REQUEST_HEADERS = (
-    "Authorization, Content-Type, Last-Event-ID, "
+    "Authorization, Cache-Control, Content-Type, Last-Event-ID, "
     "X-Consul-Token, X-Gossip-Keep-Alive, X-Gossip-Query"
 )
 EXPOSED_HEADERS = "Retry-After, X-Consul-Index, X-Gossip-Warning"
@@ -31,15 +33,13 @@ EXPOSED_HEADERS = "Retry-After, X-Consul-Index, X-Gossip-Warning"
 
 def cors_headers(call: Call, guard: Guard) -> dict[str, str]:
     """Return the headers for any response to this request, including an error. Mostly none."""
-    origin = call.headers.get("Origin")
-    if origin is None or not guard.lists_origin(origin):
-        return {}
-    if not (origin.isascii() and origin.isprintable()):  # no browser's, and unsafe to send back
+    settings = call.agent.config.http_config
+    if not settings.allow_origins:
         return {}
     path = call.target.partition("?")[0]
     if path not in READS and not path.startswith(FIRE):
         return {}
-    configured = call.agent.config.http_config.response_headers
+    configured = settings.response_headers
     if any(name.lower().startswith("access-control-") for name in configured):
         return {}  # the user has a policy of their own, which ours could widen or break
     if proxy_header(call.headers):
@@ -47,12 +47,18 @@ def cors_headers(call: Call, guard: Guard) -> dict[str, str]:
 
     # Extend a configured Vary in its own spelling, so that it is neither lost nor sent twice.
     vary = next((name for name in configured if name.lower() == "vary"), "Vary")
-    headers = {
-        "Access-Control-Allow-Origin": origin,
-        vary: f"{configured[vary]}, Origin" if vary in configured else "Origin",
-    }
+    headers = {vary: f"{configured[vary]}, Origin" if vary in configured else "Origin"}
+    origin = call.headers.get("Origin")
+    if origin is None:
+        return headers  # or a browser's cache would give this response to a listed page
+    if not guard.lists_origin(origin):
+        return {}
+    if not (origin.isascii() and origin.isprintable()):  # no browser's, and unsafe to send back
+        return {}
+
+    headers["Access-Control-Allow-Origin"] = origin
     if call.method == "OPTIONS":
-        headers["Access-Control-Allow-Methods"] = "GET" if path in READS else "PUT"
+        headers[ALLOW_METHODS] = "GET" if path in READS else "PUT"
         headers["Access-Control-Allow-Headers"] = REQUEST_HEADERS
     else:
         headers["Access-Control-Expose-Headers"] = EXPOSED_HEADERS

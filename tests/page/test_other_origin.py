@@ -59,3 +59,30 @@ async def test_the_page_of_the_guide_works_only_for_a_listed_site(browser, tmp_p
                 expected = [200, True] if is_listed else "refused"
                 assert await page.evaluate(READ, f"{api}/{path}") == expected
             assert await page.evaluate(READ, f"{api}/agent/self") == "refused"
+
+
+async def test_a_listed_page_can_use_the_cache_and_follow_a_redirect(browser):
+    async def index(_request):
+        return web.Response(text="<title>A site</title>", content_type="text/html")
+
+    app = web.Application()
+    app.router.add_get("/", index)
+    async with Server(app, host="127.0.0.1") as site:
+        origin = f"http://127.0.0.1:{site.port}"
+        async with (
+            running(http_config={"allow_origins": (origin,)}) as agent,
+            await browser.new_context() as context,
+        ):
+            page = await context.new_page()
+            api = f"http://127.0.0.1:{agent.port}/v1"
+            await page.goto(f"{api}/agent/members")  # the cache keeps a response without an origin
+            await page.goto(origin)
+
+            async def fetch(path, **options):
+                script = "([url, options]) => fetch(url, options).then(answer => answer.json())"
+                return await page.evaluate(script, [f"{api}/{path}", options])
+
+            assert len(await fetch("agent/members", cache="force-cache")) == 1
+            assert await fetch("event/list", headers={"Cache-Control": "no-cache"}) == []
+            assert (await fetch("event/fire/a//b", method="PUT"))["Name"] == "a/b"
+            assert (await fetch("event/fire/a%2F%2Fb", method="PUT"))["Name"] == "a//b"

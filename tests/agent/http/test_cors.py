@@ -95,9 +95,29 @@ async def test_other_sites_and_routes_get_nothing():
             for method in ("GET", "OPTIONS"):
                 answer = await agent.ask(method, "/v1/event/list", headers={"Origin": origin})
                 assert (answer.status, cors(answer)) == (200, {})
-        assert cors(await agent.get("/v1/event/list")) == {}
         for path in ("/v1/agent/self", "/v1/agent/members/one/history", "/v1/operator/keyring"):
             assert cors(await agent.get(path, Origin=SITE)) == {}
+
+
+async def test_a_response_without_an_origin_varies_only_where_a_site_would_get_headers():
+    async with running(http_config=LISTED) as agent:
+        assert cors(await agent.get("/v1/event/list")) == {"vary": "Origin"}
+        assert cors(await agent.get("/v1/agent/self")) == {}
+    async with running() as agent:
+        assert cors(await agent.get("/v1/event/list")) == {}
+
+
+async def test_only_the_preflight_of_a_listed_site_skips_the_redirect_to_a_clean_path():
+    path = "/v1/event/fire/a//b"
+    async with running(http_config=LISTED) as agent:
+        answers = [
+            await agent.ask("OPTIONS", path, headers={"Origin": SITE}),
+            await agent.ask("OPTIONS", path, headers={"Origin": "http://localhost:3001"}),
+            await agent.ask("OPTIONS", path),
+            await agent.ask("OPTIONS", "/v1/kv/a//b", headers={"Origin": SITE}),
+            await agent.put(path, Origin=SITE),
+        ]
+    assert [answer.status for answer in answers] == [200, 301, 301, 301, 301]
 
 
 @pytest.mark.parametrize("name", ["Access-Control-Allow-Origin", "ACCESS-control-max-age"])

@@ -37,7 +37,7 @@ __all__ = [
 
 log = logging.getLogger(__name__)
 
-PUBLIC = frozenset({"/v1/status/leader", "/ui/"})
+PUBLIC = frozenset({"/v1/agent/ready", "/v1/status/leader", "/ui/"})
 """Probes have no token, and a browser has none until the web UI's files have asked for it."""
 FOR_ANY_TOKEN = frozenset({"/v1/openapi.json"})
 """No rule can name these routes, and they tell nothing about the pool."""

@@ -31,6 +31,7 @@ OURS = frozenset(
         "/v1/agent/notify/test",
         "/v1/agent/overview",
         "/v1/agent/query/",
+        "/v1/agent/ready",
         "/v1/agent/record",
         "/v1/agent/stream",
         "/v1/event/feed",

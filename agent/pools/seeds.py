@@ -124,6 +124,15 @@ class Seeds:
             return False
         return len(cluster.members()) <= 1
 
+    def why_not_ready(self) -> str:
+        """Say why the agent should get no requests yet. Empty if it has met a member, or is the first.
+
+        Only this run counts, since a volume may hold the snapshot of a pool that now refuses it.
+        """
+        if self._cluster.internals.has_joined:
+            return ""
+        return self._cluster.joiner.why_not_first(self.addresses)
+
     async def joined(self, seconds: float) -> bool:
         """Wait until `is_joining` is false. Return False if `seconds` pass first."""
         clock = asyncio.get_running_loop().time

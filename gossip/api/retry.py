@@ -150,6 +150,19 @@ class Joiner:
             problem = "retry_join is still trying"
         return f"{NOT_JOINED}: {problem}" if problem else ""
 
+    def why_not_first(self, seeds: Sequence[str]) -> str:
+        """Say why these seeds may lead to other members. Empty if they name only this node.
+
+        The latest lookup decides. An answer does not, because a shared list includes this node.
+        """
+        for seed in seeds:
+            if not (self._is_seeking and self._seeker.addresses([seed])):
+                return f"no address has been found for the seed {shown_seed(seed)}"
+        if not seeds or all(map(self.is_own, self._seeker.addresses(seeds))):
+            return ""
+        errors = some_of(self._seeker.errors(seeds), LISTED)
+        return self._name_problem() or errors or "its seeds name an address that is not its own"
+
     def is_own(self, address: Address) -> bool:
         """Whether this node announces this address or listens on it."""
         config, own = self._node.config, self._node.membership.own.info

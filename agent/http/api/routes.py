@@ -33,6 +33,7 @@ MODULES: dict[str, tuple[str, ...]] = {
     "host": ("/v1/agent/host",),
     "metrics": ("/v1/agent/metrics",),
     "notify": ("/v1/agent/notify",),
+    "ready": ("/v1/agent/ready",),
     "record": ("/v1/agent/record",),
     "event_feed": ("/v1/event/feed",),
     "last_runs": ("/v1/event/receipts",),

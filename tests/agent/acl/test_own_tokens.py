@@ -38,6 +38,7 @@ SERVER = {
     "ports": Ports(http=0, serf_lan=0, serf_wan=-1, server=0),
 }
 SERVICE = b'{"Name": "hidden", "Check": {"CheckID": "hidden", "TTL": "1h"}}'
+WITHOUT_TOKEN = {"/v1/agent/ready", "/v1/status/leader", "/ui/"}
 FILTERED = {
     "/v1/agent/changes", "/v1/agent/checks", "/v1/agent/members", "/v1/agent/members/",
     "/v1/agent/members/stream", "/v1/agent/services", "/v1/agent/stream", "/v1/coordinate/nodes",
@@ -87,7 +88,7 @@ async def test_every_route_refuses_a_stranger(secret, tls, reason):
     async with running(http_tokens=TOKENS, http_config=listed) as one:
         for route, method, target in every_request(one):
             answer = await remote(one, target, secret, method=method, tls=tls)
-            if route.path in {"/v1/status/leader", "/ui/"}:
+            if route.path in WITHOUT_TOKEN:
                 assert answer.status == 200
             elif not secret and answer.body.decode() in {NO_KEYRING, NO_RULE, NOT_FORWARDED}:
                 with_token = await remote(one, target, STRONG.secret, method=method)
@@ -114,7 +115,7 @@ async def test_no_route_gives_a_weak_token_anything(settings):
             if answer.status != 403:
                 allowed.add(route.path)
                 assert route.access is OPEN or b"hidden" not in answer.body, target
-        assert allowed - FILTERED == {"/v1/status/leader", "/ui/", "/v1/openapi.json"}
+        assert allowed - FILTERED == WITHOUT_TOKEN | {"/v1/openapi.json"}
 
 
 @pytest.mark.promise("None of these tokens opens the keyring.")
@@ -139,7 +140,7 @@ async def test_without_local_trust_loopback_is_like_another_machine():
     settings = {"http_config": {"trust_local": False}, "enable_script_checks": True}
     async with running(http_tokens=TOKENS, **settings) as one:
         for route, method, target in every_request(one):
-            is_public = route.path in {"/v1/status/leader", "/ui/"}
+            is_public = route.path in WITHOUT_TOKEN
             assert (await one.ask(method, target)).status == (200 if is_public else 403), target
         register = f"/v1/agent/check/register?token={STRONG.secret}"
         assert (await one.put(register, b'{"Name": "a", "TTL": "1h"}')).status == 200

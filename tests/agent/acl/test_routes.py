@@ -31,6 +31,7 @@ CASES = [
             "/",
             "/ui/",
             "openapi.json",
+            "agent/ready",
             "status/leader",
             "status/peers",
             "catalog/datacenters",

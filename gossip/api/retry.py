@@ -157,7 +157,7 @@ class Joiner:
         """
         for seed in seeds:
             if not (self._is_seeking and self._seeker.addresses([seed])):
-                return f"no address has been found for the seed {shown_seed(seed)}"
+                return f"no address is known yet for the seed {shown_seed(seed)}"
         if not seeds or all(map(self.is_own, self._seeker.addresses(seeds))):
             return ""
         errors = some_of(self._seeker.errors(seeds), LISTED)

@@ -9,7 +9,6 @@ from agent.http.error_responses import escaped
 __all__ = ["routes"]
 
 NOT_READY = "Not ready: this agent has not met another member"
-ASK_LOCALLY = "its log says why, and so does this route on its own machine"
 
 
 def routes() -> tuple[Route, ...]:
@@ -21,8 +20,12 @@ async def ready(call: Call) -> Reply:
     """Answer 200 if the agent is [ready](agents.md#readiness), and otherwise 503 with the reason."""
     if not (reason := call.agent.seeds.why_not_ready()):
         return Reply(text="Ready")
-    # The reason can name seeds and members, which `http_tokens` keep from strangers.
+    details = "its log says why" if _needs_token_to_read(call) else escaped(reason)
+    return Reply(status=503, text=f"{NOT_READY}: {details}")
+
+
+def _needs_token_to_read(call: Call) -> bool:
+    """Whether tokens may keep the members from this client. A reason can name some of them."""
+    config = call.agent.config
     is_stranger = call.caller is not None and not call.caller.on_this_machine
-    if is_stranger and call.agent.config.http_tokens is not None:
-        reason = ASK_LOCALLY
-    return Reply(status=503, text=f"{NOT_READY}: {escaped(reason)}")
+    return bool(config.acl_datacenter) or (is_stranger and config.http_tokens is not None)

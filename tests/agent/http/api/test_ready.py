@@ -40,7 +40,7 @@ async def test_a_seed_that_names_only_the_agent_counts_once_it_is_looked_up(port
     port = ports.take()
     own = f"127.0.0.1:{port}"
     async with running(ports=Ports(http=0, serf_lan=port), **{setting: (own,)}) as first:
-        assert await probe(first) == f"{NOT_READY}no address has been found for the seed {own}"
+        assert await probe(first) == f"{NOT_READY}no address is known yet for the seed {own}"
         await first.agent.join_configured()
         await says(first, "Ready")
 
@@ -52,7 +52,7 @@ async def test_the_latest_lookup_decides_and_an_answer_of_its_own_does_not(ports
     seed = listed(tmp_path)
     async with running(ports=Ports(http=0, serf_lan=port), retry_join=(seed,)) as pod:
         await pod.agent.join_configured()
-        assert await probe(pod) == f"{NOT_READY}no address has been found for the seed exec=cat ..."
+        assert await probe(pod) == f"{NOT_READY}no address is known yet for the seed exec=cat ..."
         listed(tmp_path, own, "127.0.0.1:1")
         await says(pod, f"{NOT_READY}Failed to join 127.0.0.1:1: ")
         listed(tmp_path, own)
@@ -100,4 +100,9 @@ async def test_a_stranger_gets_the_status_but_no_address():
         await says(pod, "Failed to join 127.0.0.1:1")
         answer = await pod.ask("GET", "/v1/agent/ready", headers={"X-Forwarded-For": "192.0.2.9"})
     assert answer.status == 503
-    assert answer.text.startswith(f"{NOT_READY}its log says why")
+    assert answer.text == f"{NOT_READY}its log says why"
+
+
+async def test_with_acls_nobody_gets_an_address():
+    async with running(retry_join=("127.0.0.1:1",), acl_datacenter="dc1") as pod:
+        assert await probe(pod) == f"{NOT_READY}its log says why"

@@ -28,6 +28,11 @@ def shell(script: str, folder: Path = CLIENT, *, within: float = 300) -> str:
         "DOCKER_CONFIG": str(CLIENT),
         "HOME": str(CLIENT),
     }
+    return run_script(script, folder, environment, within=within)
+
+
+def run_script(script: str, folder: Path, environment: dict[str, str], *, within: float) -> str:
+    """Like `shell`, with exactly these variables."""
     done = subprocess.run(
         ["sh", "-ec", script],
         cwd=folder,

@@ -1,4 +1,4 @@
-# Three agents; gossip-0 is the server. docs/reference/agents.md says how to create the image and the key.
+# Three agents; gossip-0 is the server. docs/guide/kubernetes.md says how to create the image and the key.
 
 # The seed name. It resolves to the addresses of all pods.
 apiVersion: v1
@@ -7,7 +7,7 @@ metadata:
   name: gossip
 spec:
   clusterIP: None
-  publishNotReadyAddresses: true  # pods find each other without waiting for their probes
+  publishNotReadyAddresses: true  # a pod is ready only after it has found the others
   selector:
     app: gossip
   ports:
@@ -53,12 +53,13 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: agent
-          image: registry.example.com/gossip-agent:1
+          image: registry.example.com/gossip-agent:0.9.0
           command:
             - sh
             - -c
             - |
-              case "$POD_NAME" in *-0) set -- -server -bootstrap "$@" ;; esac
+              # Only the server is expected back. A client may be gone for good, after a scale-down.
+              case "$POD_NAME" in *-0) set -- -server -bootstrap -expect-back=5m "$@" ;; esac
               exec gossip agent "$@"
             - sh
           args:
@@ -76,6 +77,10 @@ spec:
             - -allow-host=gossip-http.$(POD_NAMESPACE)
             - -allow-host=gossip-http.$(POD_NAMESPACE).svc
             - -allow-host=gossip-http.$(POD_NAMESPACE).svc.cluster.local
+            - -allow-host=$(POD_NAME).gossip
+            - -allow-host=$(POD_NAME).gossip.$(POD_NAMESPACE)
+            - -allow-host=$(POD_NAME).gossip.$(POD_NAMESPACE).svc
+            - -allow-host=$(POD_NAME).gossip.$(POD_NAMESPACE).svc.cluster.local
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
@@ -90,7 +95,7 @@ spec:
             - {name: http, containerPort: 8500}
           readinessProbe:
             # The kubelet sends the pod's address as Host, which the agent accepts.
-            httpGet: {path: /v1/status/leader, port: 8500}
+            httpGet: {path: /v1/agent/ready, port: 8500}
             periodSeconds: 5
             timeoutSeconds: 3
           securityContext:

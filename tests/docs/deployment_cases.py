@@ -165,6 +165,7 @@ async def test_the_stateful_set_forms_one_pool_and_replaces_a_pod(start, tmp_pat
     assert run_inside(pods[1], "gossip", "kv", "put", "a", "1") == 0
     for suffix in ("", f".{NAMESPACE}", f".{NAMESPACE}.svc", f".{NAMESPACE}.svc.cluster.local"):
         assert await status_for(pods[2], "GET", API["metadata"]["name"] + suffix) == 200
+        assert await status_for(pods[2], "GET", f"gossip-2.{spec['serviceName']}{suffix}") == 200
     assert await status_for(pods[2], "PUT", API["metadata"]["name"]) == 403
     identity = (await get(pods[2], "/v1/agent/self"))["Config"]["NodeID"]
 

@@ -1,4 +1,7 @@
-"""Quick checks of the Dockerfile and the Compose file. `make test-docker` runs them for real."""
+"""Quick checks of the Dockerfile, the Compose file and the manifests for Kubernetes.
+
+`make test-docker` and `make test-kubernetes` run them for real.
+"""
 
 import base64
 import re
@@ -8,6 +11,7 @@ import yaml
 
 from agent.config.parse import parse
 from agent.daemon.run import LEAVE_TIMEOUT
+from agent.version import VERSION
 from tests.support.pages import ROOT, commands, page
 
 DOCKERFILE = (ROOT / "docs/examples/Dockerfile").read_text()
@@ -76,3 +80,29 @@ def test_the_agent_accepts_the_flags_of_the_guide(key):
     for run in runs:
         flags = run[run.index("agent") + 1 :]
         parse([flag.replace("/run/secrets/gossip-key", str(key)) for flag in flags])
+
+
+@pytest.mark.parametrize("name", ["kubernetes.yaml", "kubernetes-deployment.yaml"])
+def test_a_manifest_names_the_image_of_this_release(name):
+    """Under an unchanged tag, a node would keep the image that it has."""
+    images = re.findall(r"image: (\S+)", (ROOT / "docs/examples" / name).read_text())
+
+    assert set(images) == {f"registry.example.com/gossip-agent:{VERSION}"}
+
+
+def test_the_agent_accepts_the_flags_of_the_sidecar(key, tmp_path):
+    manifest = (ROOT / "docs/examples/kubernetes-deployment.yaml").read_text()
+    (tmp_path / "chat-url").write_text("https://chat.example.com/hook\n")
+    for theirs, ours in {
+        "$(POD_NAME)": "web-1",
+        "$(POD_NAMESPACE)": "staging",
+        "$(POD_IP)": "127.0.0.1",
+        "/run/secrets/gossip": str(key.parent),
+    }.items():
+        manifest = manifest.replace(theirs, ours)
+    _service, deployment = yaml.safe_load_all(manifest)
+    pod = deployment["spec"]["template"]["spec"]
+    (sidecar,) = pod["initContainers"]
+
+    assert not parse(sidecar["args"][1:]).server
+    assert pod["terminationGracePeriodSeconds"] > LEAVE_TIMEOUT

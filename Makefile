@@ -26,12 +26,12 @@ HTTP_PORT ?= 8500
 BENCH  ?= -n 10
 
 .DEFAULT_GOAL = help
-.PHONY: help run lint check test test-system test-systemd test-docker lowest newest bench performance simulate docs pictures clean
+.PHONY: help run lint check test test-system test-systemd test-docker test-kubernetes lowest newest bench performance simulate docs pictures clean
 
 help:  ## This list
 	@echo "usage: make TARGET"
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  \1|\2/p' $(MAKEFILE_LIST) | while IFS='|' read -r name text; do \
-	  printf '  %-12s %s\n' $$name "$$text"; done
+	  printf '  %-15s %s\n' $$name "$$text"; done
 	@echo "examples:"
 	@echo "  make run                    five agents on loopback, HTTP at 127.0.0.1:$(HTTP_PORT), until Ctrl-C"
 	@echo "  make run SERVERS=3          three servers on three etcd members, and two clients; needs etcd"
@@ -74,6 +74,9 @@ test-systemd: $(BROWSER)  ## Follow docs/guide/fleet.md and docs/guide/operate.m
 test-docker: $(READY)  ## Build the image and follow the manual's recipes for containers under a Docker engine of its own; needs root, docker.io, debootstrap and micromamba
 	@MIRROR="$(MIRROR)" tests/docs/docker/run.sh $(PY) .docker $(PYTEST)
 
+test-kubernetes: $(READY)  ## Follow docs/guide/kubernetes.md in a Kubernetes of its own; needs root, micromamba and the packages that CONTRIBUTING.md names
+	@MIRROR="$(MIRROR)" tests/docs/kubernetes/run.sh $(PY) .docker .kubernetes $(PYTEST)
+
 lowest: | $(VENV)/bin/pip  ## Test with the lowest allowed versions of the dependencies
 	@$(NEW_PIP)
 	@$(PY) .ci/lowest.py
@@ -97,7 +100,7 @@ pictures: $(BROWSER)  ## Take the manual's pictures again; needs Chromium and Re
 	@$(PY) -m tests.docs.pictures
 
 clean:  ## Remove the environment, caches and reports
-	rm -rf $(VENV) .venv-lowest .venv-newest .run .systemd .docker site reports tests/clients/node_modules .mypy_cache .pytest_cache .ruff_cache .hypothesis *.egg-info
+	rm -rf $(VENV) .venv-lowest .venv-newest .run .systemd .docker .kubernetes site reports tests/clients/node_modules .mypy_cache .pytest_cache .ruff_cache .hypothesis *.egg-info
 
 # Debian ships ensurepip separately, in python3-venv.
 $(VENV)/bin/pip:

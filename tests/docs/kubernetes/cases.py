@@ -1,0 +1,331 @@
+"""Follows the manual's recipes under a real Kubernetes. `make test-kubernetes` runs this file."""
+
+import itertools
+import json
+import os
+import random
+import re
+import signal
+import subprocess
+import time
+from collections import Counter
+from functools import partial
+
+import pytest
+
+from tests import ROOT
+from tests.docs.kubernetes.cluster import new_namespace, repeating, until
+from tests.docs.kubernetes.images import RELEASE_0_8_0
+from tests.support.pages import blocks, page, section
+
+pytestmark = [pytest.mark.system, pytest.mark.timeout(600)]
+
+GUIDE = "guide/kubernetes"
+CREATE_KEY = blocks("sh", page(GUIDE))[0]
+DEPLOY, FIRE = blocks("sh", section(GUIDE, "An agent beside your application"))
+(RETAIN,) = blocks("sh", section(GUIDE, "What a new pod gets"))
+(WITH_A_SERVER,) = blocks("sh", section(GUIDE, "With a server"))
+ROTATE, DELETE_OLD_VOLUME = blocks("sh", section(GUIDE, "Change the key"))
+ROTATE_WITH_A_SERVER, REPLACE_VOLUME = blocks("sh", section("reference/agents", "Containers"))
+
+ALIVE, LEFT = 1, 3
+CURL_CANNOT_CONNECT = "7"
+STOP_MARGIN = 5
+"""A pod is owed the events that are fired until this many seconds before its SIGTERM."""
+
+
+@pytest.fixture
+def space(tmp_path):
+    with new_namespace(tmp_path) as space:
+        space.shell(CREATE_KEY)
+        yield space
+
+
+def members(space, pod):
+    return {member["Name"]: member["Status"] for member in space.get(pod, "/v1/agent/members")}
+
+
+def history(space, pod):
+    return space.get(pod, "/v1/agent/history")["Entries"]
+
+
+def incidents(space, pod):
+    return [entry["Text"] for entry in history(space, pod) if entry["Incident"]]
+
+
+def one_pool(space, size):
+    """Wait until this many pods remain, all are ready, and each sees just them as alive."""
+
+    def settled():
+        pods = set(space.ready_since())
+        if len(pods) != size or pods != set(space.pods()):
+            return None
+        for pod in pods:
+            if pods != {name for name, status in members(space, pod).items() if status == ALIVE}:
+                return None
+        return sorted(pods)
+
+    return until(settled)
+
+
+def assert_no_failure(space, pods):
+    """Nobody has failed. A test message shows that the silent chat would have been told."""
+    for pod in pods:
+        assert set(members(space, pod).values()) <= {ALIVE, LEFT}
+    space.shell(f"kubectl exec {pods[0]} -c agent -- gossip notify -test")
+    assert [message["state"] for message in space.messages] == ["test"]
+
+
+def assert_no_incident(space, pods):
+    for pod in pods:
+        assert incidents(space, pod) == []
+
+
+def await_line(space, pods, line):
+    until(lambda: all(line in space.logs.texts(pod, "app") for pod in pods))
+
+
+def edit(file, old, new):
+    assert old in file.read_text()
+    file.write_text(file.read_text().replace(old, new))
+
+
+def test_the_guide_names_the_versions_that_run(space):
+    tested = " ".join(section(GUIDE, "What was tested").split())
+    for name, program in {
+        "Kubernetes": "kubelet",
+        "containerd": "containerd",
+        "CoreDNS": "coredns",
+        "etcd": "etcd",
+    }.items():
+        version = re.search(r"\d+\.\d+\.\d+", space.shell(f"{program} --version"))[0]
+        assert f"{name} {version}" in tested
+
+
+@pytest.fixture(scope="module")
+def lost(tmp_path_factory):
+    """A Deployment that has lost a pod. Other tests run while its pool waits for that pod."""
+    with new_namespace(tmp_path_factory.mktemp("lost")) as space:
+        space.shell(CREATE_KEY + DEPLOY)
+        pod = one_pool(space, 3)[0]
+        # A forced deletion alone may give the agent the time to leave.
+        os.kill(space.agents()[pod], signal.SIGSTOP)
+        space.shell(f"kubectl delete pod {pod} --force --grace-period=0")
+        yield space, pod
+
+
+def test_a_lost_pod_is_reported(lost):
+    space, pod = lost
+
+    (opened,) = until(lambda: space.messages)
+
+    assert opened["state"] == "open"
+    assert opened["text"].startswith(f"Open in {space.name}: {pod} failed: ")
+
+
+def test_the_guide_s_deployment(space):
+    listed = space.shell(DEPLOY)
+    first = one_pool(space, 3)
+    assert " alive " in listed
+    address = space.address(first[0])
+    assert space.curl(first[1], f"{address}:8500 || echo $?").strip() == CURL_CANNOT_CONNECT
+
+    until(lambda: all(f"event hello {pod}" in space.logs.texts(pod, "app") for pod in first))
+    space.shell(FIRE)
+    await_line(space, first, "event clear-cache all")
+
+    space.shell(RETAIN)
+    pods = one_pool(space, 4)
+    (new,) = set(pods) - set(first)
+    await_line(space, pods, f"event hello {new}")
+    assert space.logs.texts(new, "app") == ["retained color blue", f"event hello {new}"]
+
+    old_key = (space.folder / "key").read_text()
+    space.shell(ROTATE)
+    assert (space.folder / "key").read_text() != old_key
+    space.shell("kubectl scale deploy/web --replicas=5")
+    assert_no_failure(space, one_pool(space, 5))
+
+
+class Ticker:
+    """Fires numbered events, each at a random pod whose application runs."""
+
+    def __init__(self, space):
+        self.space = space
+        self.numbers = itertools.count()
+        self.fired = {}
+        """For each event's line in a log, the time just before it was fired."""
+
+    def fire(self):
+        logs = {pod: self.space.logs.texts(pod, "app") for pod in self.space.agents()}
+        pod = random.choice([pod for pod, log in logs.items() if log and "stopping" not in log])
+        number, now = next(self.numbers), time.time()
+        request = f"--fail -X PUT -d {number} 127.0.0.1:8500/v1/event/fire/tick"
+        if self.space.curl(pod, f"{request} || true"):
+            self.fired[f"event tick {number}"] = now
+        else:
+            # Only a pod that has begun to stop since the choice may refuse.
+            assert "stopping" in self.space.logs.texts(pod, "app")
+
+    def await_more(self, count):
+        goal = len(self.fired) + count
+        until(lambda: len(self.fired) >= goal)
+
+    def owed_to(self, pod, ready):
+        lines = self.space.logs.lines(pod, "app")
+        stop = next((when for when, text in lines if text == "stopping"), float("inf"))
+        return {line for line, when in self.fired.items() if ready <= when <= stop - STOP_MARGIN}
+
+
+def test_ten_pods_get_every_event_once_through_an_update_and_a_scale_down(space):
+    edit(space.folder / "docs/examples/kubernetes-deployment.yaml", "replicas: 3", "replicas: 10")
+    space.shell(DEPLOY)
+    one_pool(space, 10)
+    ready, ticker = space.ready_since(), Ticker(space)
+
+    with repeating(ticker.fire, every=1):
+        ticker.await_more(STOP_MARGIN + 2)  # so that even the first pod to end is owed an event
+        space.shell("kubectl rollout restart deploy/web; kubectl rollout status deploy/web")
+        assert_no_incident(space, one_pool(space, 10))
+        ready |= space.ready_since()
+        ticker.await_more(STOP_MARGIN + 2)
+        space.shell("kubectl scale deploy/web --replicas=3")
+        pods = one_pool(space, 3)
+    await_line(space, pods, list(ticker.fired)[-1])
+
+    assert len(ready) == 20
+    times = list(ticker.fired.values())
+    assert len(times) > 0.9 * (times[-1] - times[0]), "fewer than one event a second"
+    for pod, since in ready.items():
+        owed, got = ticker.owed_to(pod, since), Counter(space.logs.texts(pod, "app"))
+        print(f"{pod} was owed {len(owed)} of {len(times)} events")
+        assert owed
+        assert owed - set(got) == set(), pod
+        assert [line for line, count in got.items() if count > 1] == [], pod
+        assert [line for line in got if not line.startswith(("event ", "stopping"))] == [], pod
+    assert_no_incident(space, pods)
+    assert_no_failure(space, pods)
+
+
+def test_pods_that_are_stopped_while_they_start_do_not_fail(space):
+    # An application that is stopped before it has its handler waits for the whole period.
+    manifest = space.folder / "docs/examples/kubernetes-deployment.yaml"
+    edit(manifest, "terminationGracePeriodSeconds: 60", "terminationGracePeriodSeconds: 15")
+    space.shell(DEPLOY)
+    one_pool(space, 3)
+
+    space.shell("kubectl scale deploy/web --replicas=7")
+    until(lambda: len(space.agents()) > 3)
+    space.shell("kubectl scale deploy/web --replicas=3")
+
+    pods = one_pool(space, 3)
+    assert_no_incident(space, pods)
+    assert_no_failure(space, pods)
+
+
+def test_a_wrong_key_stops_the_update(space):
+    space.shell(DEPLOY)
+    old = one_pool(space, 3)
+    right_key = (space.folder / "key").read_text()
+    replace_secret = ROTATE[ROTATE.index("kubectl create secret") :]
+
+    space.shell(f"{CREATE_KEY}{replace_secret}kubectl rollout restart deploy/web")
+
+    (new,) = until(lambda: set(space.pods()) - set(old))
+    until(lambda: re.search("probe failed: .*key", space.shell(f"kubectl describe pod {new}")))
+    assert "Init:0/1" in space.shell(f"kubectl get pod {new}")
+    assert sorted(space.ready_since()) == old
+
+    (space.folder / "key").write_text(right_key)
+    space.shell(f"{replace_secret}kubectl delete pod {new}")
+    until(lambda: set(space.ready_since()) - set(old))
+
+
+def test_a_lost_pod_is_closed_and_forgotten(lost):
+    space, pod = lost
+    pods = one_pool(space, 3)
+
+    until(lambda: not any(pod in members(space, other) for other in pods), within=240)
+    until(lambda: len(space.messages) > 1)
+    space.shell(f"kubectl exec {pods[0]} -c agent -- gossip notify -test")
+
+    opened, closed, _test = space.messages
+    assert closed["id"] == opened["id"]
+    assert closed["text"].startswith(f"Closed in {space.name}: {pod} never returned")
+
+
+def node_ids(space):
+    pods = one_pool(space, 3)
+    return {pod: space.get(pod, "/v1/agent/self")["Config"]["NodeID"] for pod in pods}
+
+
+def restarted(space, pod):
+    """The members whose planned restart a pod has seen. A failure is another kind of entry."""
+    entries = [entry for entry in history(space, pod) if entry["Kind"] == "restarted"]
+    return {member for entry in entries for member in entry["Members"]}
+
+
+def succeeds(space, command):
+    return space.shell(f"if {command} >&2; then echo yes; fi")
+
+
+def test_the_stateful_set_applies_over_that_of_0_8_0_and_restarts_in_silence(space):
+    space.add_volumes(3)
+    old = ["git", "show", f"{RELEASE_0_8_0}:docs/examples/kubernetes.yaml"]
+    create_secret, apply = WITH_A_SERVER.split("\n", 1)
+    space.shell(create_secret)
+    space.apply(subprocess.check_output(old, cwd=ROOT, text=True))
+    identities = node_ids(space)
+    until(lambda: succeeds(space, "kubectl exec gossip-1 -- gossip kv put kept 42"))
+
+    space.shell(apply)
+
+    assert node_ids(space) == identities
+    kept = until(lambda: space.shell("kubectl exec gossip-1 -- gossip kv get kept || true"))
+    assert kept == "42\n"
+
+    # The manifest names no chat. Adding one is a rolling update, which ends with the server.
+    flag = "-notify=" + (space.folder / "chat-url").read_text().strip()
+    patch = [{"op": "add", "path": "/spec/template/spec/containers/0/args/-", "value": flag}]
+    space.shell(f"kubectl patch sts/gossip --type=json --patch='{json.dumps(patch)}'")
+    space.shell("kubectl rollout status sts/gossip")
+
+    assert node_ids(space) == identities
+    until(lambda: "gossip-0" in restarted(space, "gossip-1"), within=30)
+    assert_no_failure(space, sorted(identities))
+
+
+def test_the_stateful_set_answers_under_its_names(space):
+    space.add_volumes(3)
+    space.shell(WITH_A_SERVER)
+    one_pool(space, 3)
+    suffixes = ("", f".{space.name}", f".{space.name}.svc", f".{space.name}.svc.cluster.local")
+
+    for name in ("gossip-http", "gossip-1.gossip"):
+        for suffix in suffixes:
+            command = f"kubectl exec gossip-2 -- gossip members -http-addr={name}{suffix}:8500"
+            until(partial(succeeds, space, command))
+
+
+def scale_stateful_set(space, size):
+    space.shell(f"kubectl scale sts/gossip --replicas={size}")
+    one_pool(space, size)
+
+
+def test_a_volume_that_missed_a_rotation_is_replaced(space):
+    space.add_volumes(7)
+    space.shell(WITH_A_SERVER)
+    scale_stateful_set(space, 5)
+    scale_stateful_set(space, 3)
+    space.shell(ROTATE_WITH_A_SERVER)
+
+    # The guide's way deletes the old volume in time. gossip-4 gets its old one.
+    space.shell(f"{DELETE_OLD_VOLUME}kubectl scale sts/gossip --replicas=5")
+
+    until(lambda: "gossip-3" in space.ready_since())
+    until(lambda: "statuscode: 503" in space.shell("kubectl describe pod gossip-4"))
+    probe = f"curl -sS {space.address('gossip-4')}:8500/v1/agent/ready || true"
+    until(lambda: "key" in space.shell(probe))
+    assert "gossip-4" not in space.ready_since()
+    space.shell(REPLACE_VOLUME)
+    one_pool(space, 5)

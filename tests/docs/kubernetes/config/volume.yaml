@@ -1,0 +1,13 @@
+# cluster.py makes volumes from this pattern.
+apiVersion: v1
+kind: PersistentVolume
+metadata:
+  name: NAME
+spec:
+  capacity: {storage: 1Gi}
+  accessModes: [ReadWriteOnce]
+  local: {path: /var/lib/volumes/NAME}
+  nodeAffinity:
+    required:
+      nodeSelectorTerms:
+        - matchExpressions: [{key: kubernetes.io/hostname, operator: Exists}]

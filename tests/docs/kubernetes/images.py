@@ -1,0 +1,59 @@
+"""Builds the cluster's images, and saves them in a folder. `run.sh` runs this beside a Docker engine.
+
+The saved files stand in for a registry, so the manifests apply with the names that they have.
+"""
+
+import shutil
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+from agent.version import VERSION
+from tests import ROOT
+from tests.docs.docker.engine import BUILD, copy_checkout, shell
+
+RELEASE_0_8_0 = "f04233e7"
+IMAGE = f"registry.example.com/gossip-agent:{VERSION}"
+OLD_IMAGE = "registry.example.com/gossip-agent:1"
+"""The name in the manifest of 0.8.0."""
+PAUSE_IMAGE = "registry.example.com/pause:1"
+"""It holds the namespaces of each pod. `config/containerd.toml` names it."""
+PAUSE_DOCKERFILE = """
+FROM python:3.11-slim
+USER 65535:65535
+ENTRYPOINT ["sh", "-c", "trap exit TERM; sleep infinity & wait"]
+"""
+
+
+def save(images: str, file: Path) -> None:
+    """Docker renames a complete file into place, so an interrupted run leaves no half of one."""
+    shell(f"docker save --output={file.name} {images}", file.parent)
+
+
+def build_current(folder: Path, file: Path) -> None:
+    shell(f"{BUILD}docker tag gossip-agent {IMAGE}", copy_checkout(folder))
+    shell(f"docker build --tag={PAUSE_IMAGE} - <<'END'{PAUSE_DOCKERFILE}END")
+    save(f"{IMAGE} {PAUSE_IMAGE}", file)
+
+
+def build_old(folder: Path, file: Path) -> None:
+    archive = subprocess.check_output(["git", "archive", RELEASE_0_8_0], cwd=ROOT)
+    subprocess.run(["tar", "-x", "-C", folder], input=archive, check=True)
+    shutil.copy(ROOT / "constraints.txt", folder)  # the stand-in has only these versions
+    shell(f"{BUILD}docker tag gossip-agent {OLD_IMAGE}", folder)
+    save(OLD_IMAGE, file)
+
+
+def main(images: Path) -> None:
+    images.mkdir(exist_ok=True)
+    with tempfile.TemporaryDirectory() as folder:
+        build_current(Path(folder), images / "current.tar")
+    old = images / f"{RELEASE_0_8_0}.tar"
+    if not old.exists():
+        with tempfile.TemporaryDirectory() as folder:
+            build_old(Path(folder), old)
+
+
+if __name__ == "__main__":
+    main(Path(sys.argv[1]))

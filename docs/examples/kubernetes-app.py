@@ -8,7 +8,11 @@ import sys
 import time
 import urllib.error
 import urllib.request
+from pathlib import Path
 from typing import Any
+
+CURSOR = Path("/state/cursor")
+"""The position in the feed. Without it, a restart of this container would repeat all events."""
 
 
 def read(path: str) -> dict[str, Any]:
@@ -54,7 +58,7 @@ for event in retained["Events"]:
 fire("hello", socket.gethostname())
 
 # The feed begins at the agent's join, so nothing is lost while the application starts.
-cursor = "oldest"
+cursor = CURSOR.read_text() if CURSOR.exists() else "oldest"
 while True:
     page = read(f"feed?after={cursor}&wait=1m")
     for entry in page["Entries"]:
@@ -63,3 +67,6 @@ while True:
         else:
             print("events were lost:", entry)
     cursor = page["Cursor"]
+    # A crash before this repeats the page's events, so make your work safe to repeat.
+    CURSOR.with_suffix(".new").write_text(cursor)
+    CURSOR.with_suffix(".new").replace(CURSOR)

@@ -94,6 +94,7 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: app, mountPath: /app}
+            - {name: app-state, mountPath: /state}
       volumes:
         # If the agent crashes, it finds its event log here, and fetches only what it has missed.
         - name: gossip-data
@@ -102,3 +103,5 @@ spec:
           secret: {secretName: web-gossip}
         - name: app
           configMap: {name: web-app}
+        - name: app-state
+          emptyDir: {}

@@ -147,6 +147,20 @@ def test_the_guide_s_deployment(space):
     assert_no_failure(space, one_pool(space, 5))
 
 
+def test_an_application_that_restarts_repeats_no_event(space):
+    space.shell(DEPLOY)
+    pods = one_pool(space, 3)
+    space.shell(FIRE)
+    await_line(space, pods, "event clear-cache all")
+
+    space.shell(f"kubectl exec {pods[0]} -c app -- sh -c 'kill 1'")
+
+    until(lambda: "stopping" in space.logs.texts(pods[0], "app"))
+    space.shell(f"kubectl exec {pods[1]} -c agent -- gossip event last one")
+    await_line(space, pods, "event last one")
+    assert space.logs.texts(pods[0], "app").count("event clear-cache all") == 1
+
+
 class Ticker:
     """Fires numbered events, each at a random pod whose application runs."""
 

@@ -145,9 +145,8 @@ class HttpServer(Listener):
         else:
             answer = await answering
         if answer.status == 301 and ALLOW_METHODS in cors:
-            answer = Answer(
-                200
-            )  # a browser follows the redirect of a request, not of its preflight
+            # A browser follows the redirect of a request, but not that of its preflight.
+            answer = Answer(200)
         if answer.lines is not None:
             return await self._send_lines(request, answer.lines, answer.headers, cors)
         return self._respond(answer.status, answer.body, answer.headers | cors)

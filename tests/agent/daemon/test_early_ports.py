@@ -49,7 +49,8 @@ def test_sigterm_ends_an_agent_that_loads_as_process_1():
     held = HELD_AT_AIOHTTP.replace("aiohttp", "agent.config.parse").replace(
         "signal.sigwait({signal.SIGUSR1})", "sys.stdin.read()"
     )
-    command = [*require_process_namespace(), sys.executable, "-c", held, "agent", "-dev"]
+    agent = [sys.executable, "-c", held, "agent", "-dev"]
+    command = ["env", "GOSSIP_EARLY_SIGTERM=1", *require_process_namespace(), *agent]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as unshare:
         try:
             assert unshare.stdout.readline() == b"held\n"

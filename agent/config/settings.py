@@ -620,6 +620,11 @@ class AgentSettings:
         reloadable=True,
         heading="Monitoring",
     )
+    expect_quick_returns: bool = setting(
+        False,
+        "Report no failure of a member with `expect_back` that returns at the moment of the verdict,"
+        " as a server at a new address can. Set it on all agents.",
+    )
     report_checks: float = setting(
         0.0,
         "Tell the pool of a check that has been critical for this long. Other agents may then also"

@@ -16,7 +16,7 @@ import time
 from math import inf
 from typing import TYPE_CHECKING, NamedTuple
 
-from gossip.events import MemberStatus
+from gossip.events import MemberFailed, MemberStatus
 from gossip.serf.tags import BACK_TAG, HOLD_TAG, tags_of
 
 if TYPE_CHECKING:
@@ -24,7 +24,15 @@ if TYPE_CHECKING:
 
     from gossip.aio import Cluster
 
-__all__ = ["BACK_TAG", "HOLD_INTERVAL", "HOLD_TAG", "Absences", "Expected", "promises_return"]
+__all__ = [
+    "BACK_TAG",
+    "HOLD_INTERVAL",
+    "HOLD_TAG",
+    "Absences",
+    "AnnouncedFailures",
+    "Expected",
+    "promises_return",
+]
 
 HOLD_INTERVAL = 60.0
 """Seconds between a member's updates of the time that is left in `HOLD_TAG`."""
@@ -34,6 +42,8 @@ MAX_SKEW = 1800.0
 """Seconds by which a hold may outlast its date, because one of the two clocks may be wrong."""
 RESCAN_INTERVAL = 60.0
 """Seconds for which a result is reused in a quiet pool. Unlisted members age out without a change."""
+MAX_FAILURES = 1024
+"""Failures that `AnnouncedFailures` keeps between two readings. Only `Absences` knows the rest."""
 
 _BACK = re.compile(r"(\d{1,6})\.(\w{1,16})", re.ASCII)
 _HOLD = re.compile(r"(\d{1,7})\.(\d{1,11})", re.ASCII)
@@ -114,6 +124,27 @@ class Absences:
     def is_removed(self, name: str) -> bool:
         """Whether a member that is neither expected nor back was forced to leave, or just aged out."""
         return self._cluster.internals.was_removed(name)
+
+
+class AnnouncedFailures:
+    """The failures of members that had promised to return.
+
+    `Absences` knows a promise only until the member is back. A member that waits at a new address is
+    back within milliseconds of the verdict, so a reader may never find it there.
+    """
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._events = cluster.subscribe(kinds=(MemberFailed,), limit=MAX_FAILURES)
+
+    def take(self) -> set[int]:
+        """Return the numbers of their changes since the last call."""
+        return {
+            event.change.number
+            for event in self._events.take_queued(MAX_FAILURES)
+            if isinstance(event, MemberFailed)
+            and event.change
+            and promises_return(event.member.tags)
+        }
 
 
 def promises_return(tags: Mapping[str, str]) -> bool:

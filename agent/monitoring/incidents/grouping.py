@@ -44,6 +44,7 @@ from agent.monitoring.incidents.missing import end_missing, newly_late, open_mis
 from agent.monitoring.incidents.open_entries import RUNNING, groups, is_presumed
 from agent.monitoring.incidents.partitions import Partitions, Phase
 from agent.monitoring.incidents.routine import Routine
+from agent.pools.absences import AnnouncedFailures
 from gossip.swim.evidence import State
 
 if TYPE_CHECKING:
@@ -94,6 +95,7 @@ class Grouping:
         roll_call: pings its members.
         lan: for the WAN pool, the grouping of the LAN pool.
         now: when this agent started.
+        expects_quick_returns: the setting ``expect_quick_returns``.
     """
 
     def __init__(
@@ -103,6 +105,8 @@ class Grouping:
         roll_call: RollCall,
         lan: Grouping | None,
         now: float,
+        *,
+        expects_quick_returns: bool,
     ) -> None:
         self.entries = entries
         self._pool = pool
@@ -116,6 +120,7 @@ class Grouping:
         self._read = 0  # the number of the last change that was taken
         self._lasting: dict[str, _Failure] = {}
         self._recovered: list[_Failure] = []
+        self._announced = AnnouncedFailures(pool.cluster) if expects_quick_returns else None
         self._routine = Routine(pool.name, entries.ledger)
         self._partitions = Partitions(pool, entries, roll_call.with_evidence)
         self._flapping = Flapping(pool, entries, now)
@@ -158,8 +163,12 @@ class Grouping:
         changes = self._new_changes(schedule.now)
         self._updated_at = schedule.now
         open_by_member = self.entries.by_failed_member() if changes else {}
+        announced = self._announced.take() if self._announced else set()
         for change in changes:
             self._take(change, open_by_member, schedule)
+            # Now, because its return may be among these changes.
+            if change.number in announced and (failure := self._lasting.get(change.member)):
+                self._mark_planned(failure)
         self._end_lone_start(schedule)
         if self._resumed and self.knows_pool(schedule):
             self._release_unlisted(schedule.now)
@@ -318,9 +327,7 @@ class Grouping:
             ):
                 failure.stage = _Stage.WAITING
             elif failure.stage is _Stage.WAITING:
-                failure.stage = _Stage.PLANNED
-                if not failure.change.is_old_failure:
-                    self._routine.left(name, self.entries.wall_time(failure.change.at))
+                self._mark_planned(failure)
         if self._lan:
             return
         end_missing(self._pool, self.entries, schedule.now, knows_pool=self.knows_pool(schedule))
@@ -334,6 +341,11 @@ class Grouping:
             self._lone_start.add([absent.name for absent in late])
         elif not self._partitions.is_outnumbered(schedule):
             open_missing(late, self.entries)
+
+    def _mark_planned(self, failure: _Failure) -> None:
+        failure.stage = _Stage.PLANNED
+        if not failure.change.is_old_failure:
+            self._routine.left(failure.change.member, self.entries.wall_time(failure.change.at))
 
     def _follow_roll_call(self, schedule: Schedule) -> None:
         waiting = [f for f in self._lasting.values() if f.stage is _Stage.WAITING]

@@ -273,10 +273,10 @@ def node_ids(space):
     return {pod: space.get(pod, "/v1/agent/self")["Config"]["NodeID"] for pod in pods}
 
 
-def restarted(space, pod):
-    """The members whose planned restart a pod has seen. A failure is another kind of entry."""
-    entries = [entry for entry in history(space, pod) if entry["Kind"] == "restarted"]
-    return {member for entry in entries for member in entry["Members"]}
+def server_restarts(space):
+    """The number of planned restarts that gossip-1 has seen. A failure is another kind of entry."""
+    entries = [entry for entry in history(space, "gossip-1") if entry["Kind"] == "restarted"]
+    return sum("gossip-0" in entry["Members"] for entry in entries)
 
 
 def succeeds(space, command):
@@ -305,7 +305,12 @@ def test_the_stateful_set_applies_over_that_of_0_8_0_and_restarts_in_silence(spa
     space.shell("kubectl rollout status sts/gossip")
 
     assert node_ids(space) == identities
-    until(lambda: "gossip-0" in restarted(space, "gossip-1"), within=30)
+    until(lambda: server_restarts(space) == 1, within=30)
+
+    space.shell("kubectl delete pod gossip-0")
+
+    until(lambda: server_restarts(space) == 2)
+    assert node_ids(space) == identities
     assert_no_failure(space, sorted(identities))
 
 

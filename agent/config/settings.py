@@ -633,6 +633,11 @@ class AgentSettings:
         value="duration",
         reloadable=True,
     )
+    name_checks_at_end: bool = setting(
+        False,
+        "Leave the message that ends an `unhealthy` incident to the agent that can name its checks."
+        " It comes some seconds later if that agent is gone. Set it on all agents with `notify`.",
+    )
     log_level: str = setting(
         "INFO",
         "TRACE, DEBUG, INFO, WARN or ERR.",

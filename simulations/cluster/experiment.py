@@ -18,7 +18,7 @@ from simulations.cluster.network.loopback import LoopbackNetwork
 from simulations.cluster.network.network import Network
 from simulations.cluster.node_commands import NodeCommands
 from simulations.cluster.observe import Observer, one_way_time
-from simulations.cluster.pacing import is_large, require_running, scaled, wait_for_quiet
+from simulations.cluster.pacing import MAX_SMALL, require_running, scaled, wait_for_quiet
 from simulations.cluster.pool import Pool
 from simulations.cluster.readiness import Readiness
 from simulations.cluster.results.acceptances import behind_in_the_end
@@ -47,9 +47,9 @@ if TYPE_CHECKING:
 __all__ = ["Interrupted", "run_processes"]
 
 JOIN_WITHIN = 120.0
-"""Seconds until every view is complete. This timeout and the next two are `scaled` for a large plan."""
+"""Seconds until every view is complete. This timeout and the next two are `scaled` for a staged plan."""
 QUIET_WITHIN = 60.0
-"""Seconds for which a large plan then waits for the gossip of the joins to end."""
+"""Seconds for which a staged plan then waits for the gossip of the joins to end."""
 SETTLE_WITHIN = 90.0
 """Seconds allowed after the plan for views to converge and all events to arrive.
 
@@ -61,7 +61,7 @@ PROGRESS_INTERVAL = 5.0
 FAILURE_INTERVAL = 0.05
 """Seconds between two looks for a failure, in a run that stops at the first one."""
 OPEN_FILES = 16_384
-"""The limit that a large plan, or one with commands, asks for.
+"""The limit that a staged plan, or one with commands, asks for.
 
 Each agent costs this process four or five files, and each command two pipes.
 """
@@ -106,7 +106,7 @@ def run_processes(
         Interrupted: Ctrl-C or SIGTERM stopped the run.
     """
     check(plan)
-    if plan.has_commands or is_large(plan):
+    if plan.has_commands or plan.staged:
         _allow_open_files()
     with ScratchFolder("gossip-") as folder:
         router = router_for(plan)
@@ -212,10 +212,12 @@ class _Experiment:
             yield
 
     async def _form_pools(self) -> None:
+        if self.plan.nodes > MAX_SMALL and not self.plan.staged:
+            self._say("starting all agents at once; if that fails, add staged = true to the plan")
         await self._pool.begin(self._note_stage)
         self._doing = "joining"
         await self._settle(JOIN_WITHIN)
-        if is_large(self.plan):
+        if self.plan.staged:
             self._note_stage("waiting until the gossip of the joins is over")
             within = scaled(QUIET_WITHIN, self.plan)
             if not await wait_for_quiet(self._pool.running(), within):
@@ -381,7 +383,7 @@ class _Experiment:
 
     async def _settle(self, within: float) -> None:
         def all_is_well() -> bool:
-            if self.so_far() is None and is_large(self.plan):
+            if self.so_far() is None and self.plan.staged:
                 require_running(self._pool.running())
             return not any(self._wrong_views()) and not undelivered(self._record)
 

@@ -1,12 +1,12 @@
-"""Start a large plan without overloading the machine, and find out when its joins are over.
+"""Start a plan with ``staged = true`` without overloading the machine, and find out when its joins are over.
 
-A small plan starts all agents at once, and each joins through the seeds: the first nodes of its
+Other plans start all agents at once, and each joins through the seeds: the first nodes of its
 datacenter. With hundreds of agents, the seeds get too little CPU to answer in time. The joins then
-succeed one by one, for minutes, and each is gossiped to the whole pool. So a large plan has stages:
+succeed one by one, for minutes, and each is gossiped to the whole pool. So a staged plan has four steps:
 
 1. All agents but the seeds start, a few at a time. Each joins a *group* through a *partner*, which
    it takes for one more seed. Gossip within a group is cheap.
-2. A reload removes the partners. Every agent now has the configuration of a small plan, so it
+2. A reload removes the partners. Every agent now has the configuration of any other plan, so it
    looks for the same seeds after a fault.
 3. The seeds start. A few members of each group find them, and all groups merge at once.
 4. The views become right, and later the gossip ends; see `wait_for_quiet`.
@@ -25,26 +25,28 @@ if TYPE_CHECKING:
     from simulations.cluster.host import Host
     from simulations.plans.plan import Plan
 
-__all__ = ["a_few_at_a_time", "is_large", "partners", "require_running", "scaled", "wait_for_quiet"]
+__all__ = [
+    "MAX_SMALL",
+    "a_few_at_a_time",
+    "partners",
+    "require_running",
+    "scaled",
+    "wait_for_quiet",
+]
 
 MAX_SMALL = 50
-"""The most nodes of a small plan. Two cores start that many at once in about ten seconds."""
+"""The most nodes that need no stages. Two cores start that many at once in about ten seconds."""
 AT_A_TIME = 8
-"""How many agents of a large plan are starting at one time."""
+"""How many agents of a staged plan are starting at one time."""
 GROUP_SIZE = 10
 """Larger groups gossip more in stage 1, and more groups burden the seeds in stage 3."""
 QUIET_INTERVAL = 1.0
 """Seconds between two rounds of questions about the gossip."""
 
 
-def is_large(plan: Plan) -> bool:
-    """Whether the plan starts in stages."""
-    return plan.nodes > MAX_SMALL
-
-
 def scaled(timeout: float, plan: Plan) -> float:
-    """Return a small plan's timeout, grown in proportion to the size of a large one."""
-    return timeout * max(1.0, plan.nodes / MAX_SMALL)
+    """Return the timeout. For a staged plan above `MAX_SMALL` nodes, it grows with the size."""
+    return timeout * max(1.0, plan.nodes / MAX_SMALL) if plan.staged else timeout
 
 
 def partners(hosts: Sequence[Host]) -> dict[Host, list[Host]]:

@@ -29,7 +29,7 @@ __all__ = ["Servers", "check_servers"]
 
 MAX_SERVERS = 7
 READY_WITHIN = 60.0
-"""Seconds for the servers of a small plan to elect a leader and register the nodes."""
+"""Seconds for the servers to elect a leader and register the nodes, before it is `scaled`."""
 
 
 def check_servers(plan: Plan) -> None:

@@ -148,6 +148,8 @@ class Plan:
     """One of `simulations.plans.protocols.PROTOCOLS`. Others than ours only in the simulator."""
     joined: bool = False
     """The initial nodes know each other without joining, which saves time. Only in the simulator."""
+    staged: bool = False
+    """Real agents start in stages, and get more time. Virtual time ignores it."""
     servers: int = 0
     """How many of the first nodes are servers."""
     allow_no_effect: bool = False
@@ -455,7 +457,7 @@ class Plan:
             "name": str, "nodes": int, "seconds": (int, float), "settings": dict,
             "encrypted": bool, "plain": int, "servers": int, "programs": list, "steps": list,
             "allow_no_effect": bool, "chaos": dict, "folder": str, "network": str, "workload": dict,
-            "datacenters": dict, "protocol": str, "joined": bool,
+            "datacenters": dict, "protocol": str, "joined": bool, "staged": bool,
         }  # fmt: skip
         if "datacenters" in table:
             _check_datacenters_key(table)
@@ -492,6 +494,7 @@ class Plan:
             "encrypted": self.encrypted,
             "plain": self.plain,
             "joined": self.joined,
+            "staged": self.staged,
             "servers": self.servers,
             "allow_no_effect": self.allow_no_effect,
             "programs": [program.to_dict() for program in self.programs],

@@ -1,4 +1,4 @@
-"""The start of a large plan. The thresholds are lowered, so that a few agents are many."""
+"""The start of a staged plan. The thresholds are lowered, so that a few agents are many."""
 
 import asyncio
 import json
@@ -11,7 +11,7 @@ import pytest
 from simulations.cluster import experiment, pacing
 from simulations.cluster.experiment import run_processes
 from simulations.cluster.observe import Observer
-from simulations.cluster.pacing import a_few_at_a_time, is_large, scaled, wait_for_quiet
+from simulations.cluster.pacing import a_few_at_a_time, scaled, wait_for_quiet
 from simulations.cluster.pool import Pool
 from simulations.cluster.results.agreement import settled
 from simulations.local.agent import LocalAgent
@@ -24,16 +24,21 @@ FAST = {"probe_interval": 0.5, "probe_timeout": 0.25, "gossip_interval": 0.05}
 
 
 @pytest.fixture
-def all_plans_are_large(monkeypatch):
+def few_are_many(monkeypatch):
     monkeypatch.setattr(pacing, "MAX_SMALL", 1)
     monkeypatch.setattr(pacing, "GROUP_SIZE", 2)
     monkeypatch.setattr(pacing, "QUIET_INTERVAL", 0.2)
 
 
-def test_timeouts_grow_only_for_a_large_plan():
-    assert [scaled(60, Plan(nodes=nodes)) for nodes in (1, 50, 200)] == [60, 60, 240]
-    assert [is_large(Plan(nodes=nodes)) for nodes in (50, 51)] == [False, True]
-    assert is_large(Plan.parse({"datacenters": {"east": 30, "west": 30}}))
+def test_timeouts_grow_only_for_a_large_plan_that_is_staged():
+    assert [scaled(60, Plan(nodes=nodes, staged=True)) for nodes in (1, 50, 200)] == [60, 60, 240]
+    assert scaled(60, Plan.parse({"datacenters": {"east": 30, "west": 30}, "staged": True})) == 72
+    assert scaled(60, Plan(nodes=200)) == 60
+
+
+def test_the_key_is_written_only_if_it_is_set():
+    assert "staged" not in Plan().to_dict()
+    assert Plan.parse(Plan(staged=True).to_dict()).staged
 
 
 def test_partners_are_in_the_same_group_and_datacenter(monkeypatch):
@@ -121,16 +126,17 @@ async def test_the_wait_has_a_bound_and_does_not_outlast_an_agent():
 
 
 @pytest.mark.sampled
-@pytest.mark.parametrize(("max_small", "order"), [(4, [3, 4, 0, 1, 2]), (5, [0, 1, 2, 3, 4])])
-async def test_only_a_large_plan_starts_its_seeds_last_and_all_end_with_the_same_seeds(
-    monkeypatch, max_small, order
+@pytest.mark.parametrize(("staged", "order"), [(True, [3, 4, 0, 1, 2]), (False, [0, 1, 2, 3, 4])])
+async def test_only_a_staged_plan_starts_its_seeds_last_and_all_end_with_the_same_seeds(
+    monkeypatch, staged, order
 ):
-    monkeypatch.setattr(pacing, "MAX_SMALL", max_small)
+    monkeypatch.setattr(pacing, "MAX_SMALL", 4)
     started, start = [], LocalAgent.start
     monkeypatch.setattr(LocalAgent, "start", lambda agent: started.append(agent) or start(agent))
     async with AsyncExitStack() as stack:
         folder, observer = stack.enter_context(ScratchFolder("gossip-")), Observer()
-        pool = Pool(Plan(nodes=5), folder, stack.enter_context(Ports()), None, observer)
+        plan = Plan(nodes=5, staged=staged)
+        pool = Pool(plan, folder, stack.enter_context(Ports()), None, observer)
         stack.push_async_callback(pool.close)
         stack.push_async_callback(observer.close)
 
@@ -141,20 +147,21 @@ async def test_only_a_large_plan_starts_its_seeds_last_and_all_end_with_the_same
         for agent in agents[3:]:
             shown = (await agent.call("GET", "/v1/agent/self")).json()["DebugConfig"]
             assert shown["RetryJoinLAN"] == [f"127.0.0.1:{seed.gossip[1]}" for seed in agents[:3]]
-        if is_large(pool.plan):
+        if staged:
             adjustment = Path(f"/proc/{agents[0].process.pid}/oom_score_adj")
             assert await asyncio.to_thread(adjustment.read_text) == "1000\n"
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("all_plans_are_large")
-def test_a_large_plan_with_datacenters_and_a_program_runs():
+@pytest.mark.usefixtures("few_are_many")
+def test_a_staged_plan_with_datacenters_and_a_program_runs():
     fire = {"at": 0, "do": "fire", "nodes": "east-004", "name": "across", "datacenter": "west"}
     program = {"name": "idle", "command": ["sleep", "1000"], "ready": ["true"], "nodes": "first:1"}
     keys = {"datacenters": {"east": 5, "west": 1}, "programs": [program], "settings": FAST}
+    plan = Plan.parse(keys | {"staged": True, "seconds": 0.5, "steps": [fire]})
     rows = []
 
-    record = run_processes(Plan.parse(keys | {"seconds": 0.5, "steps": [fire]}), rows.append)
+    record = run_processes(plan, rows.append)
 
     assert (record.problems, record.warnings, settled(record)) == ([], [], True)
     stages = [row.what for row in rows if row.at is None]
@@ -163,11 +170,23 @@ def test_a_large_plan_with_datacenters_and_a_program_runs():
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("all_plans_are_large")
+@pytest.mark.usefixtures("few_are_many")
 def test_a_plan_whose_pool_does_not_become_quiet_runs_with_a_warning(monkeypatch):
     monkeypatch.setattr(experiment, "QUIET_WITHIN", 0.0)
 
-    record = run_processes(Plan(nodes=2, seconds=0.1), lambda _row: None)
+    record = run_processes(Plan(nodes=2, seconds=0.1, staged=True), lambda _row: None)
 
     assert settled(record)
     assert "had not recovered from their joins" in record.warnings[0]
+
+
+@pytest.mark.slow
+def test_a_large_plan_without_the_key_gets_a_hint_and_no_stages(monkeypatch):
+    monkeypatch.setattr(experiment, "MAX_SMALL", 1)
+    rows = []
+
+    record = run_processes(Plan(nodes=2, seconds=0.1), rows.append)
+
+    assert (record.warnings, settled(record)) == ([], True)
+    assert any("add staged = true" in row.what for row in rows)
+    assert not any("gossip of the joins" in row.what for row in rows)

@@ -636,7 +636,8 @@ class AgentSettings:
     name_checks_at_end: bool = setting(
         False,
         "Leave the message that ends an `unhealthy` incident to the agent that can name its checks."
-        " It comes some seconds later if that agent is gone. Set it on all agents with `notify`.",
+        " It comes some seconds later if that agent has stopped or restarted. Set it on all agents"
+        " with `notify`.",
     )
     log_level: str = setting(
         "INFO",

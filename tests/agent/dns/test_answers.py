@@ -244,17 +244,22 @@ async def test_answers_outlive_the_server_without_the_nodes_that_are_gone():
         async def has_serf_health():
             return len((await one.get("/v1/health/state/any")).json) == 4
 
+        async def stop_until_failed(name):
+            # Not by polling dig: each fork blocks the agents' loop, and a stall delays verdicts.
+            await stops[name].aclose()
+            await eventually(lambda: client.agent.cluster.member(name).status.name == "FAILED")
+
         await eventually(has_serf_health)
         await eventually(lambda: lists(1, 2, 80))
-        await stops["a"].aclose()
-        await eventually(lambda: lists(2, 80))
+        await stop_until_failed("a")
+        assert await lists(2, 80)
         assert not (await ask(WEB)).reason
 
         await stops["one"].aclose()
         assert await lists(2, 80)
         assert "(Stale Answer): (no server, the answer is" in (await ask(f"v1.{WEB}")).reason
-        await stops["b"].aclose()
-        await eventually(lambda: lists(80))
+        await stop_until_failed("b")
+        assert await lists(80)
         assert "Stale NXDOMAIN" in (await ask(f"v1.{WEB}")).reason
         assert (await ask("db.service.consul")).status == "SERVFAIL"
         assert (await ask("client.node.consul")).data == ["127.0.0.1"]

@@ -137,7 +137,7 @@ __all__ = [
     "read_event",
 ]
 
-__version__ = "0.9.0"
+__version__ = "0.9.1"
 
 _HOMES = {
     "gossip.aio": {"Cluster"},

@@ -53,7 +53,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: agent
-          image: registry.example.com/gossip-agent:0.9.0
+          image: registry.example.com/gossip-agent:0.9.1
           command:
             - sh
             - -c

@@ -38,7 +38,9 @@ def test_the_reference_has_every_exported_name():
 
 def test_each_public_name_of_cluster_is_once_in_one_of_its_two_groups():
     cluster = gossip.Cluster(gossip.Config.lan("one"))
-    named = re.findall(r"`(\w+)`", section("reference/compatibility", "Stable interfaces"))
+    named = re.findall(
+        r"`(\w+)`", section("reference/compatibility", "Parts of Cluster for the agent")
+    )
     of_internals = {"internals"} | (set(named) & set(dir(cluster.internals)))
     public = {name for name in dir(cluster) if not name.startswith("_")} - of_internals
 

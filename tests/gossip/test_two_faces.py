@@ -8,7 +8,9 @@ from tests.support.pages import section
 
 THROUGH_CALL = {"feed", "keys"}
 """Objects with coroutines of their own, which `SyncCluster.call` reaches."""
-OF_THE_AGENT = set(re.findall(r"`(\w+)`", section("reference/compatibility", "Stable interfaces")))
+OF_THE_AGENT = set(
+    re.findall(r"`(\w+)`", section("reference/compatibility", "Parts of Cluster for the agent"))
+)
 OTHER_ARGUMENTS = {
     "__init__": {"feed", "rng"},  # for the agent and the simulator
     "retry_join": {"timeout"},  # a thread cannot be cancelled

@@ -74,7 +74,7 @@ test-systemd: $(BROWSER)  ## Follow docs/guide/fleet.md and docs/guide/operate.m
 test-docker: $(READY)  ## Build the image and follow the manual's recipes for containers under a Docker engine of its own; needs root, docker.io, debootstrap and micromamba
 	@MIRROR="$(MIRROR)" tests/docs/docker/run.sh $(PY) .docker $(PYTEST)
 
-test-kubernetes: $(READY)  ## Follow docs/guide/kubernetes.md in a Kubernetes of its own; needs root, micromamba and the packages that CONTRIBUTING.md names
+test-kubernetes: $(READY)  ## Follow docs/guide/kubernetes.md in a Kubernetes of its own; needs root, micromamba and the packages that tests/RIGS.md names
 	@MIRROR="$(MIRROR)" tests/docs/kubernetes/run.sh $(PY) .docker .kubernetes $(PYTEST)
 
 lowest: | $(VENV)/bin/pip  ## Test with the lowest allowed versions of the dependencies

@@ -30,6 +30,7 @@ CLUSTER_PARTS = ("What an application uses of `Cluster`", "What the agent uses o
 UNSEARCHED = {
     "CHANGELOG.html",
     "CONTRIBUTING.html",
+    "tests/RIGS.html",
     "tests/RULES.html",
     "docs/index.html",
     "docs/systemd.html",

@@ -5,7 +5,7 @@
 #
 # Without micromamba it says so, and takes the system's python3. The sample is what depends on the
 # interpreter: a seed's history, stored records, reference counts, TLS, forks and worker processes.
-# It also covers the private names of Python, pytest and time-machine in CONTRIBUTING.md.
+# It also covers the private names of Python, pytest and time-machine in tests/RIGS.md.
 # Without arguments, a second run tests the library on loops with eager tasks, which 3.11 lacks.
 set -euo pipefail
 cd "$(dirname "$0")/.."

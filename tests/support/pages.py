@@ -12,6 +12,7 @@ __all__ = ["ALL", "ROOT", "blocks", "commands", "page", "section"]
 ALL = [
     ROOT / "README.md",
     ROOT / "CONTRIBUTING.md",
+    ROOT / "tests" / "RIGS.md",
     ROOT / "tests" / "RULES.md",
     *sorted((ROOT / "docs").rglob("*.md")),
 ]

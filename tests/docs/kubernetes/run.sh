@@ -11,7 +11,7 @@ here=$(dirname "$0")
 packages="kubernetes-server=1.34.3 kubernetes-client=1.34.3 coredns=1.8.4 etcd=3.4.16"
 
 needs() {
-    echo "make test-kubernetes needs $1; see \"Under Kubernetes\" in CONTRIBUTING.md" >&2
+    echo "make test-kubernetes needs $1; see \"Under Kubernetes\" in tests/RIGS.md" >&2
     exit 1
 }
 [ "$(id -u)" = 0 ] || needs root

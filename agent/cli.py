@@ -107,7 +107,8 @@ def _run(args: list[str]) -> int:
 
 
 def _run_command(name: str, argv: list[str]) -> int:
-    if name == "agent" and os.environ.get("GOSSIP_EARLY_SIGTERM") == "1":
+    # Other processes die by the signal, and their parent may rely on that status.
+    if name == "agent" and (os.getpid() == 1 or os.environ.get("GOSSIP_EARLY_SIGTERM") == "1"):
         _end_on_sigterm()
     command = command_of(name)
     flags = parse_flags(

@@ -621,9 +621,8 @@ class AgentSettings:
         heading="Monitoring",
     )
     expect_quick_returns: bool = setting(
-        False,
-        "Report no failure of a member with `expect_back` that returns at the moment of the verdict,"
-        " as a server at a new address can. Set it on all agents.",
+        True,
+        "Accepted and ignored. A quick return of a member with `expect_back` is never a failure.",
     )
     report_checks: float = setting(
         0.0,
@@ -634,10 +633,10 @@ class AgentSettings:
         reloadable=True,
     )
     name_checks_at_end: bool = setting(
-        False,
+        True,
         "Leave the message that ends an `unhealthy` incident to the agent that can name its checks."
-        " It comes some seconds later if that agent has stopped or restarted. Set it on all agents"
-        " with `notify`.",
+        " It comes some seconds later if that agent has stopped or restarted. Give all agents with"
+        " `notify` the same value.",
     )
     log_level: str = setting(
         "INFO",

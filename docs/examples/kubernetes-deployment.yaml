@@ -53,8 +53,6 @@ spec:
             # A dead pod never returns under its name.
             - -hcl=reconnect_timeout="2m"
           env:
-            # Otherwise process 1 ignores SIGTERM while it loads, joins, and is later killed.
-            - {name: GOSSIP_EARLY_SIGTERM, value: "1"}
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: POD_NAMESPACE

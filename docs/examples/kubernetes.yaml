@@ -68,8 +68,6 @@ spec:
             - -bind=$(POD_IP)
             - -retry-join=gossip.$(POD_NAMESPACE).svc.cluster.local
             - -retry-interval=5s
-            # The server returns at a new address, at the moment when its old one is declared failed.
-            - -hcl=expect_quick_returns=true
             - -encrypt-file=/etc/gossip/key
             # A folder inside the volume, because some volumes are writable by everybody.
             - -data-dir=/var/lib/gossip/data

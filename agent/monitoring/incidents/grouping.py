@@ -95,7 +95,6 @@ class Grouping:
         roll_call: pings its members.
         lan: for the WAN pool, the grouping of the LAN pool.
         now: when this agent started.
-        expects_quick_returns: the setting ``expect_quick_returns``.
     """
 
     def __init__(
@@ -105,8 +104,6 @@ class Grouping:
         roll_call: RollCall,
         lan: Grouping | None,
         now: float,
-        *,
-        expects_quick_returns: bool,
     ) -> None:
         self.entries = entries
         self._pool = pool
@@ -120,7 +117,7 @@ class Grouping:
         self._read = 0  # the number of the last change that was taken
         self._lasting: dict[str, _Failure] = {}
         self._recovered: list[_Failure] = []
-        self._announced = AnnouncedFailures(pool.cluster) if expects_quick_returns else None
+        self._announced = AnnouncedFailures(pool.cluster)
         self._routine = Routine(pool.name, entries.ledger)
         self._partitions = Partitions(pool, entries, roll_call.with_evidence)
         self._flapping = Flapping(pool, entries, now)
@@ -163,7 +160,7 @@ class Grouping:
         changes = self._new_changes(schedule.now)
         self._updated_at = schedule.now
         open_by_member = self.entries.by_failed_member() if changes else {}
-        announced = self._announced.take() if self._announced else set()
+        announced = self._announced.take()
         for change in changes:
             self._take(change, open_by_member, schedule)
             # Now, because its return may be among these changes.

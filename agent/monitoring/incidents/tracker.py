@@ -96,14 +96,11 @@ class Tracker:
                     self._changed(entry)
         agent.events.on_event = ledger.mark
         datacenter = agent.config.datacenter
-        expects_quick = agent.config.expect_quick_returns
         for pool in agent.pools:
             entries = OpenEntries(pool, datacenter, ledger, self.wall_time, self._changed)
             roll_call = RollCall(pool.cluster, self._tasks, self._wake.set)
             lan = self._groupings[0] if self._groupings else None
-            self._groupings.append(
-                Grouping(pool, entries, roll_call, lan, now, expects_quick_returns=expects_quick)
-            )
+            self._groupings.append(Grouping(pool, entries, roll_call, lan, now))
             self._tasks.spawn(self._wake_on(pool.cluster.changed))
         self._leaderless = Leaderless(agent, self._groupings[0])
         self._unhealthy = UnhealthyEntries(agent.lan, agent.unhealthy, self._groupings[0].entries)

@@ -26,6 +26,10 @@ def hold(event, arguments):
 sys.addaudithook(hold)
 sys.exit(main())
 """
+HELD_AT_CONFIG = HELD_AT_AIOHTTP.replace("aiohttp", "agent.config.parse").replace(
+    "signal.sigwait({signal.SIGUSR1})", "sys.stdin.read()"
+)
+LOADING_AGENT = [sys.executable, "-c", HELD_AT_CONFIG, "agent", "-dev"]
 
 
 async def test_both_pools_listen_before_the_heavy_imports_and_take_their_ports_over():
@@ -46,11 +50,7 @@ async def test_both_pools_listen_before_the_heavy_imports_and_take_their_ports_o
 
 @pytest.mark.system
 def test_sigterm_ends_an_agent_that_loads_as_process_1():
-    held = HELD_AT_AIOHTTP.replace("aiohttp", "agent.config.parse").replace(
-        "signal.sigwait({signal.SIGUSR1})", "sys.stdin.read()"
-    )
-    agent = [sys.executable, "-c", held, "agent", "-dev"]
-    command = ["env", "GOSSIP_EARLY_SIGTERM=1", *require_process_namespace(), *agent]
+    command = [*require_process_namespace(), *LOADING_AGENT]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as unshare:
         try:
             assert unshare.stdout.readline() == b"held\n"
@@ -59,3 +59,16 @@ def test_sigterm_ends_an_agent_that_loads_as_process_1():
             assert unshare.wait(30) == 0
         finally:
             unshare.kill()
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize(("value", "status"), [("", -signal.SIGTERM), ("1", 0)])
+def test_another_process_dies_by_an_early_sigterm_unless_the_variable_is_set(value, status):
+    command = ["env", f"GOSSIP_EARLY_SIGTERM={value}", *LOADING_AGENT]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as agent:
+        try:
+            assert agent.stdout.readline() == b"held\n"
+            agent.terminate()
+            assert agent.wait(30) == status
+        finally:
+            agent.kill()

@@ -48,16 +48,16 @@ def test_planned_moves_are_restarts_and_no_flapping(play, off_for):
         for observer in "bc":
             assert await history_of_server(fleet, observer) == ["restarted"] * 3
 
-    play(story, server="a", expect_quick_returns=True)
+    play(story, server="a")
 
 
-def test_without_the_setting_such_a_move_is_a_failure_as_in_0_8_0(play):
+def test_the_former_switch_is_accepted_and_brings_no_false_alarm_back(play):
     async def story(_pool, fleet):
         await move_server(fleet)
 
-        assert messages(fleet) == [("failed", "resolved")]
+        assert messages(fleet) == []
 
-    play(story, server="a")
+    play(story, server="a", expect_quick_returns=False)
 
 
 def test_a_crash_after_a_planned_move_is_still_a_failure(play):
@@ -68,7 +68,7 @@ def test_a_crash_after_a_planned_move_is_still_a_failure(play):
         assert messages(fleet) == [("failed", "resolved")]
         assert sorted(await history_of_server(fleet, "b")) == ["failed", "restarted"]
 
-    play(story, server="a", expect_quick_returns=True)
+    play(story, server="a")
 
 
 def test_a_server_that_stays_off_is_still_missing(play):
@@ -78,4 +78,4 @@ def test_a_server_that_stays_off_is_still_missing(play):
 
         assert messages(fleet) == [("leaderless", "open"), ("missing", "open")]
 
-    play(story, server="a", expect_quick_returns=True)
+    play(story, server="a")

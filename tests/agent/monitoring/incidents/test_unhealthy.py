@@ -96,11 +96,13 @@ def test_each_message_of_a_service_names_its_check_and_the_history_none(play):
         for name in "abcde":
             assert "shop" not in str(await pool.history(name))
 
-    play(story, names="abcde", name_checks_at_end=True)
+    play(story, names="abcde")
 
 
-@pytest.mark.parametrize("names_checks", [False, True])
-def test_an_end_waits_for_the_names_of_its_checks_only_if_told_to(play, names_checks):
+@pytest.mark.parametrize(
+    ("settings", "waits"), [({}, True), ({"name_checks_at_end": False}, False)]
+)
+def test_an_end_waits_for_the_names_of_its_checks_unless_told_not_to(play, settings, waits):
     async def story(pool, fleet):
         await pool.fail("a")
         assert await pool.told() == ["open a"]
@@ -114,9 +116,9 @@ def test_an_end_waits_for_the_names_of_its_checks_only_if_told_to(play, names_ch
         await pool.repair("a")
         assert await pool.told() == ["returned a"]
         election = fleet.monitor("b").agent.cluster.query_timeout()
-        assert (pool.last[0].at - repaired_at > DELAY + 2 * election) is names_checks
+        assert (pool.last[0].at - repaired_at > DELAY + 2 * election) is waits
 
-    play(story, name_checks_at_end=names_checks)
+    play(story, **settings)
 
 
 def test_the_return_of_a_crashed_member_says_that_it_is_still_unhealthy(play):

@@ -18,7 +18,7 @@ from simulations.cluster.network.loopback import LoopbackNetwork
 from simulations.cluster.network.network import Network
 from simulations.cluster.node_commands import NodeCommands
 from simulations.cluster.observe import Observer, one_way_time
-from simulations.cluster.pacing import MAX_SMALL, require_running, scaled, wait_for_quiet
+from simulations.cluster.pacing import is_large, is_staged, require_running, scaled, wait_for_quiet
 from simulations.cluster.pool import Pool
 from simulations.cluster.readiness import Readiness
 from simulations.cluster.results.acceptances import behind_in_the_end
@@ -47,7 +47,7 @@ if TYPE_CHECKING:
 __all__ = ["Interrupted", "run_processes"]
 
 JOIN_WITHIN = 120.0
-"""Seconds until every view is complete. This timeout and the next two are `scaled` for a staged plan."""
+"""Seconds until every view is complete. This timeout and the next are `scaled` for a staged plan."""
 QUIET_WITHIN = 60.0
 """Seconds for which a staged plan then waits for the gossip of the joins to end."""
 SETTLE_WITHIN = 90.0
@@ -106,7 +106,7 @@ def run_processes(
         Interrupted: Ctrl-C or SIGTERM stopped the run.
     """
     check(plan)
-    if plan.has_commands or plan.staged:
+    if plan.has_commands or is_staged(plan):
         _allow_open_files()
     with ScratchFolder("gossip-") as folder:
         router = router_for(plan)
@@ -212,12 +212,14 @@ class _Experiment:
             yield
 
     async def _form_pools(self) -> None:
-        if self.plan.nodes > MAX_SMALL and not self.plan.staged:
-            self._say("starting all agents at once; if that fails, add staged = true to the plan")
+        if is_large(self.plan) and not is_staged(self.plan):
+            self._say(
+                "starting all agents at once; if that fails, remove staged = false from the plan"
+            )
         await self._pool.begin(self._note_stage)
         self._doing = "joining"
-        await self._settle(JOIN_WITHIN)
-        if self.plan.staged:
+        await self._settle(scaled(JOIN_WITHIN, self.plan))
+        if is_staged(self.plan):
             self._note_stage("waiting until the gossip of the joins is over")
             within = scaled(QUIET_WITHIN, self.plan)
             if not await wait_for_quiet(self._pool.running(), within):
@@ -331,10 +333,15 @@ class _Experiment:
             self._say(self._doing)
             await self._workload.finish()
             return
+        # A longer wait could pass a plan that rightly fails, so the plan must ask for it.
+        within = scaled(SETTLE_WITHIN, self.plan) if self.plan.staged else SETTLE_WITHIN
         try:
-            await self._settle(SETTLE_WITHIN)
+            await self._settle(within)
         except TimeoutError as error:
-            self._record.problems.append(str(error))
+            problem = str(error)
+            if is_large(self.plan) and not self.plan.staged:
+                problem += "\n  with staged = true, a plan of this size gets more time for that"
+            self._record.problems.append(problem)
         self._say("settled" if settled(self._record) else "NOT settled")
 
     async def _do(self, number: int, step: Step) -> None:
@@ -383,7 +390,7 @@ class _Experiment:
 
     async def _settle(self, within: float) -> None:
         def all_is_well() -> bool:
-            if self.so_far() is None and self.plan.staged:
+            if self.so_far() is None and is_staged(self.plan):
                 require_running(self._pool.running())
             return not any(self._wrong_views()) and not undelivered(self._record)
 
@@ -397,7 +404,7 @@ class _Experiment:
                 f"\n  {missing} deliveries of events are missing"
             )
 
-        await eventually(all_is_well, within=scaled(within, self.plan), what=what, every=0.05)
+        await eventually(all_is_well, within=within, what=what, every=0.05)
 
     def _wrong_views(self) -> Iterator[tuple[str, str]]:
         """Yield each node that does not see exactly the running members of a pool, and the error."""

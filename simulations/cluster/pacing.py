@@ -1,6 +1,6 @@
-"""Start a plan with ``staged = true`` without overloading the machine, and find out when its joins are over.
+"""Start a large plan without overloading the machine, and find out when its joins are over.
 
-Other plans start all agents at once, and each joins through the seeds: the first nodes of its
+Small plans start all agents at once, and each joins through the seeds: the first nodes of its
 datacenter. With hundreds of agents, the seeds get too little CPU to answer in time. The joins then
 succeed one by one, for minutes, and each is gossiped to the whole pool. So a staged plan has four steps:
 
@@ -26,8 +26,9 @@ if TYPE_CHECKING:
     from simulations.plans.plan import Plan
 
 __all__ = [
-    "MAX_SMALL",
     "a_few_at_a_time",
+    "is_large",
+    "is_staged",
     "partners",
     "require_running",
     "scaled",
@@ -44,9 +45,19 @@ QUIET_INTERVAL = 1.0
 """Seconds between two rounds of questions about the gossip."""
 
 
+def is_large(plan: Plan) -> bool:
+    """Whether the plan has more than `MAX_SMALL` nodes."""
+    return plan.nodes > MAX_SMALL
+
+
+def is_staged(plan: Plan) -> bool:
+    """Whether the agents start in stages: as the plan says, or else if it is large."""
+    return is_large(plan) if plan.staged is None else plan.staged
+
+
 def scaled(timeout: float, plan: Plan) -> float:
     """Return the timeout. For a staged plan above `MAX_SMALL` nodes, it grows with the size."""
-    return timeout * max(1.0, plan.nodes / MAX_SMALL) if plan.staged else timeout
+    return timeout * max(1.0, plan.nodes / MAX_SMALL) if is_staged(plan) else timeout
 
 
 def partners(hosts: Sequence[Host]) -> dict[Host, list[Host]]:

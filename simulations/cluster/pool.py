@@ -18,7 +18,7 @@ from simulations.cluster.disks import PROGRAM_FOLDER, Disks
 from simulations.cluster.host import Host
 from simulations.cluster.logs import Logs
 from simulations.cluster.network.names import Names
-from simulations.cluster.pacing import a_few_at_a_time, partners, require_running, scaled
+from simulations.cluster.pacing import a_few_at_a_time, is_staged, partners, require_running, scaled
 from simulations.cluster.programs import NodeProgram, search_path
 from simulations.cluster.servers import Servers
 from simulations.local.agent import DEFAULT_COMMAND, HOST, LocalAgent
@@ -188,7 +188,7 @@ class Pool:
         seeds = {host: self.lan_of(host)[:SEEDS] for host in hosts}
         first = [host for host in hosts if host in seeds[host]]
         rest = [host for host in hosts if host not in seeds[host]]
-        if self.plan.staged:
+        if is_staged(self.plan):
             await self._start_in_groups(rest, seeds)
             on_stage("joining")
             await a_few_at_a_time(lambda host: self._start(host, seeds[host]), first)
@@ -415,7 +415,7 @@ class Pool:
         self._write_configuration(host, seeds)
         await host.agent.start()
         host.running = True
-        if self.plan.staged:
+        if is_staged(self.plan):
             offer_to_oom_killer(host.agent.process)
         self._observer.follow(host.agent, wan=host.name in self._servers.wan_ports)
         await host.agent.ready(scaled(START_WITHIN, self.plan))

@@ -49,7 +49,7 @@ PLAN_FORMAT = """a plan is a TOML file, or the same as JSON:
 in virtual time, protocol = "swim" or "lifeguard" replaces ours, and joined = true skips the joins.
 
 on processes, datacenters = { east = 3, west = 3 } can replace nodes; dc:east then selects nodes.
-staged = true starts hundreds of agents a few at a time.
+more than 50 agents start a few at a time, unless the plan has staged = false.
 
 on processes, a plan can also test your own software (docs/reference/plans.md):
   network = "isolated"       at the top: each node has its own address, and its name resolves

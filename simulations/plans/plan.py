@@ -148,8 +148,8 @@ class Plan:
     """One of `simulations.plans.protocols.PROTOCOLS`. Others than ours only in the simulator."""
     joined: bool = False
     """The initial nodes know each other without joining, which saves time. Only in the simulator."""
-    staged: bool = False
-    """Real agents start in stages, and get more time. Virtual time ignores it."""
+    staged: bool | None = None
+    """Whether real agents start in stages. With None, their number decides. Virtual time ignores it."""
     servers: int = 0
     """How many of the first nodes are servers."""
     allow_no_effect: bool = False
@@ -494,7 +494,6 @@ class Plan:
             "encrypted": self.encrypted,
             "plain": self.plain,
             "joined": self.joined,
-            "staged": self.staged,
             "servers": self.servers,
             "allow_no_effect": self.allow_no_effect,
             "programs": [program.to_dict() for program in self.programs],
@@ -509,7 +508,10 @@ class Plan:
         if self.datacenters:
             del plan["nodes"]
             plan["datacenters"] = dict(self.datacenters)
-        return {k: v for k, v in plan.items() if v not in ({}, [], False)}
+        given = {k: v for k, v in plan.items() if v not in ({}, [], False)}
+        if self.staged is not None:  # false is not its default
+            given["staged"] = self.staged
+        return given
 
     def to_json(self) -> str:
         """As a JSON file."""

@@ -3,6 +3,7 @@
 import asyncio
 import json
 from contextlib import AsyncExitStack
+from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -11,13 +12,14 @@ import pytest
 from simulations.cluster import experiment, pacing
 from simulations.cluster.experiment import run_processes
 from simulations.cluster.observe import Observer
-from simulations.cluster.pacing import a_few_at_a_time, scaled, wait_for_quiet
+from simulations.cluster.pacing import a_few_at_a_time, is_staged, scaled, wait_for_quiet
 from simulations.cluster.pool import Pool
 from simulations.cluster.results.agreement import settled
 from simulations.local.agent import LocalAgent
 from simulations.local.http_requests import Response
 from simulations.local.ports import Ports
 from simulations.local.scratch import ScratchFolder
+from simulations.plans.file import save_plan
 from simulations.plans.plan import Plan
 
 FAST = {"probe_interval": 0.5, "probe_timeout": 0.25, "gossip_interval": 0.05}
@@ -33,12 +35,23 @@ def few_are_many(monkeypatch):
 def test_timeouts_grow_only_for_a_large_plan_that_is_staged():
     assert [scaled(60, Plan(nodes=nodes, staged=True)) for nodes in (1, 50, 200)] == [60, 60, 240]
     assert scaled(60, Plan.parse({"datacenters": {"east": 30, "west": 30}, "staged": True})) == 72
-    assert scaled(60, Plan(nodes=200)) == 60
+    assert scaled(60, Plan(nodes=200)) == 240
+    assert scaled(60, Plan(nodes=200, staged=False)) == 60
 
 
-def test_the_key_is_written_only_if_it_is_set():
-    assert "staged" not in Plan().to_dict()
-    assert Plan.parse(Plan(staged=True).to_dict()).staged
+def test_without_the_key_a_plan_is_staged_above_50_nodes():
+    assert [is_staged(Plan(nodes=nodes)) for nodes in (50, 51)] == [False, True]
+    assert is_staged(Plan(nodes=2, staged=True))
+
+
+@pytest.mark.parametrize("staged", [True, False, None])
+def test_a_written_plan_keeps_true_false_and_unset_apart(staged, tmp_path):
+    plan = Plan(nodes=200, staged=staged)
+
+    save_plan(plan, tmp_path / "plan.toml")
+
+    assert Plan.load(tmp_path / "plan.toml").staged is staged
+    assert Plan.parse(json.loads(plan.to_json())).staged is staged
 
 
 def test_partners_are_in_the_same_group_and_datacenter(monkeypatch):
@@ -126,7 +139,7 @@ async def test_the_wait_has_a_bound_and_does_not_outlast_an_agent():
 
 
 @pytest.mark.sampled
-@pytest.mark.parametrize(("staged", "order"), [(True, [3, 4, 0, 1, 2]), (False, [0, 1, 2, 3, 4])])
+@pytest.mark.parametrize(("staged", "order"), [(None, [3, 4, 0, 1, 2]), (False, [0, 1, 2, 3, 4])])
 async def test_only_a_staged_plan_starts_its_seeds_last_and_all_end_with_the_same_seeds(
     monkeypatch, staged, order
 ):
@@ -147,7 +160,7 @@ async def test_only_a_staged_plan_starts_its_seeds_last_and_all_end_with_the_sam
         for agent in agents[3:]:
             shown = (await agent.call("GET", "/v1/agent/self")).json()["DebugConfig"]
             assert shown["RetryJoinLAN"] == [f"127.0.0.1:{seed.gossip[1]}" for seed in agents[:3]]
-        if staged:
+        if staged is None:
             adjustment = Path(f"/proc/{agents[0].process.pid}/oom_score_adj")
             assert await asyncio.to_thread(adjustment.read_text) == "1000\n"
 
@@ -181,12 +194,27 @@ def test_a_plan_whose_pool_does_not_become_quiet_runs_with_a_warning(monkeypatch
 
 
 @pytest.mark.slow
-def test_a_large_plan_without_the_key_gets_a_hint_and_no_stages(monkeypatch):
-    monkeypatch.setattr(experiment, "MAX_SMALL", 1)
+@pytest.mark.usefixtures("few_are_many")
+def test_a_large_plan_that_refuses_stages_gets_a_hint_and_none():
     rows = []
 
-    record = run_processes(Plan(nodes=2, seconds=0.1), rows.append)
+    record = run_processes(Plan(nodes=2, seconds=0.1, staged=False), rows.append)
 
     assert (record.warnings, settled(record)) == ([], True)
-    assert any("add staged = true" in row.what for row in rows)
+    assert any("remove staged = false" in row.what for row in rows)
     assert not any("gossip of the joins" in row.what for row in rows)
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("few_are_many")
+@pytest.mark.parametrize(("staged", "waited"), [(None, "0.1 s"), (True, "0.2 s")])
+def test_the_final_timeout_grows_only_with_the_key_and_names_it(monkeypatch, staged, waited):
+    monkeypatch.setattr(experiment, "SETTLE_WITHIN", 0.1)
+    kill = {"at": 0, "do": "kill", "nodes": "node-001"}
+    keys = {"nodes": 2, "seconds": 0.1, "steps": [kill], "settings": {"probe_interval": 60}}
+
+    record = run_processes(replace(Plan.parse(keys), staged=staged), lambda _row: None)
+
+    (problem,) = record.problems
+    assert waited in problem
+    assert ("staged = true" in problem) is (staged is None)

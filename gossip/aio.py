@@ -634,7 +634,7 @@ class Cluster(PoolInsight):
             sent = await self._send(name, payload, coalesce=coalesce, large=large, retain=retain)
             collection = self.firing.collect((sent.series, sent.seq, bool(handled)), timeout)
         with collection:
-            reason, is_isolated = await self._isolation()
+            reason, is_isolated = await self._isolation(timeout)
             await collection.wait()
             receipts = collection.receipts()
         reason = reason or receipts.reason
@@ -951,13 +951,13 @@ class Cluster(PoolInsight):
         await self.firing.stored()
         return sent
 
-    async def _isolation(self) -> tuple[str, bool]:
+    async def _isolation(self, within: float) -> tuple[str, bool]:
         """Return why receipts that begin now cannot be complete, and `Receipts.isolated`."""
         if self.node.has_joined:
             return "", False
-        if not (reason := self.joiner.why_not_joined()):
+        if not (reason := await self.joiner.why_not_joined(within)):
             await asyncio.sleep(0)  # the caller may just have created a task for `retry_join`
-            reason = self.joiner.why_not_joined()
+            reason = await self.joiner.why_not_joined(within)
         return reason, bool(reason) or self.joiner.isolation.is_in_doubt
 
     def _new_life(self, seeds: Sequence[str] | None, workers: Workers | None) -> Life | None:

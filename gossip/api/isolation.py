@@ -32,17 +32,21 @@ NO_GOSSIP = ("closed the connection", "reset", "Broken pipe", "Connection lost",
 class Isolation:
     """What the dials of one member have shown, until it has joined.
 
+    Args:
+        is_own: whether an address is the member's own.
+
     Attributes:
         needs_answer: set before the start, if the member is no pool of one until a seed answers.
         sibling_runs: whether the worker at an address still runs. None if it is not a sibling's.
         has_missed: a seed had no address, or a dial failed.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, is_own: Callable[[Address], bool]) -> None:
         self.needs_answer = False
         self.sibling_runs: Callable[[Address], bool | None] = lambda _address: None
         self.has_missed = False
-        self._open_dials = 0
+        self._is_own = is_own
+        self._open_dials: list[Address] = []
         self._has_answer = False  # from the member itself, since it has not joined
         self._refusals: dict[Address, str] = {}
 
@@ -53,7 +57,8 @@ class Isolation:
     @property
     def is_in_doubt(self) -> bool:
         """Whether a seed, a sibling or a peer of the snapshot has not answered."""
-        return self.has_missed or self._open_dials > 0 or self._node.rejoining
+        awaits_another = not all(map(self._is_own, self._open_dials))
+        return self.has_missed or awaits_another or self._node.rejoining
 
     def problem(self) -> str:
         """Return why this member is not a pool of one, or "" if it may be."""
@@ -68,7 +73,7 @@ class Isolation:
         """Follow these joins."""
         if not self._node.has_joined:
             for exchange in dials:
-                self._open_dials += 1
+                self._open_dials.append(exchange.address)
                 exchange.on_done(self._ended)
 
     def note_addresses(self, before: Iterable[Address], after: Collection[Address]) -> None:
@@ -79,7 +84,7 @@ class Isolation:
         self._has_answer |= self._node.membership.own.info.address in after
 
     def _ended(self, exchange: Exchange, _now: float) -> None:
-        self._open_dials -= 1
+        self._open_dials.remove(exchange.address)
         self._refusals.pop(exchange.address, None)
         if exchange.error is None:
             self._has_answer = True

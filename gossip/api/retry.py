@@ -83,7 +83,7 @@ class Joiner:
         self.log = logger
         self.default_ports: Sequence[int] = ()
         self.expects_pool = False
-        self.isolation = Isolation()
+        self.isolation = Isolation(self.is_own)
         self.environment: Callable[[], Mapping[str, str]] = os.environ.copy
         self.is_wanting: Callable[[], bool] = lambda: False
         self.on_seeds: Callable[[Sequence[str]], None] = lambda _seeds: None
@@ -98,7 +98,8 @@ class Joiner:
         self._changed = asyncio.Event()
         self._answers: set[asyncio.Event] = set()
         self._lookups: dict[str, asyncio.Task[Lookup]] = {}
-        self._lookup_errors: dict[str, str] = {}
+        self._lookup_errors: dict[str, str] = {}  # empty for a seed that has addresses
+        self._looked_up = asyncio.Event()
         self._reported: set[str] = set()  # the sources whose current failure is logged
         self._was_alone = True
         self._warn_at = 0.0
@@ -143,12 +144,31 @@ class Joiner:
         """Whether a seed has no address, or one that leads neither to a member nor to this node."""
         return self._is_seeking and bool(self._seeker.missing())
 
-    def why_not_joined(self) -> str:
-        """For a node that has met no member: say why it is not a pool of one. Empty if it may be."""
+    async def why_not_joined(self, within: float) -> str:
+        """For a node that has met no member: say why it is not a pool of one. Empty if it may be.
+
+        Wait at most `within` seconds, and `LOOKUP_WAIT`, to learn where new seeds lead.
+        """
         problem = self._name_problem() or self.isolation.problem()
         if not problem and self._calls:
-            problem = "retry_join is still trying"
+            seeds = [seed for call in self._calls for seed in call]
+            await self._wait_for_first_lookups(seeds, min(within, LOOKUP_WAIT))
+            if not all(map(self._names_only_us, seeds)):
+                problem = "retry_join is still trying"
         return f"{NOT_JOINED}: {problem}" if problem else ""
+
+    async def _wait_for_first_lookups(self, seeds: list[str], seconds: float) -> None:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                while not all(seed in self._lookup_errors for seed in seeds):
+                    self._looked_up.clear()
+                    await self._looked_up.wait()
+
+    def _names_only_us(self, seed: str) -> bool:
+        addresses = set(self._seeker.addresses([seed]))
+        # localhost often has both addresses, and a node that binds one of them is still meant.
+        addresses -= {("::1", port) for ip, port in addresses if ip == "127.0.0.1"}
+        return bool(addresses) and all(map(self.is_own, addresses))
 
     def why_not_first(self, seeds: Sequence[str]) -> str:
         """Say why these seeds may lead to other members. Empty if they name only this node.
@@ -448,6 +468,7 @@ class Joiner:
     def _addresses(self, lookups: dict[str, Lookup]) -> dict[str, list[Address]]:
         """Return the addresses by seed, and remember the errors for the log."""
         self._lookup_errors.update({seed: lookup.error for seed, lookup in lookups.items()})
+        self._looked_up.set()
         self._report_sources()
         found = {at for lookup in lookups.values() for at in lookup.addresses}
         self.isolation.note_addresses(self._seeker.addresses(lookups), found)

@@ -207,6 +207,36 @@ async def test_receipts_are_incomplete_while_retry_join_tries(site):
     assert await verdict(a) == DOUBT
 
 
+@pytest.mark.parametrize("head_start", range(8))
+@pytest.mark.parametrize(
+    ("seeds", "expected"),
+    [([A], POOL), ([f"{A}:7946", "us"], POOL), (["both"], INCOMPLETE), (["typo"], INCOMPLETE)],
+)
+async def test_a_running_retry_join_leaves_a_pool_of_one_complete_if_it_names_no_other(
+    site, seeds, expected, head_start
+):
+    site.pool.loop.dns.update(us=[A], both=[A, B])
+    a = await site.start("a", A)
+    await site.start("b", B)
+    joining = asyncio.create_task(a.retry_join(seeds))
+    for _ in range(head_start):
+        await asyncio.sleep(0)
+
+    assert await verdict(a) == expected
+    joining.cancel()
+
+
+async def test_only_the_number_of_receipts_shows_that_a_restarted_seed_is_alone(site):
+    a = await site.start("a", A, seeds=[A])
+    await site.start("b", B, seeds=[A])
+    await a.close()
+    a = await site.start("a", A, seeds=[A])
+
+    assert list((await a.deliver("deploy")).members) == ["a"]
+    await asyncio.sleep(120)
+    assert sorted((await a.deliver("deploy")).members) == ["a", "b"]
+
+
 async def test_a_member_that_has_joined_is_complete_whatever_its_later_joins_do(site):
     await site.start("a", A, NEW_KEY)
     await site.start("c", C, OLD_KEY)

@@ -94,13 +94,29 @@ async def test_a_steady_stream_is_gathered_into_fewer_runs(
     one: TestAgent, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(event_watch, "BURST", 0)
+    # A full run skips the pause, and a fast machine fires enough events to fill one.
+    monkeypatch.setattr(event_watch, "MAX_EVENTS", sys.maxsize)
     file, clock = tmp_path / "told", asyncio.get_running_loop().time
     began = clock()
     async with handling(one, shell(f"cat >>{file}")):
         while len(told(file)) < 6:
             await fire(one, "a")
 
-    assert clock() - began >= 4 * event_watch.RUN_INTERVAL
+    assert clock() - began >= 5 * event_watch.RUN_INTERVAL
+
+
+async def test_no_pause_follows_a_full_run(
+    one: TestAgent, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(event_watch, "BURST", 0)
+    monkeypatch.setattr(event_watch, "RUN_INTERVAL", 3600)
+    monkeypatch.setattr(event_watch, "MAX_EVENTS", 2)
+    file = tmp_path / "told"
+    await fire(one, *"abcde")
+    async with handling(one, shell(f"cat >>{file}")):
+        await eventually(lambda: len(told(file)) == 3)
+
+    assert ["".join(event["Name"] for event in run) for run in told(file)] == ["ab", "cd", "e"]
 
 
 @pytest.mark.slow

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import time
 from random import Random
 from typing import TYPE_CHECKING
 
@@ -94,7 +95,10 @@ def test_consistently_slow_input_is_reported(monkeypatch: pytest.MonkeyPatch) ->
     monkeypatch.setattr(fuzzing, "SLOWEST", 0.002)
 
     def slow_at_zero(data: bytes) -> bool:
-        return 0 in data and sum(range(1_000_000)) < 0
+        until = time.process_time() + 2 * fuzzing.SLOWEST
+        while 0 in data and time.process_time() < until:
+            pass
+        return False
 
     report = planted(slow_at_zero)
 

@@ -955,9 +955,13 @@ class Cluster(PoolInsight):
         """Return why receipts that begin now cannot be complete, and `Receipts.isolated`."""
         if self.node.has_joined:
             return "", False
-        if not (reason := await self.joiner.why_not_joined(within)):
+        if not (reason := self.joiner.why_not_joined()):
             await asyncio.sleep(0)  # the caller may just have created a task for `retry_join`
-            reason = await self.joiner.why_not_joined(within)
+            reason = self.joiner.why_not_joined()
+        if reason:
+            await self.joiner.wait_for_lookups(within)
+            if not self.node.has_joined:  # a join meanwhile has not added to these receipts
+                reason = self.joiner.why_not_joined()
         return reason, bool(reason) or self.joiner.isolation.is_in_doubt
 
     def _new_life(self, seeds: Sequence[str] | None, workers: Workers | None) -> Life | None:

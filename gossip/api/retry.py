@@ -98,7 +98,8 @@ class Joiner:
         self._changed = asyncio.Event()
         self._answers: set[asyncio.Event] = set()
         self._lookups: dict[str, asyncio.Task[Lookup]] = {}
-        self._lookup_errors: dict[str, str] = {}  # empty for a seed that has addresses
+        self._lookup_errors: dict[str, str] = {}
+        self._unresolved: set[str] = set()  # seeds without a lookup since their `retry` began
         self._looked_up = asyncio.Event()
         self._reported: set[str] = set()  # the sources whose current failure is logged
         self._was_alone = True
@@ -144,31 +145,29 @@ class Joiner:
         """Whether a seed has no address, or one that leads neither to a member nor to this node."""
         return self._is_seeking and bool(self._seeker.missing())
 
-    async def why_not_joined(self, within: float) -> str:
-        """For a node that has met no member: say why it is not a pool of one. Empty if it may be.
-
-        Wait at most `within` seconds, and `LOOKUP_WAIT`, to learn where new seeds lead.
-        """
+    def why_not_joined(self) -> str:
+        """For a node that has met no member: say why it is not a pool of one. Empty if it may be."""
         problem = self._name_problem() or self.isolation.problem()
-        if not problem and self._calls:
-            seeds = [seed for call in self._calls for seed in call]
-            await self._wait_for_first_lookups(seeds, min(within, LOOKUP_WAIT))
-            if not all(map(self._names_only_us, seeds)):
-                problem = "retry_join is still trying"
+        tried = (seed for call in self._calls for seed in call)
+        if not problem and not all(map(self._names_only_us, tried)):
+            problem = "retry_join is still trying"
         return f"{NOT_JOINED}: {problem}" if problem else ""
 
-    async def _wait_for_first_lookups(self, seeds: list[str], seconds: float) -> None:
+    async def wait_for_lookups(self, within: float) -> None:
+        """Wait to learn where the seeds of new calls lead, for at most `within` and `LOOKUP_WAIT`."""
         with suppress(TimeoutError):
-            async with asyncio.timeout(seconds):
-                while not all(seed in self._lookup_errors for seed in seeds):
+            async with asyncio.timeout(min(within, LOOKUP_WAIT)):
+                while self._unresolved:
                     self._looked_up.clear()
                     await self._looked_up.wait()
 
     def _names_only_us(self, seed: str) -> bool:
-        addresses = set(self._seeker.addresses([seed]))
-        # localhost often has both addresses, and a node that binds one of them is still meant.
-        addresses -= {("::1", port) for ip, port in addresses if ip == "127.0.0.1"}
-        return bool(addresses) and all(map(self.is_own, addresses))
+        addresses = self._seeker.addresses([seed])
+        if seed in self._unresolved or not addresses:
+            return False
+        if seed.partition(":")[0] == "localhost":  # it may also have ::1, which we need not bind
+            return any(map(self.is_own, addresses))
+        return all(map(self.is_own, addresses))
 
     def why_not_first(self, seeds: Sequence[str]) -> str:
         """Say why these seeds may lead to other members. Empty if they name only this node.
@@ -288,6 +287,7 @@ class Joiner:
         call = dict.fromkeys(seeds, ignore_old_events)
         ignore_old = ignore_old_events and self._is_newcomer(at_start=at_start)
         self._calls.append(call)
+        self._unresolved.update(call)
         self._paced_calls += paced
         try:
             self._update_seeds()
@@ -418,6 +418,7 @@ class Joiner:
             self._tasks.spawn(self._seek())
         seeds, now = self._seeds(), self._clock()
         self._lookup_errors = {s: error for s, error in self._lookup_errors.items() if s in seeds}
+        self._unresolved.intersection_update(seeds)
         self._seeker.keep(seeds, now)
         self._sources.keep(seeds)
         # The members seek too, so one of them may dial a newcomer first.
@@ -468,6 +469,7 @@ class Joiner:
     def _addresses(self, lookups: dict[str, Lookup]) -> dict[str, list[Address]]:
         """Return the addresses by seed, and remember the errors for the log."""
         self._lookup_errors.update({seed: lookup.error for seed, lookup in lookups.items()})
+        self._unresolved.difference_update(lookups)
         self._looked_up.set()
         self._report_sources()
         found = {at for lookup in lookups.values() for at in lookup.addresses}

@@ -226,6 +226,18 @@ async def test_a_running_retry_join_leaves_a_pool_of_one_complete_if_it_names_no
     joining.cancel()
 
 
+async def test_a_seed_that_once_named_only_this_member_is_looked_up_again(site):
+    site.pool.loop.dns["seeds"] = [A]
+    a = await site.start("a", A)
+    await a.retry_join(["seeds"])
+    await site.start("b", B)
+    site.pool.loop.dns["seeds"] = [A, B]
+    joining = asyncio.create_task(a.retry_join(["seeds"]))
+
+    assert await verdict(a) == INCOMPLETE
+    await joining
+
+
 async def test_only_the_number_of_receipts_shows_that_a_restarted_seed_is_alone(site):
     a = await site.start("a", A, seeds=[A])
     await site.start("b", B, seeds=[A])

@@ -22,7 +22,6 @@ from __future__ import annotations
 
 from functools import cached_property, partial
 from itertools import islice
-from math import inf
 from typing import TYPE_CHECKING
 
 from gossip.errors import WireError
@@ -37,6 +36,7 @@ from gossip.events import (
 from gossip.serf.awaited import PRESUMED, Awaited
 from gossip.serf.failure_table import Entry, FailureTable, Version
 from gossip.serf.intents import ReportedLeave
+from gossip.serf.returns import Returns, surely_after
 from gossip.serf.short_timeouts import KEPT_TIMEOUTS, remembered_for
 from gossip.serf.tags import is_capable
 from gossip.swim.evidence import State, Way
@@ -53,6 +53,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from gossip.events import Emitted
+    from gossip.serf.members import SerfMember
     from gossip.serf.node import Node
     from gossip.serf.snapshot import Snapshot
     from gossip.swim.exchange import Exchange
@@ -64,8 +65,6 @@ __all__ = ["Failures"]
 
 SAME_TIME = 60.0
 """Seconds by which two members may date one failure differently."""
-ROUNDING = 2.0
-"""Seconds by which an entry may seem too old. Ages are stored and sent in whole seconds."""
 INTENT_LAG = 30.0
 """Seconds by which a member's own leave intent may arrive after the news that it has left."""
 
@@ -73,9 +72,8 @@ INTENT_LAG = 30.0
 class Failures:
     """The failures that a `Node` knows of. Call `restore` once the node has started."""
 
-    # Set by `restore`. Older flight records lack these fields.
+    # Set by `restore`. Older flight records lack this field.
     _awaited: Awaited | None = None
-    _started_at = -inf
 
     def __init__(self, node: Node, snapshot: Snapshot | None) -> None:
         self.table = FailureTable()
@@ -122,6 +120,27 @@ class Failures:
         """Listed members whose leave intent came before they left. Older flight records lack it."""
         return set()
 
+    @cached_property
+    def returns(self) -> Returns:
+        """Tells whether a member has been back since its end. Older flight records lack it."""
+        return Returns(self._node)
+
+    def end_stale_life(self, name: str, now: float) -> bool:
+        """At a verdict: list the member as left if it has not been back since its end.
+
+        Return whether that was so. The end keeps its time, and becomes a departure again if it was one.
+        """
+        member, end = self._node.members.get(name), self.table.get(name)
+        if member is None or member.status is not MemberStatus.ALIVE or end is None or end.info:
+            return False
+        if not self.returns.is_still_gone(member, end):
+            return False
+        departed = self.returns.departures.get(name)
+        member.status_ltime = end.version.ltime
+        self._node.members.list_left(member, now)
+        self._store(name, end._replace(departed=departed), now)
+        return True
+
     def note_leave(self, intent: LeaveIntent, now: float, *, is_forced: bool = False) -> None:
         """Note a leave intent that is about to be applied. A forced one ends a departure.
 
@@ -137,6 +156,7 @@ class Failures:
         if member and member.status is not MemberStatus.LEFT:
             if intent.ltime > member.status_ltime:
                 self._announced.add(name)
+                self.returns.saw_leave(name, now)
         elif self._is_awaited(name):
             self._stop_awaiting(name)
             self._end(name, max(intent.ltime, held.version.ltime + 1 if held else 0), now)
@@ -156,6 +176,7 @@ class Failures:
         """Note that a member is back, or reaped. Each node sees that for itself."""
         self._announced.discard(name)
         if (entry := self.table.get(name)) and entry.departed:
+            self.returns.departures[name] = entry.departed
             self._store(name, entry._replace(departed=None), now)
 
     def observe(self, emit: Callable[[Emitted, float], None], event: Emitted, now: float) -> None:
@@ -169,6 +190,7 @@ class Failures:
             self._note_alive(event.member.name, now)
         elif isinstance(event, MemberReaped):
             self._forget_leave(event.member.name, now)
+            self.returns.forget(event.member.name)
         elif isinstance(event, MemberFailed | MemberLeft):
             self._stop_awaiting(event.member.name)
             self._note_status(event, now)
@@ -188,12 +210,23 @@ class Failures:
             is_departure = not (held and held.info) and is_capable(member.info.meta)
             self._end(name, ltime, now, member.info if is_departure else None)
         else:
-            record = node.membership.table.get(name)
-            # A pruned member can return without a join intent, so its status time may be old.
-            ltime = max(member.status_ltime, held.version.ltime + 1 if held else 0)
-            incarnation = record.incarnation if record else 0
-            version = Version(ltime, ended=False, incarnation=incarnation, retry=True)
-            self._store(name, Entry.of(version, node.driver_time(now), member.info), now)
+            self._note_verdict(member, held, now)
+
+    def _note_verdict(self, member: SerfMember, held: Entry | None, now: float) -> None:
+        node, name = self._node, member.info.name
+        if held and not held.info and self.returns.has_outlived(name, held):
+            self._outrank(member, held)
+        record = node.membership.table.get(name)
+        # A Serf member can return without any sign of it, so its status time may be old.
+        ltime = max(member.status_ltime, held.version.ltime + 1 if held else 0)
+        incarnation = record.incarnation if record else 0
+        version = Version(ltime, ended=False, incarnation=incarnation, retry=True)
+        self._store(name, Entry.of(version, node.driver_time(now), member.info), now)
+
+    def _outrank(self, member: SerfMember, end: Entry) -> None:
+        """Give a member that has outlived an end the status time that it failed to announce."""
+        member.status_ltime = max(member.status_ltime, surely_after(end.version.ltime))
+        self._node.member_clock.witness(member.status_ltime)  # a force-leave must be newer still
 
     def note_own_leave(self, now: float) -> None:
         """Note that this node begins to leave."""
@@ -228,7 +261,6 @@ class Failures:
     def restore(self, now: float) -> None:
         """List the failures of the previous start, and wait for its live peers."""
         node, snapshot = self._node, self._snapshot
-        self._started_at = node.driver_time(now)
         if snapshot is None:
             return
         if snapshot.clock:
@@ -303,6 +335,9 @@ class Failures:
         node = self._node
         if state.sender == node.config.name:
             return
+        sender = node.members.get(state.sender)
+        if sender and sender.status in {MemberStatus.ALIVE, MemberStatus.FAILED}:
+            self.returns.heard_from(state.sender, now)
         self._check_pool(state, now)
         if state.failures and (
             state.failures != self.table.digest or self._from_disk or self._has_strangers(state)
@@ -403,20 +438,23 @@ class Failures:
             return False
         if entry.info is not None:
             return self._learn_failure(entry, entry.info, now, admitted=admitted)
+        if name == node.config.name and not admitted:
+            self.returns.refute(entry, now)
         return self._learn_end(name, entry, now)
 
     def _learn_end(self, name: str, entry: Entry, now: float) -> bool:
         node = self._node
-        held = self.table.get(name)
-        is_witness = name not in self._old and node.members.get(name) is not None
-        if held and held.info and is_witness and entry.at < self._started_at - ROUNDING:
-            # We have seen the member alive since that leave. It returned without a join intent.
-            version = held.version._replace(ltime=entry.version.ltime + 1)
+        member, held = node.members.get(name), self.table.get(name)
+        if member and held and held.info and self.returns.has_outlived(name, entry):
+            self._outrank(member, entry)
+            version = held.version._replace(ltime=member.status_ltime)
             self._store(name, Entry.of(version, held.at, held.info), now)
             return True
         if self._unlist(name, now):
             node.stats["failures_ended_elsewhere"] += 1
-        if (member := node.members.get(name)) and member.status is MemberStatus.ALIVE:
+        self.returns.departures.pop(name, None)
+        if entry.departed and member and member.status is MemberStatus.ALIVE:
+            self.returns.departures[name] = entry.departed
             entry = entry._replace(departed=None)
         self._store(name, entry, now)
         if held and held.departed and not entry.departed:
@@ -431,16 +469,22 @@ class Failures:
         status = member.status if member else MemberStatus.NONE
         if status in {MemberStatus.ALIVE, MemberStatus.LEAVING}:
             return False
-        has_left = member is None and isinstance(intent, LeaveIntent) and intent.ltime > ltime
-        if has_left or status is MemberStatus.LEFT:  # as in Serf, left does not become failed
+        held = self.table.get(name)
+        if member and status is MemberStatus.LEFT:
+            left_ltime = max(member.status_ltime, held.version.ltime if held else 0)
+            has_left = ltime < surely_after(left_ltime) or self.returns.left_after(name, entry)
+        else:
+            has_left = member is None and isinstance(intent, LeaveIntent) and intent.ltime > ltime
+        if has_left:
             self._end(name, ltime, now)
             return True
         delegate, is_listed = node.membership.delegate, member is not None and member.info == info
         if not (admitted or is_listed) and delegate.admit([delegate.describe(info, Status.DEAD)]):
             node.stats["members_refused"] += 1
             return False
-        held, age = self.table.get(name), node.driver_time(now) - entry.at
-        if is_listed and held and abs(held.at - entry.at) <= SAME_TIME:
+        age = node.driver_time(now) - entry.at
+        if is_listed and member and held and held.info and abs(held.at - entry.at) <= SAME_TIME:
+            member.status_ltime = max(member.status_ltime, ltime)
             self._store(name, entry._replace(at=held.at), now)
             return True
         self._store(name, entry, now)
@@ -474,6 +518,7 @@ class Failures:
         return age > self._node.members.failed_timeout(meta)
 
     def _end(self, name: str, ltime: int, now: float, departed: NodeInfo | None = None) -> None:
+        self.returns.departures.pop(name, None)
         end = Entry.of(Version(ltime, ended=True), self._node.driver_time(now))
         self._store(name, end._replace(departed=departed), now)
 

@@ -10,10 +10,14 @@ A push/pull does not carry the time of a leave. Serf takes the peer's status tim
 outrank the join intent of a member that has returned. Unlike Serf, we therefore apply such a
 `ReportedLeave` only to a member that the membership layer does not hold alive. That layer has merged
 the same peer's state just before, and its incarnations tell a return from a leave.
+
+Also unlike Serf, we never raise the time of a leave: not by that one, by later reports, or by the
+member's next join intent. A leave whose time kept rising would outrank a later crash.
 """
 
 from __future__ import annotations
 
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, TypeAlias
 
@@ -50,8 +54,13 @@ class ReportedLeave(LeaveIntent):
     __slots__ = ()
 
 
+def _status_time(intent: Intent) -> int:
+    """Return the status time that an intent gives. A report is one higher only to win a tie."""
+    return intent.ltime - 1 if isinstance(intent, ReportedLeave) else intent.ltime
+
+
 class RecentIntents:
-    """The newest intent about each unknown member, for a while."""
+    """The newest intent about each member that is unknown or has left, for a while."""
 
     def __init__(self, timeout: float) -> None:
         self._timeout = timeout
@@ -75,6 +84,11 @@ class RecentIntents:
         """Return the stored intent for a node, or None."""
         stored = self._stored.get(node)
         return stored[0] if stored is not None else None
+
+    def status_time(self, node: str) -> int:
+        """Return the status time of a node's stored intent, or 0."""
+        intent = self.get(node)
+        return _status_time(intent) if intent else 0
 
     def is_leaving(self, node: str) -> bool:
         """Whether a node that appears alive has announced a leave. A report is no announcement."""
@@ -125,6 +139,9 @@ class Intents:
             record = node.membership.table.get(name)
             if record is not None and node.membership.is_reachable(record):
                 continue
+            member = node.members.get(name)
+            if member is not None and member.status is MemberStatus.LEFT:
+                continue
             if self.apply(leave, now):
                 self._follow_suspicion(leave, now)
 
@@ -132,7 +149,7 @@ class Intents:
         """Cancel the reported leave of a suspect if the suspect refutes."""
         node = self._node
         member, record = node.members.get(leave.node), node.membership.table.get(leave.node)
-        if member is None or record is None or member.status_ltime != leave.ltime:
+        if member is None or record is None or member.status_ltime != _status_time(leave):
             return
         if record.status is Status.SUSPECT:
             again = partial(self._follow_suspicion, leave)
@@ -159,13 +176,15 @@ class Intents:
         if intent.ltime <= member.status_ltime:
             return False
         if isinstance(intent, JoinIntent):
+            if member.status is MemberStatus.LEFT:  # it applies when the member is alive again
+                return self.early.offer(intent, now)
             node.members.apply_join(member, intent, now)
             return True
         if intent.node == node.config.name and node.lifecycle is Lifecycle.ALIVE:
             node.stats["leave_intents_refuted"] += 1
             self.announce_join(now)
             return False
-        node.members.apply_leave(member, intent, now)
+        node.members.apply_leave(member, replace(intent, ltime=_status_time(intent)), now)
         if intent.prune and intent.node != node.config.name:
             self._prune(member, now)
         return True

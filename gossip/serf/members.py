@@ -147,11 +147,10 @@ class MemberRegistry:
         status = MemberStatus.ALIVE
         if member is None:
             member = self._members[record.info.name] = SerfMember(record.info)
-            if (intent := self._intents.get(record.info.name)) is not None:
-                member.status_ltime = intent.ltime
-                if self._intents.is_leaving(intent.node):
-                    status = MemberStatus.LEAVING
-                    member.gone_at = now
+            if self._intents.is_leaving(record.info.name):
+                status = MemberStatus.LEAVING
+                member.gone_at = now
+        member.status_ltime = max(member.status_ltime, self._intents.status_time(record.info.name))
         member.info = record.info
         self._set(member, status)
         if preview := self.previews.pop(record.info.name, None):
@@ -178,15 +177,22 @@ class MemberRegistry:
         if member.status is MemberStatus.LEAVING or (
             member.status is MemberStatus.ALIVE and record.status is Status.LEFT
         ):
-            self._leave(member, now)
+            self.list_left(member, now)
         elif member.status is MemberStatus.ALIVE:
             member.gone_at = now
             self._set(member, MemberStatus.FAILED)
             self._count("member_failed")
             self._emit(MemberFailed(self.view(member), change=self._record(member, now)), now)
 
+    def list_left(self, member: SerfMember, now: float) -> None:
+        """List a member as left."""
+        member.gone_at = now
+        self._set(member, MemberStatus.LEFT)
+        self._count("member_left")
+        self._emit(MemberLeft(self.view(member), change=self._record(member, now)), now)
+
     def list_failed(self, info: NodeInfo, ltime: int, age: float, now: float) -> None:
-        """List an unknown or failed member as having failed `age` seconds ago."""
+        """List a member that is not alive as having failed `age` seconds ago."""
         member = self._members.setdefault(info.name, SerfMember(info))
         member.info, member.gone_at = info, now - age
         member.status_ltime = max(member.status_ltime, ltime)
@@ -213,7 +219,7 @@ class MemberRegistry:
             self._set(member, MemberStatus.LEAVING)
             self._record(member, now)
         elif member.status is MemberStatus.FAILED:
-            self._leave(member, now)
+            self.list_left(member, now)
 
     # Reaping
 
@@ -267,12 +273,6 @@ class MemberRegistry:
     def names(self, status: MemberStatus) -> Iterable[str]:
         """Names of all members of one status."""
         return (member.info.name for member in self.with_status(status))
-
-    def _leave(self, member: SerfMember, now: float) -> None:
-        member.gone_at = now
-        self._set(member, MemberStatus.LEFT)
-        self._count("member_left")
-        self._emit(MemberLeft(self.view(member), change=self._record(member, now)), now)
 
     def _record(self, member: SerfMember, now: float, state: State | None = None) -> Change | None:
         """Write a member's new status, or `state`, to the journal."""

@@ -217,6 +217,8 @@ class Node:
         if late:
             self.membership.stalled(late, local)
             self.event_log.runs.stalled(late, local)
+            if self.failures:
+                self.failures.returns.stalled(late, local)
         return local
 
     def receive_packet(self, data: bytes, addr: Address, now: float) -> None:

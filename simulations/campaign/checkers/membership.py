@@ -120,6 +120,7 @@ class LegalTransitions(Checker):
     def __init__(self, watch: Watch) -> None:
         super().__init__(watch)
         self._leavers: set[str] = set()
+        self._left_ltimes: dict[tuple[Host, str], int] = {}
 
     def leaving(self, name: str) -> None:
         self._leavers.add(name)
@@ -136,8 +137,13 @@ class LegalTransitions(Checker):
     def status_changed(
         self, host: Host, member: SerfMember, before: MemberStatus, after: MemberStatus
     ) -> None:
-        if before is MemberStatus.LEFT and after is MemberStatus.FAILED:
-            self._illegal(host, member.info.name, before, after)
+        key = host, member.info.name
+        if after is MemberStatus.LEFT:
+            self._left_ltimes[key] = member.status_ltime
+        elif before is MemberStatus.LEFT and after is MemberStatus.FAILED:
+            has_returned = member.status_ltime > self._left_ltimes.get(key, member.status_ltime)
+            if not has_returned:
+                self._illegal(host, member.info.name, before, after)
         if after is MemberStatus.LEFT and member.info.name not in self._leavers:
             self._unasked(host, member.info.name)
 

@@ -245,7 +245,7 @@ class Node:
             The exchanges: each ends ``done``, with ``error`` None if it worked.
         """
         now, join = self.enter(now), _Join(self)
-        self.user_events.join_deadline = now + self.config.tcp_timeout
+        self.user_events.begin_join(now, ignore_old=ignore_old)
         exchanges: list[Exchange] = []
         for address in addresses:
             exchange = self.membership.join(address, now, ignore_old=ignore_old)

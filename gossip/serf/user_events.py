@@ -18,6 +18,7 @@ from gossip.events import UserEvent
 from gossip.serf.event_log.answers import Answers
 from gossip.serf.event_log.entries import OVERHEAD
 from gossip.serf.event_log.ordering import Ordering, Outcome
+from gossip.serf.event_log.past import Past
 from gossip.serf.event_log.pulls import Pulls
 from gossip.serf.event_log.twins import Twins
 from gossip.serf.neighbors import Neighbors
@@ -33,7 +34,7 @@ if TYPE_CHECKING:
     from gossip.serf.node import Node
     from gossip.serf.repair import Requests
     from gossip.wire.address import Address
-    from gossip.wire.state import RingStamp, StateSync
+    from gossip.wire.state import RingStamps, StateSync
     from gossip.wire.user_event import Stamp
 
 __all__ = ["UserEvents"]
@@ -45,8 +46,10 @@ SURELY_FITS = 256
 class UserEvents:
     """The user events of a `Node`."""
 
+    # Older flight records lack these fields.
     neighbors: Neighbors | None = None
-    """None in the flight record of a release without them."""
+    _past: Past | None = None
+    _skips_at_join = False
 
     def __init__(self, node: Node, requests: Requests) -> None:
         self._node = node
@@ -61,6 +64,7 @@ class UserEvents:
         self.answers = Answers(node, self.ordering)
         self.twins = Twins(timers, self._deliver)
         self.neighbors = Neighbors(node)
+        self._past = Past()
         self._has_history = self._log.floor is not None
         self._resume()
         self._pacer = EventPacer(node.event_clock, node.config.event_buffer)
@@ -153,8 +157,8 @@ class UserEvents:
     def receive(self, event: UserEvent, data: bytes, source: Address | None, now: float) -> None:
         """Deliver a gossiped event and rebroadcast its encoding `data`, if it is new."""
         node = self._node
-        is_new_here = self.skips_at_first_contact and not node.stats["states_merged"]
-        if is_new_here and now < self.join_deadline:
+        skips_past = self.skips_at_first_contact or self._skips_at_join
+        if skips_past and not node.stats["states_merged"] and now < self.join_deadline:
             # A seed that was alone gossips its old events at once, which can overtake its answer.
             node.stats["events_before_join"] += 1
             return
@@ -184,33 +188,65 @@ class UserEvents:
     def merge(self, state: StateSync, now: float, *, ignore_old: bool, has_peer: bool) -> None:
         """Deliver a peer's recent events in Lamport order, without rebroadcasting them.
 
-        `ignore_old` skips the events fired before this exchange. `has_peer` is False if the state
+        `ignore_old` skips the events fired before our join. `has_peer` is False if the state
         is our own, after a join that reached only this node.
         """
         node = self._node
         is_first = self.skips_at_first_contact and node.stats["states_merged"] == 1
         if (ignore_old or is_first) and not self._has_history:
-            self.forget_before(state.event_ltime)
-            if has_peer and state.event_ltime > (self._log.floor or 0):
+            end = self._past.end(state, now) if self._past and has_peer else state.event_ltime
+            self.forget_before(end)
+            if has_peer and end > (self._log.floor or 0):
                 self._set_floor(node.ring.min_time)
         elif has_peer and self._log.floor is None:
             # After an upgrade, the snapshot tells which events were handled already.
             replay_from = max(state.event_ltime - node.config.event_buffer, 0)
             self._set_floor(node.ring.min_time if node.ring.min_time > 1 else replay_from)
-        stripped, head = [], self._log.runs.head
-        for ltime, events in sorted(state.events, key=itemgetter(0)):
-            for index, (name, payload) in enumerate(events):
-                if found := state.stamps.get((ltime, index)):
-                    stamp, age, coalesce = found
-                    if stamp.seq > head(stamp.series):  # nearly all are delivered already
-                        event = stamped(ltime, name, payload, coalesce, stamp)
-                        self._offer(event, stamp, now - age, now)
-                elif self._is_new(event := UserEvent(ltime, name, payload, coalesce=False), now):
-                    stripped.append(event)
-        self._take_stripped(stripped, now)
+        self._merge_ring(state, now)
         if state.sender:
             self.pulls.see_digest(state.sender, state.digest, now)
         self.pulls.settle(now)
+
+    def _merge_ring(self, state: StateSync, now: float) -> None:
+        stripped, head = [], self._log.runs.head
+        passed: dict[bytes, int] = {}
+        for ltime, events in sorted(state.events, key=itemgetter(0)):
+            for index, (name, payload) in enumerate(events):
+                slot = ltime, index
+                found = state.stamps.get(slot) or state.old_stamps.get(slot)
+                if found is None:
+                    if self._is_new(event := UserEvent(ltime, name, payload, coalesce=False), now):
+                        stripped.append(event)
+                    continue
+                stamp, age, coalesce = found
+                if stamp.seq <= head(stamp.series):  # nearly all are delivered already
+                    continue
+                event = stamped(ltime, name, payload, coalesce, stamp)
+                if slot in state.stamps:
+                    self._offer(event, stamp, now - age, now)
+                # We may have forgotten an old series' head, so the ring must find it new as well.
+                elif self._is_new(event, now) or self.twins.end_wait(event):
+                    self._take_old(event, stamp, passed.get(stamp.series, 0), now - age, now)
+                else:
+                    passed[stamp.series] = stamp.seq
+        self._take_stripped(stripped, now)
+
+    def _take_old(
+        self, event: UserEvent, stamp: Stamp, passed: int, last_at: float, now: float
+    ) -> None:
+        """Deliver an event of an old series at once, because no pull would fill a hole before it.
+
+        The numbers up to `passed` are not new to the ring, so they are not reported as missed.
+        """
+        ordering, series = self.ordering, stamp.series
+        self._offer(event, stamp, last_at, now)
+        head = self._log.runs.head(series)
+        if not head and not self._log.settled:
+            passed = stamp.seq - 1  # a newcomer's series begins here
+        if series in ordering.holes and head < passed < stamp.seq:
+            ordering.start_after(series, passed, now)
+        if series in ordering.holes:
+            ordering.give_up(series, min(stamp.seq, ordering.holes[series].known), now)
 
     def _take_stripped(self, events: list[UserEvent], now: float) -> None:
         take = self._deliver
@@ -220,20 +256,31 @@ class UserEvents:
         for event in events:
             take(event, now)
 
-    def ring_stamps(self, now: float) -> dict[tuple[int, int], RingStamp]:
-        """Return the stamps for our push/pull.
+    def ring_stamps(self, now: float) -> tuple[RingStamps, RingStamps]:
+        """Return the stamps for our push/pull: those of advertised series, and those of old ones.
 
-        A quiet pool's ring outlives the heads. The stamp of a forgotten series would bring it back.
+        They travel apart, because releases up to 0.9.1 forget a head after six days. A stamp that
+        they can read would make them deliver its event again.
         """
-        advertised, holes, stamps = self._log.runs.advertised, self.ordering.holes, {}
+        runs, holes = self._log.runs, self.ordering.holes
+        stamps: RingStamps = {}
+        old_stamps: RingStamps = {}
         for slot, event in self._node.ring.stamped():
             if not (stamp := event.stamp):
                 continue
-            if known := holes.get(stamp.series) or advertised.get(stamp.series):
-                stamps[slot] = stamp, max(int(now - known.last_at), 0), event.coalesce
-        return stamps
+            current = holes.get(stamp.series) or runs.advertised.get(stamp.series)
+            if known := current or runs.get(stamp.series):
+                table = stamps if current else old_stamps
+                table[slot] = stamp, max(int(now - known.last_at), 0), event.coalesce
+        return stamps, old_stamps
 
     # Where this member's events begin
+
+    def begin_join(self, now: float, *, ignore_old: bool) -> None:
+        """Note that this node dials seeds."""
+        self.join_deadline = now + self._node.config.tcp_timeout
+        if self._past:
+            self._skips_at_join = ignore_old and not self._has_history
 
     def forget_before(self, ltime: int) -> None:
         """Ignore events without a stamp before this time."""
@@ -266,7 +313,7 @@ class UserEvents:
         return outcome
 
     def _is_new(self, event: UserEvent, now: float) -> bool:
-        """Whether an event without a stamp must be delivered."""
+        """Whether the ring takes an event as new. For one without a stamp, that decides."""
         if not self._node.witness(self._node.event_clock, event.ltime):
             return False
         verdict = self._store(event, now)

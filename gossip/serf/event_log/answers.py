@@ -44,7 +44,7 @@ class Answers:
         for series, head in request.heads.items():
             self._ordering.check_own_series(series, head)
         log.trim(now)
-        states = self._ahead(request.heads, now)
+        states = self._ahead(request, now)
         events = self._events(request, states)
         answer = PullAnswer(list(states.values()), digest=log.runs.digest, settled=log.settled)
         size = 0
@@ -66,10 +66,15 @@ class Answers:
     def _sent(self, _exchange: Exchange, _now: float) -> None:
         self._sending -= 1
 
-    def _ahead(self, heads: dict[bytes, int], now: float) -> dict[bytes, RunState]:
-        """Return the series in which we know more than the asker."""
+    def _ahead(self, request: PullRequest, now: float) -> dict[bytes, RunState]:
+        """Return the series in which we know more than the asker.
+
+        A newcomer also gets the old ones. Without their heads, it would deliver the past that a
+        member with a stale clock or a stale queue offers later.
+        """
+        heads, runs = request.heads, self._node.event_log.runs
         found = {}
-        for ident, series in self._node.event_log.runs.advertised.items():
+        for ident, series in runs if request.floor else runs.advertised.items():
             if series.head > heads.get(ident, 0):
                 age = _age(series.last_at, now)
                 found[ident] = RunState(ident, series.origin, series.head, series.expired, 0, age)

@@ -98,7 +98,7 @@ def test_a_restart_after_seven_quiet_days_brings_no_old_event_back() -> None:
     sender, other = pool.members(2)
     pool.burst(sender, 5)
     pool.run(7 * DAY)
-    assert not len(sender.node.event_log.runs)
+    assert not sender.node.event_log.runs.advertised
     assert sender.node.ring.snapshot()
 
     back = pool.bring_back(other, sender)

@@ -153,7 +153,7 @@ class Config:
     """The least time that delivered events are kept for members that missed them, within
     `event_log_size`. Members also serve the events of the last `event_buffer` Lamport times, so in
     a quiet pool a returning member can get much older events. With 0, no payload is written to the
-    event log's file."""
+    event log's file. Members fetch events for 72 hours at most, so more causes a warning."""
     event_log_size: int = 16 << 20
     """Most bytes of events kept. An event counts as its name and payload, plus 256."""
     query_buffer: int = 512

@@ -322,8 +322,8 @@ class AgentSettings:
     event_retention: float = setting(
         3600.0,
         "Least time that user events are kept for members that missed them, within the log's size."
-        " In a quiet pool, a returning member can get much older events. With 0, no payload is"
-        " written to disk.",
+        " Members fetch them for 72h at most, so more causes a warning. In a quiet pool, a"
+        " returning member can get much older events. With 0, no payload is written to disk.",
         flag="event-retention",
         value="duration",
         heading="Events and handlers",

@@ -20,6 +20,7 @@ from gossip.serf.event_log.entries import OVERHEAD
 from gossip.serf.event_log.ordering import Ordering, Outcome
 from gossip.serf.event_log.past import Past
 from gossip.serf.event_log.pulls import Pulls
+from gossip.serf.event_log.runs import ADVERTISED_FOR
 from gossip.serf.event_log.twins import Twins
 from gossip.serf.neighbors import Neighbors
 from gossip.serf.pacing import EventPacer
@@ -67,6 +68,11 @@ class UserEvents:
         self._past = Past()
         self._has_history = self._log.floor is not None
         self._resume()
+        if node.config.event_retention > ADVERTISED_FOR:
+            node.membership.notice(
+                "event_retention is above 72h, but members fetch missed events only for 72h;"
+                " one that is away for longer can miss events without a notice"
+            )
         self._pacer = EventPacer(node.event_clock, node.config.event_buffer)
         self._repair = EventRepair(
             node.ring,
@@ -194,7 +200,9 @@ class UserEvents:
         node = self._node
         is_first = self.skips_at_first_contact and node.stats["states_merged"] == 1
         if (ignore_old or is_first) and not self._has_history:
-            end = self._past.end(state, now) if self._past and has_peer else state.event_ltime
+            end = state.event_ltime
+            if self._past and has_peer:
+                end = self._past.end(state, node.driver_time(now))
             self.forget_before(end)
             if has_peer and end > (self._log.floor or 0):
                 self._set_floor(node.ring.min_time)

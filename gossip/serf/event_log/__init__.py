@@ -7,6 +7,7 @@ These words have one meaning on the whole path of an event, also in the driver a
 
     series     the numbered events of one process. Stored and public names call it a run: `Run`,
                `Runs`, `UserEvent.run`. Everywhere else, a run is one execution of a handler
+    old series one that is no longer in the digest, usually 72 hours after its last event
     origin     the member that fired an event
     stamp      an event's series, number, time and origin. Events of Serf and Consul have none
     head       the highest number of a series that this member has delivered or given up

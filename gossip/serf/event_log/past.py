@@ -32,7 +32,10 @@ class Past:
         self._listed_at: dict[str, float] = {}
 
     def end(self, state: StateSync, now: float) -> int:
-        """Note an answer, and return the Lamport time before which its events are skipped."""
+        """Note an answer, and return the Lamport time before which its events are skipped.
+
+        `now` is the driver's time, because the events also age while this process is stalled.
+        """
         joined_at = self._listed_at.get(state.sender)
         if len(self._listed_at) < PUSH_PULL_NODES_MAX:
             self._listed_at = dict.fromkeys(state.status_ltimes, now) | self._listed_at

@@ -14,7 +14,12 @@ from tests.support.loops import pytest_generate_tests  # noqa: F401
 from tests.support.prerequisites import can_give_files_away
 from tests.support.signals import children_receive_signals  # noqa: F401
 
-pytest_plugins = ["tests.support.tiers", "tests.support.costs", "tests.support.eager_tasks"]
+pytest_plugins = [
+    "tests.support.tiers",
+    "tests.support.costs",
+    "tests.support.eager_tasks",
+    "tests.support.tallies",
+]
 
 REQUIRED = os.environ.get("INTEROP") == "required"
 GARBAGE = 10_000

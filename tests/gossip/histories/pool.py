@@ -12,7 +12,7 @@ from tests.gossip.histories.truth import FOUNDERS, STARTS, Excuse, Truth
 QUICK, SLOW = 2, 50
 """Seconds between steps, from the moment when those that can reach each other have met."""
 CALM = 50
-"""Seconds before the first verdict. In that time each member exchanges its state, and stops waiting
+"""Seconds from the last step to the first verdict. Each member exchanges its state, and stops waiting
 for former peers, either of which could spoil a right list."""
 PATIENCE = 300
 """Most seconds for members to meet, and for a wrong outcome to become right."""
@@ -27,21 +27,14 @@ class Setting(NamedTuple):
 
 def play(history, setting):
     """Play steps such as ``["leave a", "force b a"]``. Return the violations and the excuses."""
-    pool = _Pool(setting)
-    for step in history:
-        pool.do(*step.split())
-    if pool.truth.apart:
-        pool.do("heal")
-    pool.world.run(CALM)
-    pool.wait_while(pool.violations)
-    return pool.violations(), {one for one in pool.verdicts() if isinstance(one, Excuse)}
+    return Pool(setting).finish(history)
 
 
-class _Pool:
+class Pool:
     def __init__(self, setting):
         self.pace = setting.pace
         self.truth = Truth(is_slow=setting.pace == SLOW)
-        self.world = World(setting.seed)
+        self.world = World(setting.seed, coordinates=False)  # they only cost time here
         # The processes that have used each member's present disk.
         self.lives = {name: [self.world.add(name, disk=Disk())] for name in FOUNDERS}
         self.fired = {}  # the series and number of each event, by its fact
@@ -85,6 +78,16 @@ class _Pool:
         self.wait_while(self.has_strangers)
         world.run(self.pace - QUICK)
         self.fire()
+
+    def finish(self, steps):
+        """Play the remaining steps, heal, and return the violations and the excuses."""
+        for step in steps:
+            self.do(*step.split())
+        if self.truth.apart:
+            self.do("heal")
+        self.world.run(CALM - self.pace)
+        self.wait_while(self.violations)
+        return self.violations(), {one for one in self.verdicts() if isinstance(one, Excuse)}
 
     def fire(self):
         """Every member that can fires after every step, so that events need no steps of their own."""

@@ -1,11 +1,14 @@
 """Lists every history up to a depth, draws longer ones, and shrinks one that fails."""
 
+import os
+import pickle
+import traceback
 from collections import Counter
-from itertools import combinations
+from itertools import combinations, groupby
 
 import pytest
 
-from tests.gossip.histories.pool import play
+from tests.gossip.histories.pool import Pool, play
 from tests.gossip.histories.truth import FOUNDERS, Truth
 
 NEWCOMER = "n"
@@ -73,23 +76,57 @@ def shortest_failure(history, setting):
     raise AssertionError(f"{history} failed only once, with {setting}")
 
 
-def check(many, setting):
-    """Fail at the first wrong history. Return how many there were, and how many had each excuse."""
-    counts = Counter()
+def outcomes(pool, many, done=0):
+    """Return the outcome of each history, of which `pool` has played the first `done` steps.
+
+    A forked copy of the pool takes each next step, so a shared beginning is played only once.
+    """
+    found = {}
+    longer = sorted(history for history in many if len(history) > done)
+    for _, branch in groupby(longer, key=lambda history: history[done]):
+        found |= _in_a_fork(_follow, pool, list(branch), done)
     for history in many:
+        if len(history) == done:
+            found[history] = pool.finish([])
+    return found
+
+
+def _follow(pool, branch, done):
+    try:
+        if len(branch) == 1:
+            return {branch[0]: pool.finish(branch[0][done:])}
+        pool.do(*branch[0][done].split())
+        return outcomes(pool, branch, done + 1)
+    except Exception:  # noqa: BLE001 - it fails the search
+        return {branch[0]: ([traceback.format_exc()], set())}
+
+
+def _in_a_fork(function, *arguments):
+    reading, writing = os.pipe()
+    if not (child := os.fork()):
         try:
-            violations, excuses = play(history, setting)
-        except Exception as error:
-            error.add_note(_how_to_repeat(history, setting))
-            raise
+            with os.fdopen(writing, "wb") as pipe:
+                pickle.dump(function(*arguments), pipe)
+        finally:
+            os._exit(0)
+    os.close(writing)
+    with os.fdopen(reading, "rb") as pipe:
+        result = pickle.load(pipe)  # noqa: S301 - our child wrote it
+    os.waitpid(child, 0)
+    return result
+
+
+def check(many, setting):
+    """Fail if a history is wrong. Return how many there were, and how many had each excuse."""
+    counts = Counter()
+    for history, (violations, excuses) in outcomes(Pool(setting), set(many)).items():
         if violations:
-            shortest, violations = shortest_failure(history, setting)
-            lines = [", ".join(shortest), *violations, _how_to_repeat(shortest, setting)]
-            pytest.fail("\n".join(lines), pytrace=False)
-        counts.update(["histories", *(f"excused: {excuse.value}" for excuse in excuses)])
+            print(_report(history, violations, setting))  # first, because shrinking may raise
+            pytest.fail(_report(*shortest_failure(history, setting), setting), pytrace=False)
+        counts.update(["played", *(f"excused: {excuse.value}" for excuse in excuses)])
     return counts
 
 
-def _how_to_repeat(history, setting):
+def _report(history, violations, setting):
     program = f"from {play.__module__} import *; print(play({list(history)}, {setting}))"
-    return f'repeat it with: .venv/bin/python -c "{program}"'
+    return "\n".join([", ".join(history), *violations, f'Repeat it: python -c "{program}"'])

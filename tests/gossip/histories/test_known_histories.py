@@ -1,0 +1,85 @@
+"""Histories that once ended wrongly, and their faults planted again."""
+
+import shlex
+from math import inf
+
+import pytest
+
+from gossip.serf import failures
+from gossip.serf.event_log.past import Past
+from gossip.serf.returns import Returns
+from tests.gossip.histories.pool import QUICK, SLOW, Setting, play
+from tests.gossip.histories.search import check
+from tests.gossip.histories.truth import Excuse, Truth
+
+
+def left_stays_left(patch):
+    patch.setattr(failures, "surely_after", lambda _ltime: inf)
+
+
+def every_verdict_counts(patch):
+    patch.setattr(Returns, "is_still_gone", lambda *_: False)
+
+
+def every_answer_moves_the_floor(patch):
+    patch.setattr(Past, "end", lambda _self, state, _now: state.event_ltime)
+
+
+FAULTS = [
+    ("leave a, cut b, return a, crash a", SLOW, left_stays_left, "b lists a as left"),
+    ("leave a, pause b, wipe a, crash a", SLOW, left_stays_left, "b lists a as left"),
+    ("cut a, leave b, restart c", QUICK, every_verdict_counts, "a lists b as failed"),
+    ("cut a, new n, restart b", QUICK, every_answer_moves_the_floor, "n lost a's event of step 2"),
+]
+
+
+@pytest.mark.parametrize(("history", "pace", "plant", "violation"), FAULTS)
+def test_a_history_is_right_and_fails_with_its_old_fault(
+    monkeypatch, history, pace, plant, violation
+):
+    steps = history.split(", ")
+    assert play(steps, Setting(pace))[0] == []
+
+    plant(monkeypatch)
+
+    assert violation in play(steps, Setting(pace))[0]
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize("seed", range(1, 7))
+def test_histories_that_simpler_rules_get_wrong_need_no_excuse_for_a_status(seed):
+    for history, pace in {
+        "cut a, restart a, new n, restart b": QUICK,
+        "new n, cut n, crash a, restart b, force b a": QUICK,
+        "pause a, leave b, return b, crash b": SLOW,
+        "cut a, restart b, restart b, restart b, crash b, force a b": SLOW,
+    }.items():
+        violations, excuses = play(history.split(", "), Setting(pace, seed=seed))
+
+        assert violations == [], history
+        assert excuses <= {Excuse.UNLISTED, Excuse.BEFORE_JOIN}, history
+
+
+def test_a_failure_names_its_shortest_history_and_a_command_that_repeats_it(monkeypatch, capsys):
+    left_stays_left(monkeypatch)
+    history = ("restart c", "leave a", "cut b", "return a", "crash a")
+
+    with pytest.raises(pytest.fail.Exception) as failure:
+        check([history, history[:2]], Setting(QUICK))
+
+    shortest, violation, *_, command = str(failure.value).splitlines()
+    assert shortest == "leave a, cut b, return a, crash a"
+    capsys.readouterr()
+    exec(shlex.split(command)[-1], {})  # noqa: S102 - in this process, which has the fault
+    assert violation in capsys.readouterr().out
+
+
+def test_the_model_excuses_no_wrong_delivery_in_a_whole_pool():
+    truth = Truth(is_slow=False)
+    event = truth.fire("a")
+    truth.do("new", "n")
+
+    assert "twice" in truth.judge_event("b", event, 2, is_reported=False)
+    assert "lost" in truth.judge_event("b", event, 0, is_reported=False)
+    assert "was told" in truth.judge_event("b", event, 1, is_reported=True)
+    assert "did not skip" in truth.judge_event("n", event, 1, is_reported=False)

@@ -4,6 +4,7 @@ import json
 import re
 import time
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from functools import partial
 from hashlib import blake2b, scrypt
 from types import SimpleNamespace
@@ -107,6 +108,9 @@ RETAINED = RetainedEvent("deploy", b"v2", ID, 7, EventSelector(WEB), False, "web
 CHECKSUM = checksum_of(RETAINED)
 RING = [(7, [("deploy", b"v2")])]
 STATE = StateSync(3, {"web1": 2}, [], 8, RING, 1, {(7, 0): (STAMP, 5, False)}, "web1", DIGEST)
+OLD_STAMPS = {(7, 0): (STAMP, 345600, False)}
+OLD_STATE = replace(STATE, stamps={}, old_stamps=OLD_STAMPS, digest=0, beyond=1 ^ DIGEST)
+BRIEF_STATE = replace(OLD_STATE, events=[], old_stamps={}, brief=True)
 RUN = RunState(SERIES, "web1", known=2, expired=0, start=0, age=5000)
 FAILED = Receipt(ReceiptState.FAILED, 3, "no space")
 
@@ -115,6 +119,8 @@ MESSAGES = {
     "event": (datagram, EVENT),
     "ack": (plain, Ack(9, digest=DIGEST)),
     "state": (payload(decode_serf), STATE),
+    "state with an old event": (payload(decode_serf), OLD_STATE),
+    "brief state": (payload(decode_serf), BRIEF_STATE),
     "Consul event": (consul, FiredEvent(ID, "deploy", b"v2")),
     "turn of a rollout": (consul, TURN),
     "note of a rollout": (payload(Note.decode), Note(1, "1 failed")),

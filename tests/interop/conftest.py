@@ -85,6 +85,13 @@ def release_0_8_0(tmp_path_factory: pytest.TempPathFactory) -> tuple[str, ...]:
     return require_release(release, tmp_path_factory)
 
 
+@pytest.fixture(scope="session")
+def release_0_9_0(tmp_path_factory: pytest.TempPathFactory) -> tuple[str, ...]:
+    """The command that starts an agent of release 0.9.0, whose states always carry the whole ring."""
+    release = os.environ.get("GOSSIP_0_9_0_BIN", "bd9fb899")
+    return require_release(release, tmp_path_factory)
+
+
 @pytest.fixture
 async def start_serf(tmp_path: Path, ports: Ports) -> AsyncIterator[StartSerf]:
     """A function that starts one more genuine Serf agent, ended with the test."""

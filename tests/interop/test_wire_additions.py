@@ -152,6 +152,19 @@ async def test_a_stamp_survives_gossip_but_no_state_exchange(member):
     assert (theirs.stamps, theirs.sender, theirs.digest) == ({}, "", 0)
 
 
+@pytest.mark.parametrize("title", ["state with an old event", "brief state"])
+async def test_old_stamps_and_checksums_are_dropped_from_a_state(member, title):
+    ours = decode_serf(EXAMPLES[title])
+    await member.state(EXAMPLES[title])
+
+    async def merged():
+        theirs = decode_serf((await member.state()).user_state)
+        return (theirs.event_ltime, theirs.events) == (8, ours.events) and theirs
+
+    theirs = await eventually(merged, within=30)
+    assert (theirs.old_stamps, theirs.beyond, theirs.brief) == ({}, 0, False)
+
+
 async def test_our_message_types_are_logged_and_get_no_answer(member):
     for title in ("announcement", "receipt question", "receipt"):
         member.send(EXAMPLES[title])

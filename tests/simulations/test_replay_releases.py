@@ -99,6 +99,17 @@ def test_a_record_of_0_8_0_with_an_election_replays_exactly():
     assert replay.difference is None
 
 
+def test_a_record_of_0_9_0_with_events_and_periodic_exchanges_replays_exactly():
+    """A library member of commit bd9fb899 joined through two seeds, in virtual time."""
+    replay = Replay((ROOT / "tests/data/records-0.9.0/events.rec").read_bytes(), {})
+
+    replay.run()
+
+    assert replay.difference is None
+    assert replay.node.stats["events_received"] == 3
+    assert replay.node.stats["states_merged"] >= 9
+
+
 def test_a_new_record_names_moved_modules_as_0_8_0_does():
     """Otherwise that release could not replay it."""
 

@@ -32,6 +32,19 @@ class EventPool(Pool):
         self.join(new, through)
         return new
 
+    def newcomer(self, name: str, through: Host, **options: Any) -> Host:
+        host = self.add(name, disk=Disk())
+        self.join(host, through, **options)
+        return host
+
+    def pass_days(self, days: int) -> None:
+        """Let gossip end, and age the running members. A stopped one returns with a stale clock."""
+        self.run(3)
+        for _ in range(days):
+            for host in self.running():
+                self.jump(host, 24 * 3600.0)
+            self.run(1)
+
     def burst(self, host: Host, count: int, *, first: int = 0, padding: int = 0) -> None:
         """Fire numbered events as fast as the member allows. Their name is the sender's."""
         for number in range(first, first + count):

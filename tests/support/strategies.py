@@ -120,6 +120,10 @@ stamped_states = st.builds(
     ),
     u64, st.tuples(texts, payloads), st.tuples(stamps, u32, st.booleans()), names, u64,
 )  # fmt: skip
+stamped_states |= st.builds(
+    lambda state, **sums: replace(state, stamps={}, old_stamps=state.stamps, **sums),
+    stamped_states, beyond=u64, brief=st.booleans(),
+)  # fmt: skip
 retaining_states = st.builds(
     replace, states, sender=names, pool=st.integers(1, U64_MAX), retained=u64
 )

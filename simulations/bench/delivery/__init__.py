@@ -27,6 +27,7 @@ def figures(missed: int = MISSED, log_size: int = LOG_SIZE) -> dict[str, Figure]
         confirmed.LARGE,
         cost.START,
         cost.IDLE,
+        cost.AGED,
         cost.LONE,
         cost.FIRE,
         cost.WATCH,

@@ -30,6 +30,8 @@ if TYPE_CHECKING:
 CONNECTIONS = 8
 FIRES_PER_SECOND = 1500
 """Events that the figure `FIRE` fires for each second of the window."""
+RING_FULL = 520
+"""Events that fill Serf's ring of 512 Lamport times."""
 LARGE = b"x" * 380
 """A payload that nearly fills an event."""
 OVERHEAD = 256
@@ -42,6 +44,16 @@ async def _start(lab: Lab, system: str) -> Samples:
 
 async def _idle(lab: Lab, system: str) -> Samples:
     return await idle.measure(replace(lab, arguments=()), system)
+
+
+async def _aged(lab: Lab, system: str) -> Samples:
+    """Fill the ring, wait for one window in which all members catch up, and measure the next."""
+    async with replace(lab, arguments=()).pool(system) as pool:
+        for _ in range(RING_FULL):
+            await pool.agents[0].fire("deploy", lab.payload)
+        await pool.quiet(lab.seconds, "the events spread")
+        samples = await idle.window(pool)
+    return {"sent": [samples["bytes"][0] + samples["tcp"][0]]} if lab.traffic else {}
 
 
 async def _lone(lab: Lab, system: str) -> Samples:
@@ -166,6 +178,12 @@ IDLE = Figure(
         Quantity("pss", "memory, shared pages divided", "MiB"),
     ),
     _idle,
+)
+AGED = Figure(
+    "aged",
+    f"an idle pool after {RING_FULL} events, per agent",
+    (Quantity("sent", "UDP and TCP bytes sent", "B/s"),),
+    _aged,
 )
 LONE = Figure(
     "lone",

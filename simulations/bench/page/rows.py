@@ -74,6 +74,7 @@ _MEMBER = (
     Row("TCP bytes sent per second", "idle", "idle.tcp"),
     Row("from its start to its first answer, ms", "start", "start.start", 1000),
 )
+_AGED = (Row("UDP and TCP bytes sent per second", "aged", "aged.sent"),)
 _NEWS = (
     SPREAD,
     Row("the sender has receipts from all 30, ms", "receipts", "receipts.all", without=("node",)),
@@ -156,6 +157,7 @@ _HEADLINES = (
 )
 TABLES = {
     "member": Table("an idle member among ten", (*_GOSSIP, "consul"), _MEMBER),
+    "aged": Table("an idle member among five, after 520 events", _API, _AGED),
     "news": Table("in a healthy pool", _GOSSIP, _NEWS),
     "stress": Table("under stress", _GOSSIP, _STRESS),
     "outages": Table("in an outage", ("agent", "serf"), _OUTAGES),

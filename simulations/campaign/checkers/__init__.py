@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from simulations.campaign.checkers.brief import BriefStatesSuffice
 from simulations.campaign.checkers.clocks import LTimes
 from simulations.campaign.checkers.deliveries import Deliveries
 from simulations.campaign.checkers.event_log import Cursors, EventLimits
@@ -52,6 +53,6 @@ CHECKERS: tuple[type[Checker], ...] = (
     NoForeignMessage,
     BoundedAmplification, NoPlaintextLeak, IndexMonotonic, EventsMatchTable, LeaveIsFinal,
     NoVerdictOnTheLiving, Deliveries, Cursors, EventLimits, TrueReceipts, ReceiptLimits,
-    LargeEventsArePulled, LatestHandlers,
+    LargeEventsArePulled, LatestHandlers, BriefStatesSuffice,
 )  # fmt: skip
 """Every safety checker; S20 is the world's own."""

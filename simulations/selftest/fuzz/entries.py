@@ -379,6 +379,7 @@ def _values() -> list[bytes]:
         NodeFilter(["me", "ann"]).encode(),
         TagFilter("role", "^w").encode(),
         _sync().encode(),
+        _brief_sync().encode(),
         _answers()[0].encode(),
         *_asks(),
         *(m.payload for m in _messages() if isinstance(m, UserMessage)),
@@ -411,7 +412,15 @@ def _sync() -> StateSync:
     events = [(3, [("deploy", b"v2")]), (4, [("a", b""), ("b", b"x" * 40)])]
     stamps = {(4, 0): (Stamp(RUN, 2, 1.5, "ann"), 10, False)}
     ltimes = {"ann": 3, "bob": 4, "new": 5}
-    return StateSync(9, ltimes, ["bob"], 5, events, 6, stamps, "ann", 5, pool=7, retained=8)
+    state = StateSync(9, ltimes, ["bob"], 5, events, 6, stamps, "ann", 5, pool=7, retained=8)
+    state.old_stamps = {(4, 1): (Stamp(b"old run!", 3, 0.5, "bob"), 400_000, True)}
+    state.beyond = 9
+    return state
+
+
+def _brief_sync() -> StateSync:
+    events = [(3, [("deploy", b"v2")])]
+    return StateSync(9, {"ann": 3}, [], 5, events, 6, sender="ann", beyond=1, brief=True)
 
 
 def _streams() -> list[bytes]:
@@ -424,6 +433,7 @@ def _streams() -> list[bytes]:
     states = [PushPull(join, nodes, _sync().encode()).encode() for join in (False, True)]
     messages = [
         *states,
+        PushPull(join=False, nodes=nodes, user_state=_brief_sync().encode()).encode(),
         PushPull(join=False, nodes=[], user_state=b"").encode(),
         Ping(1, "me", FIRST, PORT, "ann").encode(),
         Ping(0, "me", channel=RUN).encode(),

@@ -6,6 +6,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from gossip.api.seeking import Seeker
+from gossip.serf.brief import BriefStates
 from gossip.serf.delegate import SerfDelegate
 from gossip.serf.event_log import latest as latest_module
 from gossip.serf.event_log import pulls as pulls_module
@@ -37,6 +38,7 @@ from gossip.swim.suspicion import Suspicions
 from gossip.wire.packet import LayerSettings
 from gossip.wire.receipt import Receipt, ReceiptState
 from simulations.selftest.planted.experiments import (
+    AGED,
     CALM,
     CONFIRMED,
     CRASHES,
@@ -359,6 +361,10 @@ PLANTED: tuple[Planted, ...] = (
     Planted(
         "equal Lamport times have no fixed order", "E8",
         replacing(latest_module, rank_of=lambda event: (event.ltime, "any")), RIVALS,
+    ),
+    Planted(
+        "a brief state is judged by the digest only", "E14",
+        replacing(BriefStates, checksum=lambda _self: 1), AGED,
     ),
 )  # fmt: skip
 """Every planted bug."""

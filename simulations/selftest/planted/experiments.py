@@ -14,6 +14,7 @@ from simulations.world.watch import Watch
 from simulations.world.world import World
 
 __all__ = [
+    "AGED",
     "CALM",
     "CONFIRMED",
     "CRASHES",
@@ -158,6 +159,18 @@ OVERTAKEN = Plan(
 )
 """All events of one sender leave the ring while a member is down."""
 EXPIRED = replace(OVERTAKEN, settings={"event_buffer": 8, "event_retention": 5.0})
+AGED = Plan(
+    nodes=6,
+    seconds=40,
+    settings={"push_pull_interval": 4.0},
+    steps=(
+        Step(at=5, do="fire", nodes="node-001"),
+        Step(at=10, do="partition", nodes="node-000", seconds=3),
+        Step(at=10.1, do="fire", nodes="node-000", payload="old"),
+        Step(at=12, do="jump", nodes="all", seconds=4 * 24 * 3600),
+    ),
+)
+"""A series leaves the digest while only one member has its event."""
 CONFIRMED = Plan(
     nodes=5,
     seconds=20,

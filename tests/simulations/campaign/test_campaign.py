@@ -87,7 +87,7 @@ def test_g02_there_are_bugs_for_every_invariant_that_is_checked() -> None:
 
     assert len(PLANTED) >= 30
     assert caught >= {f"S{n}" for n in (*range(1, 19), 20)} | {f"L{n}" for n in range(1, 10)}
-    assert caught >= {f"E{n}" for n in range(1, 9)}  # the others: test_deployments.py
+    assert caught >= {f"E{n}" for n in (*range(1, 9), 14)}  # the others: test_deployments.py
 
 
 @pytest.mark.slow

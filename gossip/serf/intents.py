@@ -138,6 +138,7 @@ class Intents:
                 continue
             record = node.membership.table.get(name)
             if record is not None and node.membership.is_reachable(record):
+                self._expect_farewell(leave, now)
                 continue
             member = node.members.get(name)
             if member is not None and member.status is MemberStatus.LEFT:
@@ -173,6 +174,8 @@ class Intents:
             if isinstance(intent, JoinIntent):
                 self._repair.announced(intent.node, now)
             return True
+        if isinstance(intent, LeaveIntent):
+            self._expect_farewell(intent, now)
         if intent.ltime <= member.status_ltime:
             return False
         if isinstance(intent, JoinIntent):
@@ -188,6 +191,10 @@ class Intents:
         if intent.prune and intent.node != node.config.name:
             self._prune(member, now)
         return True
+
+    def _expect_farewell(self, leave: LeaveIntent, now: float) -> None:
+        if failures := self._node.failures:
+            failures.returns.expect_farewell(leave.node, _status_time(leave), now)
 
     def announce_join(self, now: float) -> None:
         """Broadcast a join intent that supersedes earlier intents about this node."""

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING
 
 from gossip.events import MemberStatus
 from gossip.serf.tags import is_capable
+from gossip.wire.serf import JoinIntent
 
 if TYPE_CHECKING:
     from gossip.serf.failure_table import Entry
@@ -32,6 +33,8 @@ ROUNDING = 2.0
 """Seconds by which an entry may seem too old. Ages are stored and sent in whole seconds."""
 BACKLOG_TIME = 1.0
 """Seconds after a stall in which we may still read what was sent during it."""
+FAREWELL_LAG = 10.0
+"""Seconds by which a farewell may follow its leave intent, or the report of that leave."""
 
 
 def surely_after(end_ltime: int) -> int:
@@ -54,6 +57,7 @@ class Returns:
         self._node = node
         self._heard_at: dict[str, float] = {}  # in the driver's time, like `Entry.at`
         self._left_at: dict[str, float] = {}
+        self._farewells: dict[str, tuple[int, float]] = {}  # a leave's time, and a deadline
         self._backlog_until = -inf
 
     def heard_from(self, name: str, now: float) -> None:
@@ -66,6 +70,26 @@ class Returns:
         if now >= self._backlog_until:
             self._left_at[name] = self._node.driver_time(now)
 
+    def expect_farewell(self, name: str, ltime: int, now: float) -> None:
+        """Note the status time of any leave that we hear of, even an outdated one."""
+        if self._node.members.get(name):
+            self._farewells[name] = ltime, now + FAREWELL_LAG
+
+    def date_farewell(self, name: str, now: float) -> None:
+        """Before a farewell is applied: give it the time of the leave that came with it.
+
+        A farewell has no time, and a member can use an incarnation again. So after a pause we may
+        read an old one although we know of the return. With that return's status time, the leave
+        would outrank the member's next crash.
+        """
+        member = self._node.members.get(name)
+        ltime, deadline = self._farewells.pop(name, (0, -inf))
+        if member is None or member.status is not MemberStatus.ALIVE or now > deadline:
+            return
+        if surely_after(ltime) <= member.status_ltime:
+            self._node.intents.early.offer(JoinIntent(member.status_ltime, name), now)
+            member.status_ltime = ltime
+
     def stalled(self, late: float, now: float) -> None:
         """Distrust the messages that have waited during a stall of `late` seconds."""
         if late > ROUNDING:
@@ -75,6 +99,7 @@ class Returns:
         """Note that a member is no longer listed."""
         self._heard_at.pop(name, None)
         self._left_at.pop(name, None)
+        self._farewells.pop(name, None)
         self.departures.pop(name, None)
 
     def has_outlived(self, name: str, end: Entry) -> bool:

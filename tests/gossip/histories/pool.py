@@ -47,6 +47,15 @@ class Pool:
             self.fire()
 
     def do(self, verb, name=None, target=None):
+        self.act(verb, name, target)
+        if verb in STARTS:
+            self.seeds.retry_join(self.world.hosts[name])
+        self.truth.do(verb, name, target)
+        self.wait_while(self.has_strangers)
+        self.world.run(self.pace - QUICK)
+        self.fire()
+
+    def act(self, verb, name, target):
         world = self.world
         host = world.hosts.get(name)
         match verb:
@@ -72,12 +81,6 @@ class Pool:
                 world.resume(world.hosts[self.truth.apart])
             case _:
                 raise ValueError(f"{verb!r} is no step")
-        if verb in STARTS:
-            self.seeds.retry_join(world.hosts[name])
-        self.truth.do(verb, name, target)
-        self.wait_while(self.has_strangers)
-        world.run(self.pace - QUICK)
-        self.fire()
 
     def finish(self, steps):
         """Play the remaining steps, heal, and return the violations and the excuses."""

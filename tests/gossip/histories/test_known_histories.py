@@ -1,11 +1,9 @@
 """Histories that once ended wrongly, and their faults planted again."""
 
 import shlex
-from math import inf
 
 import pytest
 
-from gossip.serf import failures
 from gossip.serf.event_log.past import Past
 from gossip.serf.returns import Returns
 from tests.gossip.histories.pool import QUICK, SLOW, Setting, play
@@ -14,7 +12,11 @@ from tests.gossip.histories.truth import Excuse, Truth
 
 
 def left_stays_left(patch):
-    patch.setattr(failures, "surely_after", lambda _ltime: inf)
+    patch.setattr(Returns, "left_after", lambda *_: True)
+
+
+def farewells_have_no_date(patch):
+    patch.setattr(Returns, "date_farewell", lambda *_: None)
 
 
 def every_verdict_counts(patch):
@@ -27,7 +29,7 @@ def every_answer_moves_the_floor(patch):
 
 FAULTS = [
     ("leave a, cut b, return a, crash a", SLOW, left_stays_left, "b lists a as left"),
-    ("leave a, pause b, wipe a, crash a", SLOW, left_stays_left, "b lists a as left"),
+    ("pause a, leave b, return b, crash b", SLOW, farewells_have_no_date, "a lists b as left"),
     ("cut a, leave b, restart c", QUICK, every_verdict_counts, "a lists b as failed"),
     ("cut a, new n, restart b", QUICK, every_answer_moves_the_floor, "n lost a's event of step 2"),
 ]

@@ -210,7 +210,9 @@ async def test_another_group_has_time_to_clean_up_after_the_program_has_exited(
 ) -> None:
     file, done = tmp_path / "pid", tmp_path / "done"
     clean_up = f'trap "" TERM; while kill -0 $0; do sleep 0.05; done; sleep 0.2; touch {done}; exit'
-    child = f"clean() {{ {clean_up}; }}; trap clean TERM; echo $$ >{file}; sleep 100 & wait"
+    # A long sleep that starts just after the signal would last for the whole grace.
+    idle = "while :; do sleep 0.05; done"
+    child = f"clean() {{ {clean_up}; }}; trap clean TERM; echo $$ >{file}; {idle}"
     text = f"timeout 100 sh -c '{child}' $$; true"
     run = asyncio.ensure_future(run_program(["sh", "-c", text], Tail(), grace=30))
     await pid_in(file)

@@ -204,6 +204,22 @@ def test_a_large_event_causes_no_request_for_a_push_pull() -> None:
     assert {type(exchange) for exchange in dials} == {RequestExchange}
 
 
+def test_the_announcements_of_a_large_event_end() -> None:
+    pool = EventPool()
+    sender, *_ = hosts = pool.members(3)
+    pool.packets.clear()
+    pool.run(5)
+    idle = len(pool.packets)
+
+    pool.fire(sender, "deploy", bytes(600), large=True)
+    pool.wait_for(1, *hosts)
+    pool.run(5)
+    pool.packets.clear()
+    pool.run(5)
+
+    assert len(pool.packets) == pytest.approx(idle, rel=0.2)
+
+
 def test_an_event_is_still_large_after_a_restart() -> None:
     pool = EventPool()
     sender, away, plain = pool.members(3, plain=1)

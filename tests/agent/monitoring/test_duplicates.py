@@ -8,8 +8,10 @@ from uuid import UUID
 import pytest
 
 from agent.config.schema import Ports
+from agent.pools.wan import JOIN_GRACE
 from gossip.errors import JoinError
-from tests.support.agents import eventually, running
+from gossip.events import MemberStatus
+from tests.support.agents import HASTY, eventually, running
 
 pytestmark = pytest.mark.virtual_time
 
@@ -111,6 +113,27 @@ async def test_a_second_site_is_named_after_the_time_for_a_join(start):
     await join(theirs, ours)
     for agent in (ours, client, theirs):
         await until(agent, "namesake", is_shown=False)
+
+
+async def test_a_server_of_another_datacenter_is_not_a_second_site(start):
+    ours = await start("a", bootstrap=True, **SERVER)
+    theirs = await start("b", datacenter="dc2", **SERVER)
+    await theirs.agent.join(ours.wan_gossip, wan=True)
+
+    await asyncio.sleep(JOIN_GRACE + 5)
+
+    assert await problem(ours, "namesake") is None
+
+
+async def test_a_second_site_that_has_failed_is_not_named(start):
+    ours = await start("a", bootstrap=True, **(SERVER | {"pool": CALM | HASTY}))
+    async with running("b", **SERVER) as theirs:
+        await theirs.agent.join(ours.wan_gossip, wan=True)
+
+    await asyncio.sleep(JOIN_GRACE + 20)
+
+    assert ours.agent.wan.cluster.member("b.dc1").status is MemberStatus.FAILED
+    assert await problem(ours, "namesake") is None
 
 
 async def test_a_member_that_has_admitted_both_names_both(start, monkeypatch):

@@ -30,6 +30,18 @@ def test_a_verdict_on_a_member_that_answers_is_dropped(kinds):
     assert observer.node.stats["verdicts_disproved"] == 1
 
 
+def test_an_ack_drops_a_verdict_without_a_refutation(monkeypatch):
+    pool = Pool()
+    observer, accused, sender = pool.joined(3)
+    monkeypatch.setattr(accused.node.membership, "handle_suspect", lambda *_: None)
+
+    pool.inject(observer, Dead(1, accused.name, sender.name).encode(), sender.address)
+    pool.run(3)
+
+    assert not observer.told(MemberFailed)
+    assert observer.node.membership.table.get(accused.name).incarnation == 1
+
+
 def test_a_verdict_on_a_silent_member_is_applied_after_its_check():
     pool = Pool()
     observer, accused, sender = pool.joined(3)

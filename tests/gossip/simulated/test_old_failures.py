@@ -7,6 +7,7 @@ import pytest
 from gossip.events import MemberFailed, MemberStatus, OldFailure
 from gossip.serf import failure_table
 from gossip.serf.awaited import RETURN_TIMEOUT
+from gossip.serf.failures import INTENT_LAG
 from gossip.serf.snapshot import Snapshot
 from gossip.wire.failures import Failure, FailureAnswer, FailureRequest
 from gossip.wire.limits import LIST_MAX
@@ -302,6 +303,18 @@ def test_a_force_leave_ends_a_departure_also_at_a_member_that_was_down(forcer, p
     start(world, "a")
     world.run(5)
     assert not any(left_at(start(world, name)) for name in ("a", "b", "newcomer"))
+
+
+def test_a_force_leave_ends_a_recent_departure_at_a_member_that_missed_the_leave():
+    """So soon after the leave, a gossiped intent would count as the member's own."""
+    world = healthy_pool()
+    stop(world, "c", graceful=True)
+    newcomer = joined(world, "newcomer", world.hosts["b"])
+    assert world.now - left_at(newcomer) < INTENT_LAG
+
+    world.force_leave(newcomer, "c")
+
+    assert left_at(newcomer) is None
 
 
 def test_a_leave_intent_that_the_farewell_overtook_does_not_end_the_departure():

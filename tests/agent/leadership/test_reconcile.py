@@ -485,6 +485,17 @@ async def test_a_rival_leader_is_logged(caplog: pytest.LogCaptureFixture) -> Non
         assert "only one may be other=rival" in caplog.text
 
 
+async def test_a_server_without_a_valid_port_is_an_ordinary_node_and_no_rival(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    tags = SERVER_TAGS | {"bootstrap": "1", "port": "none"}
+    async with reconciling(member(tags=tags)) as (_, store, reconciler):
+        await reconciler.full_pass()
+        assert serf_check(store) == ("passing", ALIVE)
+        assert store.catalog.instances("consul") == ()
+        assert "bootstrap mode" not in caplog.text
+
+
 async def test_a_disk_that_fails_is_logged_and_tried_again(
     caplog: pytest.LogCaptureFixture,
 ) -> None:

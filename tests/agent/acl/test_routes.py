@@ -105,7 +105,10 @@ CASES = [
     Case("GET event/receipts/deploy", "event:read"),
     Case("GET internal/rollout/plan/deploy", "node:read"),
     Case("PUT internal/rollout/step/deploy", "event:write", body={"Step": "start", "ID": "1" * 32}),
-    *(Case(f"GET event/{path}", "event:read", "deploy") for path in ("list", "feed", "retained")),
+    *(
+        Case(f"GET event/{path}", "event:read", "deploy")
+        for path in ("list", "list?detailed", "feed", "retained")
+    ),
     *(Case(f"PUT event/aside/{action}", "event:write") for action in ("adopt", "discard")),
     Case("DELETE event/retained/other", "event:write"),
     Case("PUT catalog/register", "node:write", body=NODE | {"Check": {"Name": "c"}}),
@@ -213,7 +216,7 @@ async def test_a_route_admits_exactly_the_tokens_with_its_permission(case):
         "acl_master_token": "master",
         "acl_agent_master_token": "agent-master",
     }
-    async with server("lead", "dc1", KEY, dev=True, **acls) as lead:
+    async with server("lead", "dc1", KEY, bootstrap=True, **acls) as lead:
 
         async def put(path, body, query=""):
             answer = await lead.put(f"/v1/{path}?token=master{query}", json.dumps(body).encode())

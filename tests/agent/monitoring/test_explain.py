@@ -74,7 +74,7 @@ async def test_a_bystander_asks_the_accuser():
 
 async def test_evidence_hides_members_that_the_token_may_not_read():
     acls = {"acl_datacenter": "dc1", "acl_default_policy": "deny", "acl_master_token": "master"}
-    async with server("lead", "dc1", KEY, dev=True, **acls) as lead:
+    async with server("lead", "dc1", KEY, bootstrap=True, **acls) as lead:
         token = {"ID": "few", "Rules": 'node "web" { policy = "read" }'}
         await lead.put("/v1/acl/update?token=master", json.dumps(token).encode())
         journal = lead.agent.cluster.node.journal

@@ -215,7 +215,7 @@ async def test_blocking_the_list_blocks_the_feed():
 
 async def test_a_token_limits_events_and_origins_also_after_a_wait():
     acls = {"acl_datacenter": "dc1", "acl_default_policy": "deny", "acl_master_token": "master"}
-    async with server("lead", "dc1", KEY, dev=True, **acls) as lead:
+    async with server("lead", "dc1", KEY, bootstrap=True, **acls) as lead:
 
         async def allow(rules):
             body = json.dumps({"ID": "t", "Rules": rules}).encode()
@@ -231,6 +231,8 @@ async def test_a_token_limits_events_and_origins_also_after_a_wait():
         assert names(entries) == ["a", "missed", "missed"]
         assert [entry["Origin"] for entry in entries] == [None, "web-1", None]
         assert (await lead.get("/v1/event/list?detailed&token=t")).json == entries
+        assert (await lead.get("/v1/event/list?detailed&pretty&token=t")).json == entries
+        assert (await page(lead, "token=t&pretty"))[0] == entries
 
         waiting = asyncio.create_task(page(lead, "token=t&after=now&wait=1m"))
         await eventually(lambda: lead.http.gate.blocked)

@@ -165,7 +165,7 @@ async def test_waiting_requests_are_bounded_and_a_hang_up_frees_its_place(
 async def test_members_that_a_token_may_not_read_are_omitted_but_count():
     acls = {"acl_datacenter": "dc1", "acl_default_policy": "deny", "acl_master_token": "master"}
     async with (
-        server("lead", "dc1", KEY, dev=True, **acls) as lead,
+        server("lead", "dc1", KEY, bootstrap=True, **acls) as lead,
         handling(lead, "user=echo secret >&2; false"),
     ):
         await eventually(lambda: lead.store.catalog.instances("consul"))

@@ -310,7 +310,10 @@ async def test_a_token_learns_no_hidden_name():
     acl = {"acl_datacenter": "dc1", "acl_default_policy": "deny", "acl_master_token": "root"}
     rules = 'agent "" {policy="read"} node "web" {policy="read"} event "d" {policy="read"}'
     names = ["secret-1", "secret-2", "secret-3", "web-1", "web-2"]
-    async with watching(*names, name="secret-0", dev=True, server=True, **acl) as (agent, others):
+    async with watching(*names, name="secret-0", bootstrap=True, server=True, **acl) as (
+        agent,
+        others,
+    ):
         await agent.put(
             "/v1/acl/create?token=root", json.dumps({"ID": "t", "Rules": rules}).encode()
         )

@@ -87,7 +87,7 @@ async def test_the_events_of_another_agent_outlast_a_restart(tmp_path, retention
 async def test_a_token_and_a_member_narrow_the_list():
     acl = {"acl_datacenter": "dc1", "acl_default_policy": "deny", "acl_master_token": "root"}
     rules = 'agent "" {policy="read"} event "deploy" {policy="read"}'
-    async with watching(dev=True, server=True, **acl) as one:
+    async with watching(bootstrap=True, server=True, **acl) as one:
         await one.put("/v1/acl/create?token=root", json.dumps({"ID": "t", "Rules": rules}).encode())
         await fire(one, "deploy?retain&token=root&member=other", b"v1")
         await asyncio.sleep(1)

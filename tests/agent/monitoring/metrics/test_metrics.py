@@ -110,7 +110,7 @@ async def test_a_token_sees_only_the_accusers_and_events_that_it_may_read():
     acls = {"acl_datacenter": "dc1", "acl_default_policy": "deny", "acl_master_token": "master"}
     read = {"policy": "read"}
     rules = json.dumps({"agent": {"": read}, "node": {"web": read}, "event": {"web": read}})
-    async with server("lead", "dc1", KEY, dev=True, **acls) as lead:
+    async with server("lead", "dc1", KEY, bootstrap=True, **acls) as lead:
         await eventually(lambda: lead.store.catalog.instances("consul"))
         token = json.dumps({"ID": "t", "Rules": rules}).encode()
         await lead.put("/v1/acl/update?token=master", token)

@@ -140,7 +140,7 @@ def test_any_bytes_give_an_event_or_a_wire_error(data: bytes) -> None:
 )
 def test_validation_order_and_messages_match_consul(fields: dict[str, str], text: str) -> None:
     with pytest.raises(EventError) as caught:
-        new_event(fields.pop("name", "deploy"), **fields)  # type: ignore[arg-type]
+        new_event(**({"name": "deploy"} | fields))  # type: ignore[arg-type]
     assert str(caught.value).startswith(text)
 
 

@@ -144,6 +144,49 @@ def test_the_verdict_waits_for_a_silent_member(ignored):
     assert not scene.m.examiner.running
 
 
+def test_resets_count_although_they_take_a_while():
+    scene = Scene()
+    scene.play(0.6)
+
+    def reset_later(dial, now):
+        scene.m.timers.call_at(dial.deadline, dial.handle_timeout)
+        scene.m.timers.call_at(now + 0.05, dial.refuse_by_reset)
+
+    scene.connect = reset_later
+
+    assert scene.play(1.6) is Status.DEAD
+
+
+def test_a_connection_that_opens_after_the_next_look_prevents_the_verdict():
+    scene = Scene()
+    scene.play(1.1)
+    scene.connect = lambda dial, now: scene.m.timers.call_at(now + 0.4, dial.connected)
+    scene.play(0.25)
+
+    scene.connect = Exchange.refuse_by_reset
+
+    assert scene.play(1.6) is Status.SUSPECT
+
+
+def test_a_fresh_suspicion_of_another_member_does_not_delay_the_verdict():
+    scene = Scene()
+    scene.play(1.95)
+
+    scene.hear(Suspect(1, "m0", "m1"))
+
+    assert scene.play(0.2) is Status.DEAD
+
+
+def test_an_examination_leaves_other_acks_to_their_receivers():
+    scene = Scene()
+    scene.play(0.6)
+
+    scene.hear(Dead(1, "m0", "m1"))  # only the ack of m0 disproves it
+    scene.play(1)
+
+    assert scene.status("m0") is Status.ALIVE
+
+
 def test_the_roll_call_waits_for_the_suspicion():
     scene = Scene()
     scene.log.clear()

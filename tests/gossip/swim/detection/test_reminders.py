@@ -36,6 +36,16 @@ def test_reminder_carries_the_incarnation_at_death(rig: SwimRig) -> None:
     assert set(map(repr, reminders(rig))) == {repr(Dead(1, "ann", "me"))}
 
 
+def test_reminders_begin_within_a_probe_interval() -> None:
+    rig = SwimRig(start=False, probe_interval=1.0)
+    rig.learn("ann")
+    rig.believe(Dead(1, "ann", "me"))
+    rig.quiet()
+    rig.advance(1)
+
+    assert len(reminders(rig)) == 1
+
+
 def test_pool_sends_about_two_reminders_per_probe_interval() -> None:
     counts = []
     for seed in range(60):

@@ -116,3 +116,13 @@ def test_without_stalls_both_times_are_the_same() -> None:
     clock.enter(101.0, due=101.0)
 
     assert clock.driver_time(123.0) == 123.0
+
+
+def test_rounding_never_wakes_the_driver_before_a_deadline() -> None:
+    clock = LocalClock(0.0)
+    clock.enter(1000.1, 1.0)
+
+    for tenths in range(11, 50):
+        due = tenths / 10
+        local, _ = clock.enter(clock.driver_time(due), due)
+        assert local >= due

@@ -7,10 +7,19 @@ import contextlib
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, get_args
+from unittest.mock import ANY, AsyncMock
 
 import pytest
 
-from agent.leadership.reconcile import ALIVE, FAILED, Reconciler, wanted
+from agent.leadership.reconcile import (
+    ALIVE,
+    ANNOUNCE_INTERVAL,
+    FAILED,
+    TICK,
+    UNKNOWN_TIMEOUT,
+    Reconciler,
+    wanted,
+)
 from agent.model.entries import (
     CheckEntry,
     Deregistration,
@@ -152,6 +161,15 @@ async def test_external_registrations_survive_alive_and_failed_updates() -> None
         assert len(store.catalog.instances("db")) == 1
 
 
+async def test_a_failure_does_not_undo_a_concurrent_update_of_the_node() -> None:
+    async with catalog() as store:
+        await follow(store, member())
+        write = wanted(failed(), store.catalog, "dc1")
+        await store.register(Registration(node=NodeEntry(node="web", address="10.0.0.2")))
+        await store.register(write)
+        assert store.catalog.nodes()[0].address == "10.0.0.2"
+
+
 async def test_a_failed_member_that_the_catalog_does_not_know_is_ignored() -> None:
     async with catalog() as store:
         assert wanted(failed(), store.catalog, "dc1") is None
@@ -286,6 +304,14 @@ async def test_reaping_a_member_removes_only_its_own_entry() -> None:
         await until(store, {"WEB", "next"})
         running.cancel()
         await asyncio.gather(running, return_exceptions=True)
+
+
+async def test_a_node_without_an_id_belongs_to_the_member_in_any_spelling() -> None:
+    async with reconciling(failed("WEB", tags=HOLDER)) as (_, store, reconciler):
+        await follow(store, member("web"))
+        for _ in range(3):
+            await reconciler.full_pass()
+        assert serf_check(store) == ("critical", FAILED)
 
 
 async def test_a_name_is_free_once_gossip_has_forgotten_its_holder() -> None:
@@ -485,6 +511,27 @@ async def test_a_rival_leader_is_logged(caplog: pytest.LogCaptureFixture) -> Non
         assert "only one may be other=rival" in caplog.text
 
 
+@pytest.mark.parametrize(
+    "tags",
+    [{}, {"bootstrap": "1", "glead": "5.1.0"}, {"glead": "0.1.1"}],
+    ids=["no candidate", "follower", "elected"],
+)
+async def test_a_server_that_does_not_lead_by_bootstrap_is_no_rival(
+    caplog: pytest.LogCaptureFixture, tags: dict[str, str]
+) -> None:
+    async with reconciling(member(tags=SERVER_TAGS | tags)) as (_, _, reconciler):
+        await reconciler.full_pass()
+        assert "bootstrap mode" not in caplog.text
+
+
+async def test_writes_are_bound_to_the_current_leadership(monkeypatch: pytest.MonkeyPatch) -> None:
+    async with reconciling(member()) as (_, store, reconciler):
+        write = AsyncMock(wraps=store.write)
+        monkeypatch.setattr(store, "write", write)
+        await reconciler.full_pass()
+        write.assert_awaited_once_with(ANY, as_leader=True)
+
+
 async def test_a_server_without_a_valid_port_is_an_ordinary_node_and_no_rival(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
@@ -569,6 +616,59 @@ async def test_an_agent_with_a_custom_role_gets_serf_health_once_it_has_register
         assert serf_check(store) == ("critical", FAILED)
 
 
+@pytest.mark.virtual_time
+async def test_an_unknown_node_passes_until_its_time_to_rejoin_is_over() -> None:
+    async with reconciling(member("lead")) as (_, store, reconciler):
+        await follow(store, member())
+        async with in_background(reconciler):
+            await asyncio.sleep(UNKNOWN_TIMEOUT - TICK)
+            assert serf_check(store) == ("passing", ALIVE)
+            await asyncio.sleep(3 * TICK)
+            assert serf_check(store) == ("critical", FAILED)
+
+
+@pytest.mark.virtual_time
+async def test_an_event_does_not_cause_a_pass_over_all_members() -> None:
+    async with reconciling(member("a")) as (pool, store, reconciler), in_background(reconciler):
+        await until(store, {"a"})
+        pool.table |= {"a": left("a"), "b": member("b")}
+        pool.events.put_nowait(MemberLeft(left("a")))
+        await asyncio.sleep(2 * TICK)
+        assert not store.catalog.nodes()
+
+
+@pytest.mark.virtual_time
+async def test_reaping_a_member_spares_an_external_node_of_its_name() -> None:
+    async with reconciling() as (pool, store, reconciler), in_background(reconciler):
+        await store.register(Registration(node=NodeEntry(node="web", address="x")))
+        pool.events.put_nowait(MemberReaped(left()))
+        await asyncio.sleep(TICK)
+        assert store.catalog.node("web") is not None
+
+
+@pytest.mark.virtual_time
+async def test_a_failed_write_is_repeated_before_the_next_pass() -> None:
+    async with reconciling(member()) as (_, store, reconciler):
+        internals.store_open.set(store, False)
+        async with in_background(reconciler):
+            await asyncio.sleep(2 * TICK)
+            assert serf_check(store) is None
+            internals.store_open.set(store, True)
+            await asyncio.sleep(2 * TICK)
+            assert serf_check(store) == ("passing", ALIVE)
+
+
+@pytest.mark.virtual_time
+async def test_a_recovery_of_the_disk_is_announced_once_and_not_too_soon() -> None:
+    async with reconciling() as (pool, store, reconciler), in_background(reconciler):
+        await eventually(lambda: pool.fired)
+        store.disk.recoveries += 1
+        await asyncio.sleep(ANNOUNCE_INTERVAL - TICK)
+        assert len(pool.fired) == 1
+        await asyncio.sleep(3 * ANNOUNCE_INTERVAL)
+        assert len(pool.fired) == 2
+
+
 async def with_sessions(store: Store) -> None:
     """Register web with one session that depends on serfHealth and one that does not."""
     await follow(store, member())
@@ -616,3 +716,30 @@ async def test_a_forced_leave_ends_kept_sessions_at_once(monkeypatch: pytest.Mon
         pool.table["web"] = left()
         await reconciler.full_pass()
         assert sessions(store) == []
+
+
+@pytest.mark.virtual_time
+async def test_kept_sessions_end_with_their_grace_without_an_event(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("agent.leadership.reconcile.keeps_sessions", lambda *_: True)
+    async with reconciling(failed()) as (_, store, reconciler):
+        await with_sessions(store)
+        async with in_background(reconciler):
+            await asyncio.sleep(2 * TICK)
+            assert sessions(store) == ["bound", "free"]
+            monkeypatch.setattr("agent.leadership.reconcile.keeps_sessions", lambda *_: False)
+            await asyncio.sleep(2 * TICK)
+            assert sessions(store) == ["free"]
+
+
+async def test_a_failure_does_not_end_the_sessions_of_another_node_of_that_name(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("agent.leadership.reconcile.keeps_sessions", lambda *_: False)
+    holder = member(tags=HOLDER)
+    async with reconciling(holder, failed("WEB", tags=NEWCOMER)) as (_, store, reconciler):
+        await with_sessions(store)
+        await follow(store, holder)
+        await reconciler.full_pass()
+        assert sessions(store) == ["bound", "free"]

@@ -117,12 +117,13 @@ async def test_a_second_site_is_named_after_the_time_for_a_join(start):
 
 async def test_a_server_of_another_datacenter_is_not_a_second_site(start):
     ours = await start("a", bootstrap=True, **SERVER)
-    theirs = await start("b", datacenter="dc2", **SERVER)
-    await theirs.agent.join(ours.wan_gossip, wan=True)
+    for name, datacenter in (("b", "dc2"), ("c", "dc1")):
+        theirs = await start(name, datacenter=datacenter, **SERVER)
+        await theirs.agent.join(ours.wan_gossip, wan=True)
 
     await asyncio.sleep(JOIN_GRACE + 5)
 
-    assert await problem(ours, "namesake") is None
+    assert [member.name for member in ours.agent.wan.namesakes()] == ["c.dc1"]
 
 
 async def test_a_second_site_that_has_failed_is_not_named(start):

@@ -447,6 +447,20 @@ async def test_r19_force_leave_of_a_running_server_of_another_datacenter_is_refu
 # Leave
 
 
+@pytest.mark.virtual_time
+async def test_a_server_that_has_left_the_wan_pool_brings_no_other_in(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    async with server("a") as a, server("b") as b:
+        for one in (a, b):
+            await one.agent.wan.leave()
+        caplog.clear()
+        await b.agent.join(a.gossip)
+        await asyncio.sleep(2 * max(wan.FLOOD_DELAY))
+        assert list(await statuses(a, "?wan=1")) == ["a.dc1"]
+        assert caplog.messages == []
+
+
 async def test_a_server_leaves_the_wan_pool_first(
     caplog: pytest.LogCaptureFixture,
 ) -> None:

@@ -17,6 +17,7 @@ from hypothesis import strategies as st
 
 from agent.events import recent as module
 from agent.events.recent import (
+    MAX_NOTICES,
     EventBuffer,
     UserEvent,
     check_event,
@@ -27,6 +28,8 @@ from agent.events.recent import (
 from agent.model.entries import ServiceEntry
 from gossip.consul_events import EventError, decode_event, encode_event, is_for_us
 from gossip.errors import LimitError, WireError
+from gossip.events import Gap
+from gossip.patterns import cost_of
 from gossip.system.waiters import WAKES_PER_TURN
 from tests.support import internals
 from tests.support.virtual_time import in_virtual_time
@@ -155,6 +158,12 @@ def test_a_filter_that_backtracking_engines_hang_on_is_fast() -> None:
     assert not is_for_us(event(node_filter="(a+)+$"), "a" * 200 + "!")
 
 
+def test_the_filters_of_an_event_share_a_budget(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("gossip.patterns.MAX_COST", cost_of("w{20}"))
+    with pytest.raises(EventError, match="Invalid service filter: the patterns are too large"):
+        new_event("deploy", node="w{20}", service="w{20}")
+
+
 def test_compiled_filters_are_not_cached() -> None:
     is_for_us(event(node_filter="w[0-9]"), "w1")
     assert internals.re2_compile(re2).cache_info().currsize == 0
@@ -262,6 +271,39 @@ def test_names_are_compared_exactly() -> None:
     assert [e.ltime for e in buffer.recent("deploy")] == [1, 4]
     assert buffer.recent("depl.y") == []
     assert buffer.index("deploy") == event_index(buffer.recent("deploy"))
+
+
+def test_the_index_of_a_dropped_event_has_no_position() -> None:
+    buffer = filled(1, size=1)
+    index = buffer.index()
+    assert buffer.count_at(index) == 1
+    buffer.append(event())
+    assert buffer.count_at(index) is None
+
+
+def test_the_name_of_a_new_event_is_reported() -> None:
+    buffer = EventBuffer()
+    names: list[str] = []
+    buffer.on_event = names.append
+    buffer.append(event("deploy"))
+    assert names == ["deploy"]
+
+
+def test_skipped_events_add_to_the_position_and_empty_the_list() -> None:
+    buffer = filled(2)
+    buffer.skip(5)
+    assert (buffer.count, buffer.recent(), buffer.since(2)) == (7, [], None)
+
+
+@pytest.mark.parametrize("count", [3, MAX_NOTICES + 3])
+def test_a_reader_gets_the_kept_notices_that_it_has_not_seen(count: int) -> None:
+    buffer = EventBuffer()
+    gaps = [Gap(missed) for missed in range(count)]
+    for gap in gaps:
+        buffer.note(gap)
+    assert [one.entry for one in buffer.notices(0)] == gaps[-MAX_NOTICES:]
+    assert [one.entry for one in buffer.notices(count - 1)] == gaps[-1:]
+    assert buffer.notices(buffer.noted) == []
 
 
 async def test_index_zero_and_another_index_answer_at_once() -> None:

@@ -122,6 +122,18 @@ async def test_a_pretty_page_is_indented_like_other_answers(one, query):
     assert (await one.get(f"{FEED}?{query}&pretty")).body == to_json(compact, pretty=True)
 
 
+@pytest.mark.virtual_time
+@pytest.mark.parametrize("query", ["name=a", "name=a&detailed"])
+async def test_both_forms_of_the_list_follow_name_and_pretty(one, query):
+    await fire(one, "a", "b")
+    compact = await one.get(f"/v1/event/list?{query}")
+    pretty = await one.get(f"/v1/event/list?{query}&pretty")
+
+    assert [entry["Name"] for entry in compact.json] == ["a"]
+    assert compact.body == to_json(compact.json, pretty=False)
+    assert pretty.body == to_json(compact.json, pretty=True)
+
+
 def count_calls(monkeypatch, module, name):
     """Return a list that gets the result of each call."""
     function, results = getattr(module, name), []

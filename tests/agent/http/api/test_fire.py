@@ -310,9 +310,47 @@ async def test_the_verdict_covers_all_datacenters():
         forwarded = await fire(client, f"x?dc={far.agent.config.datacenter}&node=a&node=b")
 
     assert {verdict(one) for one in (canary, *canary["Datacenters"].values())} == {(True, "")}
+    assert not any("AlreadyFired" in one for one in canary["Datacenters"].values())
     assert [one["Differs"] for one in retry["Datacenters"].values()] == [["Payload"]] * 2
     assert (verdict(nobody), verdict(unhandled)) == ((False, NO_MATCH), (False, NO_HANDLER))
     assert forwarded["NodeFilter"] == "(?:a)|(?:b)"
+
+
+@pytest.mark.virtual_time
+async def test_the_error_of_a_datacenter_is_shown_with_status_502():
+    async with server("one", "dc1") as one:
+        one.agent.user_events.sender.fire = refuse
+        answer = await fire(one, "x?dc=*", status=502)
+
+    assert "busy" in answer["Datacenters"]["dc1"]["Error"]
+
+
+@pytest.mark.virtual_time
+async def test_a_datacenter_with_a_silent_member_reports_its_receipts_within_the_wait():
+    async with server("one", "dc1") as one:
+        async with running("silent") as silent:
+            await silent.agent.join(one.gossip)
+        answer = await fire(one, "x?dc=*&receipts&wait=500ms")
+
+    assert not answer["Receipts"]["Complete"]
+    assert set(states(answer["Datacenters"]["dc1"])) == {"one", "silent"}
+
+
+@pytest.mark.virtual_time
+async def test_a_filter_for_all_datacenters_may_contain_a_question_mark():
+    async with server("one", "dc1") as one:
+        answer = await fire(one, "x?dc=*&receipts&node=ones?")
+
+    assert states(answer["Datacenters"]["dc1"]) == {"one": ("received", None)}
+
+
+@pytest.mark.virtual_time
+async def test_a_datacenter_reports_that_a_retry_lacks_the_retained_selector():
+    async with server("one", "dc1") as one:
+        await fire(one, f"x?dc=*&retain&id={ID}&where=dc=dc1")
+        retry = await fire(one, f"x?dc=*&retain&id={ID}")
+
+    assert "Selector" in retry["Datacenters"]["dc1"]["Differs"]
 
 
 async def test_without_a_server_nothing_is_fired_for_all_datacenters(one):

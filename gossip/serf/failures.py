@@ -181,6 +181,10 @@ class Failures:
 
     def observe(self, emit: Callable[[Emitted, float], None], event: Emitted, now: float) -> None:
         """Note a change of the member list, and pass its event on."""
+        if isinstance(event, MemberFailed):
+            # First, or a torn write could drop the live peer from the snapshot and lack its failure.
+            self._note_status(event, now)
+            self._stop_awaiting(event.member.name)
         emit(event, now)
         if isinstance(event, MemberJoined):
             self._note_alive(event.member.name, now)
@@ -191,7 +195,7 @@ class Failures:
         elif isinstance(event, MemberReaped):
             self._forget_leave(event.member.name, now)
             self.returns.forget(event.member.name)
-        elif isinstance(event, MemberFailed | MemberLeft):
+        elif isinstance(event, MemberLeft):
             self._stop_awaiting(event.member.name)
             self._note_status(event, now)
 

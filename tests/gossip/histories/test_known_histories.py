@@ -62,6 +62,13 @@ def test_histories_that_simpler_rules_get_wrong_need_no_excuse_for_a_status(seed
         assert excuses <= {Excuse.UNLISTED, Excuse.BEFORE_JOIN}, history
 
 
+def test_a_torn_write_of_the_only_witness_loses_no_failure():
+    """With this seed, c is killed while it stores its verdict on a."""
+    history = ["cut a", "leave b", "restart c", "crash a"]
+
+    assert play(history, Setting(QUICK, seed=20261231))[0] == []
+
+
 def test_a_failure_names_its_shortest_history_and_a_command_that_repeats_it(monkeypatch, capsys):
     left_stays_left(monkeypatch)
     history = ("restart c", "leave a", "cut b", "return a", "crash a")

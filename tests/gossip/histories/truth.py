@@ -15,12 +15,12 @@ STARTS = ("restart", "return", "wipe", "new")
 class Excuse(Enum):
     """Each value begins an item of "What is not guaranteed" in docs/protocol.md."""
 
-    UNHEARD = "A leave that no running member has heard of"
+    UNHEARD = "A leave that no running member knows of"
     UNWITNESSED = "A crash without a witness"
     UNORDERED = "The order of a leave and a life that knew nothing of each other"
     UNLISTED = "That a member that left is listed"
     NO_HOLDER = "Delivery of an event that no surviving member has"
-    BEFORE_JOIN = "That a newcomer skips what its first contact lacked"
+    BEFORE_JOIN = "That a newcomer always skips the past"
 
 
 class Fact(NamedTuple):
@@ -42,6 +42,7 @@ class Truth:
         self.joined = dict.fromkeys(FOUNDERS, 0)  # the step at which each disk first met another
         self.skips = {}  # for a newcomer: the events that all its first contacts had
         self.blind_ends = set()  # their authors had missed a start of the member
+        self.unstored = set()  # force-leaves that may still wait for the verdict on their member
 
     def side(self, name):
         """Return the running members that a member can reach, and itself if it runs."""
@@ -55,6 +56,8 @@ class Truth:
 
     def do(self, verb, name=None, target=None):
         self.step += 1
+        if verb in {"leave", "crash", "restart"}:
+            self.knows[name] -= self.unstored
         if verb in STARTS:
             self._start(name, has_disk=verb in {"restart", "return"})
         elif verb in {"force", "prune"}:
@@ -92,6 +95,8 @@ class Truth:
         end = self._tell(author, Fact(self.step, member, "end"))
         if not self.about(member, "start") <= self.knows[author]:
             self.blind_ends.add(end)
+        if author != member and not self.is_slow:
+            self.unstored.add(end)
 
     def _share(self):
         before = {name: set(known) for name, known in self.knows.items()}

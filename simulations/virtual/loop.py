@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 import random
 import selectors
 import time
@@ -125,6 +126,8 @@ class VirtualLoop(SocketMethods):
         """Every packet in order."""
         self.wires = Wires(self)
         self.machines: dict[str, VirtualMachine] = {}
+        self.busy_until = START
+        """When the last packet or segment that is on its way arrives."""
         self._now = START
         self.wall: Callable[[], float] = lambda: EPOCH + self.time()
         """Returns the machines' Unix time. The fixture puts the test's clock here."""
@@ -161,7 +164,19 @@ class VirtualLoop(SocketMethods):
                 f"not over at {self._now - START:g} virtual s (virtual time does not wait for "
                 f"threads, child processes or real sockets){self._waiting()}"
             )
-        self._now += seconds
+        self._set_time(self._now + seconds)
+
+    def jump_to(self, when: float) -> None:
+        """Advance the clock past any timers, which then fire late. The limit moves along."""
+        if when > self._now:
+            self.limit_at += when - self._now
+            self._set_time(when)
+
+    def _set_time(self, now: float) -> None:
+        self._now = now
+        # asyncio adds its resolution to the time to find the timers that are due. From 194 days
+        # on, rounding would swallow a nanosecond, and the loop would spin.
+        self._clock_resolution: float = max(self._clock_resolution, math.ulp(now))
 
     def _waiting(self) -> str:
         """Describe where each task is waiting, for an error message."""
@@ -295,6 +310,11 @@ class VirtualLoop(SocketMethods):
     def call_unbound(self, delay: float, callback: Callable[..., object], *args: Any) -> None:
         """Schedule a network callback that runs even if the current machine is paused."""
         super().call_at(self._now + delay, callback, *args, context=_NOBODY)
+
+    def call_on_arrival(self, delay: float, callback: Callable[..., object], *args: Any) -> None:
+        """Like `call_unbound`, for a packet or segment that is on its way until then."""
+        self.busy_until = max(self.busy_until, self._now + delay)
+        self.call_unbound(delay, callback, *args)
 
     def unpark(self, machine: VirtualMachine) -> None:
         """Schedule the callbacks that were deferred while `machine` was paused."""

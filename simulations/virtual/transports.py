@@ -146,7 +146,7 @@ class Stream(asyncio.Transport):
             delay = network.segment_delay(here, there)
             at = max(loop.time() + delay, peer.arrived_until + EPSILON)
             peer.arrived_until = at
-            loop.call_unbound(at - loop.time(), self._outgoing.popleft())
+            loop.call_on_arrival(at - loop.time(), self._outgoing.popleft())
 
     def receive(self, data: bytes) -> None:
         """Queue bytes from the other end for the protocol. No bytes mean the end of the input."""

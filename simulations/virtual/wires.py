@@ -80,7 +80,7 @@ class Wires:
         kind = "packet" if delays else "dropped"
         loop.trace.add(loop.time(), kind, source.name, there.name, data)
         for delay in delays:
-            loop.call_unbound(delay, self._arrive, address, data, sock.address)
+            loop.call_on_arrival(delay, self._arrive, address, data, sock.address)
 
     def _arrive(self, address: Address, data: bytes, source: Address) -> None:
         target = self._datagrams.get(address)

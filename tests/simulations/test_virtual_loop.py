@@ -42,6 +42,18 @@ def test_sleeping_takes_no_time() -> None:
     assert time.monotonic() - started < 10
 
 
+def test_timers_still_fire_after_years() -> None:
+    year = 365 * 86400
+
+    async def work(loop: VirtualLoop) -> float:
+        for _ in range(30):
+            await asyncio.sleep(year)
+            await asyncio.sleep(0.1)
+        return loop.time()
+
+    assert run(work, limit=31 * year) == pytest.approx(START + 30 * year + 3, abs=0.001)
+
+
 def test_a_task_with_an_empty_context_does_not_get_that_of_its_creator() -> None:
     variable = ContextVar("variable", default="unset")
 

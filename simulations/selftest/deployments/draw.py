@@ -20,6 +20,7 @@ from simulations.selftest.deployments.history import ANCHOR, VERDICT_TIME, Check
 from simulations.selftest.deployments.story import Step, Story
 from simulations.selftest.deployments.troubles import HEALTHY, TROUBLES, Trouble
 from simulations.selftest.deployments.versions import BROKEN, LATE, SICK, SUFFIXES
+from simulations.selftest.incidents.plan import DAYS
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator
@@ -64,6 +65,8 @@ _MISSED_ROTATION = "missed-rotation"
 """A further round, which needs a calm pool with a key. Every eighth seed has it."""
 _CRASH_LOOP = "crash-loop"
 """A last round, which leaves the story before it as it is. Every fourth seed has it."""
+_DAYS = "days"
+"""Days pass twice, between the steps that the seed has anyway. No seed has it unless it is wanted."""
 
 
 def draw(seed: int, wanted: Collection[str] = ()) -> Story:
@@ -71,7 +74,7 @@ def draw(seed: int, wanted: Collection[str] = ()) -> Story:
     rng = Random(f"deployments {seed}")
     features = {name for name, share in _TRAITS.items() if rng.random() < share}
     features.update(rng.sample(list(_ACTIONS), rng.randint(3, 6)), wanted)
-    is_troubled = seed % 2 and not set(wanted) - {*_TRAITS, _CRASH_LOOP}
+    is_troubled = seed % 2 and not set(wanted) - {*_TRAITS, _CRASH_LOOP, _DAYS}
     if is_troubled:
         features -= {"incident", "two-apps", "failing-handler", "failing-check"} - set(wanted)
     if seed % 8 == 4:
@@ -89,6 +92,8 @@ def draw(seed: int, wanted: Collection[str] = ()) -> Story:
             checks[index] = "ttl"
     if seed % 4 == 2 or _CRASH_LOOP in features:
         steps += crash_round(Random(f"crashes {seed}"), seed // 4, author.names)
+    if _DAYS in features:
+        _insert_days(Random(f"days {seed}"), steps)
     return Story(
         steps,
         apps=tuple(apps),
@@ -99,6 +104,14 @@ def draw(seed: int, wanted: Collection[str] = ()) -> Story:
         is_encrypted=_MISSED_ROTATION in features,
         seed=seed,
     )
+
+
+def _insert_days(rng: Random, steps: list[Step]) -> None:
+    """Let days pass just before something ends or is judged, so that it has lasted for them."""
+    ends = machines.Start, machines.Heal, machines.Calm, machines.Join, people.Resume
+    places = [index for index, step in enumerate(steps) if isinstance(step, ends)]
+    for index in sorted(rng.sample([*places, len(steps)], 2), reverse=True):
+        steps.insert(index, machines.Days(rng.choice(DAYS), stops_clocks=rng.random() < 0.3))
 
 
 class _Author:
@@ -367,4 +380,4 @@ _ACTIONS: dict[str, Callable[[_Author], _Steps]] = {
     "truncated-file": _Author.truncate,
     "lost-disk": _Author.lose_disk,
 }
-FEATURES = (*_TRAITS, *_ACTIONS, _MISSED_ROTATION, _CRASH_LOOP)
+FEATURES = (*_TRAITS, *_ACTIONS, _MISSED_ROTATION, _CRASH_LOOP, _DAYS)

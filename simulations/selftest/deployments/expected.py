@@ -66,7 +66,7 @@ class Expectation:
         if machine.status is not Status.UP:
             is_excused = machine.status is Status.LEFT and not self._expects_back
             is_unheard = self._history.is_cut(machine.since)
-            return is_excused or is_unheard or not is_noticeable(self._history, machine)
+            return is_excused or is_unheard or not is_noticeable(self._history, machine, self._now)
         run = self._history.last_run(machine)
         if run and may_be_lost(self._history, run):
             return True

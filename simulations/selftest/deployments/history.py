@@ -10,6 +10,7 @@ from math import inf
 from typing import Any, Literal, NamedTuple
 
 from simulations.selftest.deployments.versions import crashes_after
+from simulations.selftest.incidents.plan import DAY, REAPED_AFTER
 from simulations.selftest.incidents.record import Status
 
 __all__ = [
@@ -157,6 +158,7 @@ class Run:
     ended_at: float = inf
     has_succeeded: bool = False
     missed: int = 0
+    has_date: bool = True
 
 
 class History:
@@ -206,6 +208,11 @@ class History:
                 break
             since = state.since
         return since
+
+    def may_be_forgotten(self, machine: Machine, at: float) -> bool:
+        """Whether a machine has been off for so long that the pool need not list it any more."""
+        timeout = REAPED_AFTER if machine.status is Status.DEAD else DAY
+        return at - self.absent_since(machine.name, at) > timeout
 
     def healths(self, name: str, start: float, end: float = inf) -> list[Health]:
         """Return what the check of a machine said at any time from `start` to `end`."""

@@ -7,17 +7,17 @@ from dataclasses import dataclass
 from random import Random
 from typing import TYPE_CHECKING
 
-from simulations.selftest.deployments.history import ANCHOR, Check, Handler, Machine
+from simulations.selftest.deployments.history import ANCHOR, VERDICT_TIME, Check, Handler, Machine
 from simulations.selftest.deployments.story import Step
 from simulations.selftest.incidents.faults import make_fault
-from simulations.selftest.incidents.plan import Fault, Kind
+from simulations.selftest.incidents.plan import DAY, Fault, Kind
 
 if TYPE_CHECKING:
     from simulations.selftest.deployments.stage import Stage
 
 __all__ = [
-    "AtAgent", "Calm", "FailOnce", "FillDisk", "Heal", "Incident", "Join", "Kill", "Outage",
-    "Partition", "Start", "Stop", "Truncate", "Wait",
+    "AtAgent", "Calm", "Days", "FailOnce", "FillDisk", "Heal", "Incident", "Join", "Kill",
+    "Outage", "Partition", "Start", "Stop", "Truncate", "Wait",
 ]  # fmt: skip
 
 
@@ -29,6 +29,28 @@ class Wait(Step):
 
     async def take(self, stage: Stage) -> None:  # noqa: ARG002 - as in `Step`
         await asyncio.sleep(self.seconds)
+
+
+@dataclass(frozen=True)
+class Days(Step):
+    """Commands and handlers end, and days pass. Faults last.
+
+    With `stops_clocks`, the machines that are off have no clock battery.
+    """
+
+    days: float
+    stops_clocks: bool = False
+
+    async def take(self, stage: Stage) -> None:
+        fleet = stage.fleet
+        await stage.until(lambda: not stage.commands.are_running, "the commands end")
+        await asyncio.sleep(VERDICT_TIME)
+        await stage.until(stage.is_idle, "the handlers end")
+        await fleet.pass_days(self.days)
+        if self.stops_clocks:
+            for name in stage.history.machines.keys() - fleet.running:
+                fleet.clock_errors[name] -= self.days * DAY
+        await asyncio.sleep(VERDICT_TIME)  # checks recover, whose TTL has expired in a hop
 
 
 class Calm(Step):

@@ -69,6 +69,7 @@ def _false_success(history: History, command: Command) -> Iterator[str]:
     start = history.horizon(command.ended_at if event.flags.batch else event.began_at)
     for machine in history.steady(start, command.ended_at):
         is_excused = machine.status is Status.LEFT or machine.is_retired
+        is_excused |= history.may_be_forgotten(machine, command.ended_at)
         if is_excused or not machine.matches(event.flags.to):
             continue
         runs = [run for run in history.runs_on(machine) if run.began_at <= command.ended_at]
@@ -178,6 +179,8 @@ def _unwanted(history: History, retention: Retention, run: Run) -> Iterator[str]
         yield f"{'E13' if event.flags.retain else 'D2'} {fact}, which is only for {event.flags.to}"
     if run.version != event.flags.version:
         yield f"D2 {fact} with the payload {run.version}"
+    if not run.has_date:
+        yield f"D2 {fact} without its date"
     # A machine that is younger than all ordinary copies of an event has got it as a retained one.
     if history.horizon(machine.born_at) < max(one.ended_at for one in history.commands_of(event)):
         return

@@ -126,6 +126,7 @@ class Software:
         )
         run = Run(self._history.machines[name], deployment, stdin.decode().strip(), fleet.now)
         run.missed = int(env["GOSSIP_EVENTS_MISSED"])
+        run.has_date = bool(env["GOSSIP_EVENT_FIRED_AT"])
         self._history.runs.append(run)
         fails = run.version.endswith(BROKEN) or name in self.failing
         self.failing.discard(name)

@@ -74,6 +74,10 @@ class Stage:
         """Whether an agent runs, and its version has not begun to stop it."""
         return name in self.fleet.running and self.history.machines[name].status is Status.UP
 
+    def is_idle(self) -> bool:
+        """Whether no handler has run in the last second."""
+        return all(run.ended_at < self.fleet.now - 1 for run in self.history.runs)
+
     def note_cut(self) -> None:
         """Expect no news to spread until the next calm."""
         self.history.cuts.append(self.fleet.now)
@@ -107,7 +111,7 @@ class Stage:
         await self.until(lambda: not self.commands.are_running, "the commands end")
         await self.until(self._is_whole, "the agents see each other")
         await asyncio.sleep(CALM)
-        await self.until(self._is_idle, "the handlers end")
+        await self.until(self.is_idle, "the handlers end")
         listed = {name: await self.commands.retained(name) for name in fleet.running}
         self.violations += self.retention.settle(listed, fleet.now)
         self.violations += judge_calm(self.history, self.retention)
@@ -172,9 +176,6 @@ class Stage:
             if alive != self.fleet.running:
                 return False
         return True
-
-    def _is_idle(self) -> bool:
-        return all(run.ended_at < self.fleet.now - 1 for run in self.history.runs)
 
     def _note_status(self, name: str, status: Status) -> None:
         fleet = self.fleet

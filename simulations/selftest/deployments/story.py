@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, ClassVar
 from simulations.selftest.deployments.history import NEWS_TIME, Check, Machine
 from simulations.selftest.deployments.stage import EXCHANGE_INTERVAL, Stage
 from simulations.selftest.incidents.fleet import Fleet
-from simulations.selftest.incidents.plan import Plan
+from simulations.selftest.incidents.plan import DAY, REAPED_AFTER, Plan
 from simulations.selftest.incidents.record import Record
 from simulations.selftest.incidents.rules import judge
 from simulations.virtual import VirtualLoop
@@ -24,7 +24,6 @@ if TYPE_CHECKING:
 
 __all__ = ["Step", "Story", "new_fleet", "play"]
 
-DAY = 86400.0
 _THRIFTY = {"probe_interval": 3.0, "suspicion_mult": 2, "gossip_interval": 0.4}
 """Rare probes and gossip save most of the CPU time."""
 
@@ -100,6 +99,7 @@ def play(story: Story) -> Stage:
     record = Record(Plan(story.seed, names, (), expects_back=story.expects_back))
     is_thrifty = not any(step.needs_default_timings for step in story.steps)
     with new_fleet(record, is_thrifty=is_thrifty) as fleet:
+        fleet.reap_timeout = REAPED_AFTER
         fleet.settings["event_retention"] = story.event_retention
         if story.is_encrypted:
             fleet.settings["encrypt"] = b64encode(b"k" * 32).decode()

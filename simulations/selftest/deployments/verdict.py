@@ -62,7 +62,7 @@ class Verdict:
             for one in asked
             if (reason := self._problem(one, visible))
             and self._problem(one, fired)
-            and is_noticeable(history, one)
+            and is_noticeable(history, one, now)
         }
         reasons = [f"{name} {reason}" for name, reason in self.wrong.items()]
         self.problem = "; ".join(reasons) or (self._mixture(visible) and self._mixture(fired))
@@ -208,10 +208,12 @@ class Verdict:
         return self._history.healths(machine.name, self._now - SETTLE_TIME)
 
 
-def is_noticeable(history: History, machine: Machine) -> bool:
-    """A stopped machine may have gone before the others heard of it, or of its tag."""
+def is_noticeable(history: History, machine: Machine, now: float) -> bool:
+    """A stopped machine may be forgotten, or have gone before the others heard of it or its tag."""
     if machine.status is Status.UP:
         return True
+    if history.may_be_forgotten(machine, now):
+        return False
     start = history.horizon(machine.since)
     states = history.during(machine.name, start)
     return machine.born_at < start and all(one.app == machine.app for one in states)

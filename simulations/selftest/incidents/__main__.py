@@ -14,7 +14,15 @@ from typing import TYPE_CHECKING
 
 from simulations.selftest.incidents.application_rules import SITUATIONS, situations
 from simulations.selftest.incidents.faults import run
-from simulations.selftest.incidents.plan import MIN_SIZE, Fault, Kind, Plan, draw, with_applications
+from simulations.selftest.incidents.plan import (
+    MIN_SIZE,
+    Fault,
+    Kind,
+    Plan,
+    draw,
+    with_applications,
+    with_days,
+)
 from simulations.selftest.incidents.record import Record
 from simulations.selftest.incidents.rules import is_lasting, judge, time_to_chat
 from simulations.selftest.search import Outcome, Search, new_parser, parse, print_situations
@@ -28,7 +36,9 @@ MAX_SEEDS_SHOWN = 8
 class _Incidents(Search[Plan, Fault, Record]):
     def draw(self, seed: int) -> Plan:
         plan = draw(seed, self.options.kind or list(Kind), self.options.faults, self.options.size)
-        return with_applications(plan) if self.options.applications else plan
+        if self.options.applications:
+            return with_applications(plan)
+        return with_days(plan) if self.options.days else plan
 
     def play(self, story: Plan) -> Outcome[Record]:
         record = run(story)
@@ -56,7 +66,9 @@ def main(argv: Sequence[str] | None = None) -> int:
     """Run the command; returns its exit status."""
     parser = new_parser("simulations.selftest.incidents", __doc__)
     parser.add_argument("-views", action="store_true", help="add each agent's changes and history")
-    parser.add_argument("-applications", action="store_true", help="let applications fail too")
+    extras = parser.add_mutually_exclusive_group()
+    extras.add_argument("-applications", action="store_true", help="let applications fail too")
+    extras.add_argument("-days", action="store_true", help="let days pass, up to a year")
     parser.add_argument("-faults", type=int, default=3, metavar="N", help="per seed (default 3)")
     parser.add_argument("-size", type=int, metavar="N", help="members (default 5 to 9)")
     parser.add_argument(

@@ -20,6 +20,7 @@ from agent.config.schema import AgentConfig
 from agent.model.entries import Status as CheckStatus
 from agent.model.receivers import Format, Receiver
 from gossip.swim.evidence import State
+from simulations.selftest.incidents.days import pass_days
 from simulations.selftest.incidents.disks import Disks
 from simulations.selftest.incidents.process import AgentProcess
 from simulations.selftest.incidents.record import Message, Status, Verdict
@@ -171,6 +172,12 @@ class Fleet:
         self.disks.freeze(name)  # a simulated kill runs cleanup code, which writes
         await self._end(name)
 
+    async def pass_days(self, days: float) -> None:
+        """Let days pass. No request, handler or suspicion may be under way: it would time out."""
+        if days:
+            self.note(f"{days:g} days pass")
+            await pass_days(self.loop, days)
+
     async def force_leave(self, name: str, *, at: str, prune: bool) -> None:
         """Have the agent `at` remove a member."""
         self.note(f"force-leave {'-prune ' if prune else ''}{name} at {at}")
@@ -224,14 +231,14 @@ class Fleet:
         defaults: dict[str, Any] = {
             "node_name": name,
             "node_id": str(uuid.uuid5(uuid.NAMESPACE_DNS, name)),
+            "server": name == plan.server,
+            "bootstrap": name == plan.server,
             "report_checks": plan.report_delay,
             "retry_join": tuple(self._ips[one] for one in plan.names),
         }
         return AgentConfig(
             data_dir=str(self.disks.folder(name)),
             bind_addr=self.loop.machines[name].ip,
-            server=name == plan.server,
-            bootstrap=name == plan.server,
             expect_back=EXPECT_BACK if plan.expects_back else 0.0,
             notify=(Receiver(f"http://{self._ips[RECEIVER]}:{RECEIVER_PORT}/hook", Format.JSON),),
             **(defaults | self.settings | self.own_settings[name]),

@@ -14,7 +14,10 @@ __all__ = [
     "CHECKS",
     "CHECK_INTERVAL",
     "CUTS",
+    "DAY",
+    "DAYS",
     "MIN_SIZE",
+    "REAPED_AFTER",
     "Care",
     "Ending",
     "Failure",
@@ -25,6 +28,7 @@ __all__ = [
     "Twist",
     "draw",
     "with_applications",
+    "with_days",
 ]
 
 MIN_SIZE = 5
@@ -34,6 +38,11 @@ _LENGTHS = (1, 12), (12, 40), (45, 90), (45, 90)
 CHECKS = "web", "queue"
 """The applications of each member, by the names of their checks."""
 CHECK_INTERVAL = 3.0
+DAY = 86400.0
+DAYS = 1, 2, 4, 4, 10, 40, 365
+"""How many days pass at a time. Periods of the agent end after 1, 3, 6 and 30."""
+REAPED_AFTER = 3 * DAY
+"""The agent's default reconnect timeout, which holds wherever days pass."""
 
 
 class Kind(StrEnum):
@@ -95,6 +104,7 @@ class Care(StrEnum):
 CUTS = frozenset({Kind.CABLE, Kind.FIREWALL, Kind.SPLIT, Kind.SWITCH, Kind.LONE_START})
 _REAPED = frozenset({Kind.KILL, Kind.POWER, Kind.RACK, Kind.BLACKOUT, Kind.CRASH_LOOP})
 _REMOVED = _REAPED | {Kind.STOP, Kind.SHUTDOWN}
+_MAY_LAST_DAYS = frozenset({Kind.KILL, Kind.POWER, Kind.RACK, Kind.PAUSE, Kind.FIREWALL})
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,6 +132,9 @@ class Fault:
         seconds: its length, unless it ends by reaping.
         is_muted: the members cannot reach the receiver while they are cut off.
         failures: what applications do around it. No two are about one application of one member.
+        days_before: pass in the calm before it.
+        days_off: pass while the whole pool is off.
+        days_down: pass before the repair, while only the members are down or cut off.
     """
 
     kind: Kind
@@ -131,6 +144,9 @@ class Fault:
     twist: Twist = Twist.NONE
     is_muted: bool = False
     failures: tuple[Failure, ...] = ()
+    days_before: float = 0
+    days_off: float = 0
+    days_down: float = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,6 +183,24 @@ def with_applications(plan: Plan) -> Plan:
     plan = replace(plan, report_delay=rng.choice((20.0, 30.0, 30.0, 60.0)))
     faults = (replace(one, failures=_failures(rng, plan, one)) for one in plan.faults)
     return replace(plan, faults=tuple(faults))
+
+
+def with_days(plan: Plan) -> Plan:
+    """Return the plan with the same faults, and with days that pass before and during them."""
+    rng = Random(f"days {plan.seed}")
+    return replace(plan, faults=tuple(_with_days(rng, fault) for fault in plan.faults))
+
+
+def _with_days(rng: Random, fault: Fault) -> Fault:
+    fault = replace(fault, days_before=rng.choice(DAYS))
+    if fault.kind in {Kind.BLACKOUT, Kind.SHUTDOWN}:
+        # After six days, agents no longer wait for a member that stays off.
+        fault = replace(fault, days_off=rng.choice((1, 2, 4) if fault.members else DAYS))
+    if fault.ending is not Ending.RETURNED:
+        return replace(fault, days_down=rng.choice(DAYS))
+    if fault.kind in _MAY_LAST_DAYS and fault.seconds >= _LENGTHS[-1][0]:
+        return replace(fault, days_down=rng.choice((1, 2)))  # told before, and not yet reaped
+    return fault
 
 
 def _failures(rng: Random, plan: Plan, fault: Fault) -> tuple[Failure, ...]:

@@ -10,6 +10,8 @@ SEARCHES = {
     "applications": ("simulations.selftest.incidents", "-applications"),
     "splits": ("simulations.selftest.incidents", "-kind=split", "-faults=1"),
     "deployments": ("simulations.selftest.deployments",),
+    "deployments-days": ("simulations.selftest.deployments", "-with=days"),
+    "incidents-days": ("simulations.selftest.incidents", "-days", "-faults=2"),
 }
 SEEDS_PER_DAY = 200
 """Of each search."""

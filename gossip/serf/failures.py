@@ -260,6 +260,9 @@ class Failures:
         for failure in failures:
             if self.table.get(failure.name):
                 continue
+            if self._awaited and self._awaited.renew(failure, self._max_age(), now):
+                self._from_disk.add(failure.name)  # another member may have renewed it earlier
+                continue
             # A wrong wall clock can make a failure look due. Other members must not learn that.
             is_due = failure.addr and self._is_due(failure.meta, failure.age)
             if is_due or not self._learn_stored(failure, now):

@@ -99,8 +99,12 @@ class StoredFailures:
         """Return the peers. Their age is the time since this node is known to have run."""
         peers = [_decode(text) for text in self._peers.values()]
         for peer in peers:
-            peer.age = max(self._wall(at) - self._running_at, 0)
+            peer.age = self.downtime(at)
         return peers
+
+    def downtime(self, at: float) -> int:
+        """Return the seconds from the last `stamp` until the driver's time `at`."""
+        return max(self._wall(at) - self._running_at, 0)
 
     def clear_peers(self) -> None:
         """Forget the peers at a ``leave`` line. They may have left next, without a witness."""
@@ -124,8 +128,8 @@ class StoredFailures:
             self._append(b"#no-peer: " + _encode_name(name))
 
     def stamp(self, at: float) -> None:
-        """Note that the stored peers are current at the driver's time `at`."""
-        if self._peers:
+        """Note that the stored peers and entries are current at the driver's time `at`."""
+        if self._peers or self._entries:
             self._running_at = self._wall(at)
             self._append(b"#running: %d" % self._running_at)
 
@@ -163,7 +167,7 @@ class StoredFailures:
     def peer_lines(self) -> list[bytes]:
         """Return the lines of the peers. They belong after a ``leave`` line, which would void them."""
         peers = [b"#peer: " + text for text in self._peers.values()]
-        if peers:
+        if peers or (self._entries and self._running_at):
             peers.append(b"#running: %d" % self._running_at)
         return peers
 

@@ -19,6 +19,7 @@ from agent.acl.own_tokens import OwnTokens
 from agent.acl.resolver import TokenResolver
 from agent.events.recent import EventBuffer
 from agent.events.rollouts.records import RolloutRecords
+from agent.events.rollouts.retirements import Retirements
 from agent.events.screening import Screening
 from agent.events.user_events import UserEvents
 from agent.forward.forwarder import Forwarder
@@ -192,6 +193,9 @@ class Agent:
         self.cluster = self.lan.cluster
         self.cluster.query_handlers.is_subscribed = self._is_subscribed
         self.seeds = self.lan.seeds
+        self.retirements = Retirements(
+            self.cluster, self.rollouts, self.lan.absences.is_retired, self.lan.absences.is_removed
+        )
         self.coordinate_table = self._new_coordinate_table()
         self.wan: WanPool | None = None
         if config.runs_wan:
@@ -318,6 +322,7 @@ class Agent:
         self._tasks.spawn(self._sync_after_refuting())
         self._tasks.spawn(self._follow_events(events))
         self._tasks.spawn(self.user_events.fill_list())
+        self._tasks.spawn(self.retirements.follow())
         if self.leading is not None:
             work = self.leading.run(self.cluster, is_isolated=lambda: self.seeds.isolated)
             self._tasks.spawn(work)
@@ -509,6 +514,7 @@ class Agent:
                 leaves.append(self.wan.force_leave(self.wan.full_name(name), prune=prune))
             found = any(await asyncio.gather(*leaves))
             found |= forget_server(self.cluster, name)
+            found |= self.retirements.note_force_leave(name)
         if self.leading and self.leading.give_up(name):
             found = True
         if not found:

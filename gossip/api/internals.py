@@ -155,6 +155,8 @@ class Internals:
         entry = self._failures.table.get(name) if self._failures else None
         if entry is None or entry.info or entry.departed:
             return False
+        if (member := self._pool.node.members.get(name)) and member.status is MemberStatus.LEFT:
+            return True
         # A reaped departure leaves the same entry, but that one is about a tombstone timeout old.
         return self._machine().clock() - entry.at < 0.9 * self._pool.config.tombstone_timeout
 

@@ -122,12 +122,21 @@ class Run(NamedTuple):
 class Turn(NamedTuple):
     """A rollout sent `member` its event at this Lamport time. It is 0 if the member was absent.
 
-    `in_maintenance` says that it was in maintenance mode before that.
+    Of two records of a member's turn, the greater tuple holds.
+
+    Attributes:
+        in_maintenance: it was in maintenance mode before that.
+        revision: how often the following fields have changed.
+        is_retired: it has gone for good since, and has not been back.
+        is_removed: that was by a force-leave.
     """
 
     member: str
     ltime: int = 0
     in_maintenance: bool = False
+    revision: int = 0
+    is_retired: bool = False
+    is_removed: bool = False
 
 
 class RolloutOptions(NamedTuple):

@@ -38,6 +38,8 @@ What makes a rollout safe in each situation:
   rollout stops.
 * A member never returns, and the rollout is resumed at an agent that never knew it: the other
   agents' records name it.
+* A member is retired after its turn, and the pool forgets it: the records keep the retirement
+  (`agent/events/rollouts/retirements.py`).
 * The rollout is resumed after its events have expired: the records have its age, and a member that
   reports an outcome gets no second event.
 * The agent has not joined yet: it takes no step, because its clock and member list are behind.

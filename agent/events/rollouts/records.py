@@ -152,6 +152,21 @@ class RolloutRecords:
         turn = self.turns(name, ident).get(member)
         return rollout is not None and turn is not None and turn.ltime > rollout.finish
 
+    def open_turns(self) -> list[tuple[Rollout, Turn]]:
+        """Return the turns for which it matters whether the member is retired, or back."""
+        return [
+            (rollout, turn)
+            for key, rollout in self._rollouts.items()
+            for turn in self._turns[key].values()
+            if turn.ltime > rollout.finish or turn.is_retired
+        ]
+
+    def revise(self, rollout: Rollout, turn: Turn, *, is_retired: bool, is_removed: bool) -> None:
+        """Note what has become of a member since its turn."""
+        revised = turn._replace(is_retired=is_retired, is_removed=is_removed)
+        if revised != turn:
+            self.merge(rollout._replace(turns=(revised._replace(revision=turn.revision + 1),)))
+
     def note(self, event: FiredEvent, fired_at: float | None) -> None:
         """Note what an event from this Unix time says about its rollout."""
         if event.rollout is None:
@@ -202,7 +217,8 @@ class RolloutRecords:
             return report._replace(rollouts=(self._with_turns(found),) if found else ())
         if question.event:  # a rollout asks this often, and needs only the outcome
             return report
-        return report._replace(rollouts=tuple(self.named(question.name)[-MAX_REPORTED:]))
+        newest = self.named(question.name)[-MAX_REPORTED:]
+        return report._replace(rollouts=tuple(map(self._with_revised_turns, newest)))
 
     def _keep(self, news: Rollout) -> None:
         key = news.name, news.id
@@ -219,6 +235,11 @@ class RolloutRecords:
     def _with_turns(self, rollout: Rollout) -> Rollout:
         turns = self.turns(rollout.name, rollout.id)
         return rollout._replace(turns=tuple(turns.values()))
+
+    def _with_revised_turns(self, rollout: Rollout) -> Rollout:
+        """No event carries a revision, so the one agent that is asked for all turns may lack it."""
+        turns = self.turns(rollout.name, rollout.id).values()
+        return rollout._replace(turns=tuple(turn for turn in turns if turn.revision))
 
     def _stored(self) -> list[Rollout]:
         return [self._for_disk(self._with_turns(rollout)) for rollout in self._rollouts.values()]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from base64 import b64encode
+from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import urlencode
 
@@ -73,7 +74,8 @@ async def last_runs(call: Call) -> Reply:
     _remove_guard(call)
     selector, question = read_selection(call)
     require_node_read(call, selector.members)
-    survey = Survey(agent.cluster, observer_for(call), question, agent.lan.absences.is_retired)
+    is_retired = partial(agent.retirements.is_retired, question.name)
+    survey = Survey(agent.cluster, observer_for(call), question, is_retired)
     judging = _by_expectation(call, survey, expected) if expected else _by_deployments(call, survey)
     doubt, reason, members, details = await judging
     if warning := deployment_warning(agent):
@@ -81,7 +83,7 @@ async def last_runs(call: Call) -> Reply:
     unknown = sorted(
         name
         for name in selector.members - members.keys()
-        if not (status_of(agent.cluster, name) or agent.lan.absences.is_retired(name))
+        if not (status_of(agent.cluster, name) or is_retired(name))
     )
     reason = doubt or (UNKNOWN_MEMBER if unknown else reason)
     names = sorted((name for name in members if may_read(call, name)), key=name_order)

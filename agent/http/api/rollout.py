@@ -107,7 +107,7 @@ async def plan(call: Call) -> Reply:
         name
         for name in selector.member
         if not (name in members or status_of(cluster, name))
-        and not (name in had_turns and call.agent.lan.absences.is_retired(name))
+        and not (name in had_turns and call.agent.retirements.is_retired(call.rest, name))
     ]
     answer = {
         "Members": members,
@@ -167,7 +167,7 @@ async def _planned(
                 "Sent": name in turns,
                 "Unconfirmed": name in unconfirmed,
             }
-            if call.agent.lan.absences.is_retired(name):
+            if call.agent.retirements.is_retired(call.rest, name):
                 members[name]["Retired"] = True
     return members
 
@@ -178,12 +178,13 @@ def _retired_after_turns(call: Call, turns: Mapping[str, Turn]) -> set[str]:
     The event itself may run ``gossip leave``, and each resume would then take down one more
     member. So for the member with the last turn, only ``force-leave`` counts.
     """
-    absences = call.agent.lan.absences
+    retirements = call.agent.retirements
     last = max((turn.ltime for turn in turns.values()), default=0)
     return {
         name
         for name, turn in turns.items()
-        if absences.is_retired(name) and (turn.ltime < last or absences.is_removed(name))
+        if retirements.is_retired(call.rest, name)
+        and (turn.ltime < last or retirements.is_removed(call.rest, name))
     }
 
 

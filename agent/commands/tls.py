@@ -127,8 +127,11 @@ def _note_end(context: Context, authority: Authority, days: int) -> None:
     import datetime as dt  # noqa: PLC0415 - see `run`
 
     end = authority.certificate.not_valid_after_utc
-    if end < dt.datetime.now(dt.UTC) + dt.timedelta(days=days):
+    own_end = dt.datetime.now(dt.UTC) + dt.timedelta(days=days)
+    if end < own_end:
         context.note(f"the CA is valid until {end:%Y-%m-%d} only, and with it the certificate")
+    else:
+        context.note(f"the certificate expires on {own_end:%Y-%m-%d}")
 
 
 def _domain(context: Context) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from datetime import UTC, datetime
 from functools import cached_property
 from typing import TYPE_CHECKING
 
@@ -65,6 +66,18 @@ class Monitor:
         if certificate is not None and certificate.flaw:
             return [*self.https_warnings, f"the certificate for HTTPS {certificate.flaw}"]
         return self.https_warnings
+
+    def expiry_warnings(self) -> list[str]:
+        """Name the certificates that expire soon or have expired, unless `https_problems` does."""
+        ends = dict(self.agent.tls.ends) if self.agent.tls else {}
+        https = self.agent.https.current if self.agent.https else None
+        if https is not None and not https.has_expired:
+            ends |= https.ends
+        if not ends:
+            return []
+        from agent.tls.contexts import file_remarks  # noqa: PLC0415 - only with certificates
+
+        return [text for _, text in file_remarks(ends, "", datetime.now(UTC))]
 
     @property
     def https_port(self) -> int:

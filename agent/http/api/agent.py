@@ -288,7 +288,9 @@ def _stats(monitor: Monitor) -> dict[str, dict[str, str]]:
             **agent.local.counts(),
             "isolated": _truth(agent.seeds.isolated),
             "warnings": "; ".join(
-                config.warnings(encrypted=agent.encrypted) + monitor.https_problems()
+                config.warnings(encrypted=agent.encrypted)
+                + monitor.https_problems()
+                + monitor.expiry_warnings()
             ),
         },
         "build": {"revision": REVISION, "version": VERSION, "prerelease": ""},

@@ -147,6 +147,8 @@ def _texts(entry: Entry, names: list[str], own: str, now: float) -> _Texts:
             texts = _unhealthy(entry, names)
         case _:
             texts = _without_incident(entry, names, own)
+    if entry.ending is Ending.GIVEN_UP and entry.kind is not Kind.UNHEALTHY:
+        return texts._replace(news=f"{texts.news} No message will announce a later return.")
     return texts
 
 

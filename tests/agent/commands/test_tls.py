@@ -38,10 +38,12 @@ def test_a_ca_and_certificates_have_the_names_of_consuls_files(gossip: Any, here
     saved = "==> Saved dc1-server-consul-0.pem\n==> Saved dc1-server-consul-0-key.pem\n"
     assert (code, out) == (0, saved)
     assert "copy it to servers only" in err
-    assert gossip("tls", "cert", "create", "-client", "-dc=East") == (
+    result = gossip("tls", "cert", "create", "-client", "-dc=East")
+    made = x509.load_pem_x509_certificate(Path("east-client-consul-0.pem").read_bytes())
+    assert result == (
         0,
         "==> Saved east-client-consul-0.pem\n==> Saved east-client-consul-0-key.pem\n",
-        "",
+        f"the certificate expires on {made.not_valid_after_utc:%Y-%m-%d}\n",
     )
     assert len(list(here.iterdir())) == 6
 

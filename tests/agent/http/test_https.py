@@ -306,3 +306,11 @@ async def test_a_reload_says_that_https_still_does_not_work(certificates, name, 
         one.agent.reloader = lambda: reload(one, settings)
         assert cause in (await one.put("/v1/agent/reload")).headers["x-reload-warning"]
         assert cause in json.dumps((await one.get("/v1/agent/self")).json["Stats"])
+
+
+@pytest.mark.parametrize(("days", "warns"), [(10, True), (40, False)])
+async def test_info_warns_of_a_certificate_that_expires_soon(certificates, days, warns):
+    certificates.make("brief", days=days)
+    async with running(ports=PORTS, https=HttpsSettings(**pair("brief"))) as one:
+        stats = (await one.get("/v1/agent/self")).json["Stats"]
+    assert ("brief.pem expires on" in stats["agent"]["warnings"]) is warns

@@ -358,7 +358,8 @@ async def test_an_agent_with_an_expired_certificate_runs_and_says_so(
     path = certificates.path("client.dc1.consul")
     async with running("one", tls=certificates.settings("client.dc1.consul")) as one:
         await eventually(lambda: "has expired on" in caplog.text)
-        assert (await one.get("/v1/agent/self")).status == 200
+        stats = (await one.get("/v1/agent/self")).json["Stats"]
+    assert f"{path} has expired on " in stats["agent"]["warnings"]
     (record,) = caplog.records
     assert record.levelname == "ERROR"
     assert record.getMessage().startswith(f"tls: {path} has expired on ")

@@ -155,10 +155,10 @@ class Internals:
         entry = self._failures.table.get(name) if self._failures else None
         if entry is None or entry.info or entry.departed:
             return False
-        if (member := self._pool.node.members.get(name)) and member.status is MemberStatus.LEFT:
-            return True
-        # A reaped departure leaves the same entry, but that one is about a tombstone timeout old.
-        return self._machine().clock() - entry.at < 0.9 * self._pool.config.tombstone_timeout
+        # A reaped departure leaves the same entry, but is unlisted and about a tombstone timeout old.
+        member = self._pool.node.members.get(name)
+        share = 1.0 if member and member.status is MemberStatus.LEFT else 0.9
+        return self._machine().clock() - entry.at < share * self._pool.config.tombstone_timeout
 
     def age_of(self, series: bytes, seq: int) -> float:
         """Return the seconds since an event was fired or arrived, whichever seems longer ago.

@@ -7,7 +7,14 @@ from dataclasses import dataclass
 from random import Random
 from typing import TYPE_CHECKING
 
-from simulations.selftest.deployments.history import ANCHOR, VERDICT_TIME, Check, Handler, Machine
+from simulations.selftest.deployments.history import (
+    ANCHOR,
+    NEWS_TIME,
+    VERDICT_TIME,
+    Check,
+    Handler,
+    Machine,
+)
 from simulations.selftest.deployments.story import Step
 from simulations.selftest.incidents.faults import make_fault
 from simulations.selftest.incidents.plan import DAY, Fault, Kind
@@ -50,7 +57,7 @@ class Days(Step):
         if self.stops_clocks:
             for name in stage.history.machines.keys() - fleet.running:
                 fleet.clock_errors[name] -= self.days * DAY
-        await asyncio.sleep(VERDICT_TIME)  # checks recover, whose TTL has expired in a hop
+        await asyncio.sleep(2 * NEWS_TIME)  # checks recover, whose TTL has expired in a hop
 
 
 class Calm(Step):

@@ -137,6 +137,8 @@ class Stage:
         answer = await self.commands.receipts(self._asked_agent(), selector)
         overdue_at = fleet.now - EXPECT_BACK if fleet.record.plan.expects_back else -inf
         truth = Verdict(self.history, self.retention.retained, selector, overdue_at, fleet.now)
+        if any(fleet.clock_errors.values()) and "made before it" in answer.get("Reason", ""):
+            truth.is_correct = False  # the manual allows this false alarm after a clock has jumped
         self._compare(answer, truth, "receipts", flag_for(selector))
 
     async def _check_expectation(self, selector: str) -> None:

@@ -22,10 +22,11 @@ if TYPE_CHECKING:
 
 __all__ = ["pass_days"]
 
-HOP = 5 * 3600.0
+HOP = 11 * 3600.0
+"""Agents run at least twice within each period of a day."""
 WEEK = 7 * DAY
-"""All periods of the protocol end within this. Later, each hop is as long as all before it."""
-BETWEEN_HOPS = 4.0
+"""All periods of the protocol end within this. Later, each hop quadruples the time so far."""
+BETWEEN_HOPS = 2.0
 MOMENT = 0.001
 """Seconds in which the overdue timers fire, or a packet is answered."""
 
@@ -39,7 +40,7 @@ async def pass_days(loop: VirtualLoop, days: float) -> None:
             await asyncio.sleep(loop.busy_until - loop.time() + MOMENT)
         passed = loop.time() - began_at
         with _no_stalls():
-            loop.jump_to(min(loop.time() + (passed if passed > WEEK else HOP), end))
+            loop.jump_to(min(loop.time() + (3 * passed if passed > WEEK else HOP), end))
             await asyncio.sleep(MOMENT)
         await asyncio.sleep(BETWEEN_HOPS)
 

@@ -1,0 +1,62 @@
+"""The searches in which days pass, and the old faults that their seeds find."""
+
+from dataclasses import replace
+
+import pytest
+
+from agent.events.rollouts.records import RolloutRecords
+from gossip.serf.awaited import Awaited
+from simulations.selftest.deployments.draw import draw
+from simulations.selftest.deployments.machines import Days
+from simulations.selftest.deployments.story import play
+from simulations.selftest.incidents import faults, plan
+from simulations.selftest.incidents.rules import judge
+
+RETIRED_IN_A_ROLLOUT = 5
+STAYS_OFF_AFTER_A_SHUTDOWN = 10
+
+
+def broken_in_deployments(seed):
+    return play(draw(seed, ["days"])).violations
+
+
+def broken_in_incidents(seed, kinds=tuple(plan.Kind)):
+    return judge(faults.run(plan.with_days(plan.draw(seed, kinds, count=1, size=5))))
+
+
+@pytest.mark.parametrize("seed", range(1, 9))
+def test_days_leave_the_other_steps_of_a_seed_alone(seed):
+    story = draw(seed, ["days"])
+    others = [step for step in story.steps if not isinstance(step, Days)]
+
+    assert len(others) == len(story.steps) - 2
+    assert replace(story, steps=others) == draw(seed)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(3, 8))
+def test_deployments_break_no_rule(seed):
+    assert broken_in_deployments(seed) == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(1, 4))
+def test_incidents_break_no_rule(seed):
+    assert broken_in_incidents(seed) == []
+
+
+@pytest.mark.slow
+def test_a_seed_finds_a_force_leave_that_wears_off(monkeypatch):
+    monkeypatch.setattr(RolloutRecords, "revise", lambda *_, **__: None)
+
+    assert "exited with 2 for no reason" in broken_in_deployments(RETIRED_IN_A_ROLLOUT)[0]
+
+
+@pytest.mark.slow
+def test_a_seed_finds_a_promise_that_expires_while_the_pool_is_off(monkeypatch):
+    search = STAYS_OFF_AFTER_A_SHUTDOWN, [plan.Kind.SHUTDOWN]
+    assert broken_in_incidents(*search) == []
+
+    monkeypatch.setattr(Awaited, "renew", lambda *_: False)
+
+    assert [one.rule for one in broken_in_incidents(*search)] == ["told"]

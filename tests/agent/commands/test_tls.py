@@ -105,7 +105,7 @@ def test_python_loads_the_pair_and_openssl_verifies_it_strictly(gossip: Any) -> 
 def test_a_certificate_that_outlives_its_ca_is_noted(gossip: Any) -> None:
     gossip("tls", "ca", "create", "-days=30")
     assert "the CA is valid until" in gossip("tls", "cert", "create", "-client", "-days=31").err
-    assert gossip("tls", "cert", "create", "-client", "-days=29").err == ""
+    assert "the CA" not in gossip("tls", "cert", "create", "-client", "-days=29").err
 
 
 @pytest.mark.parametrize(

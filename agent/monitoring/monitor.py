@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-from datetime import UTC, datetime
 from functools import cached_property
 from typing import TYPE_CHECKING
 
@@ -75,9 +74,9 @@ class Monitor:
             ends |= https.ends
         if not ends:
             return []
-        from agent.tls.contexts import file_remarks  # noqa: PLC0415 - only with certificates
+        from agent.tls.contexts import expiry_remarks  # noqa: PLC0415 - only with certificates
 
-        return [text for _, text in file_remarks(ends, "", datetime.now(UTC))]
+        return expiry_remarks(ends)
 
     @property
     def https_port(self) -> int:

@@ -28,6 +28,7 @@ if TYPE_CHECKING:
 
 __all__ = [
     "Tls",
+    "expiry_remarks",
     "expiry_times",
     "file_remarks",
     "is_public",
@@ -106,6 +107,11 @@ def file_remarks(
         elif end <= now + SOON:
             days = (end - now).days
             yield logging.WARNING, f"{path} expires on {end:%Y-%m-%d}, in {days} days"
+
+
+def expiry_remarks(ends: dict[str, dt.datetime]) -> list[str]:
+    """Return a message for each file that expires soon, or has expired."""
+    return [text for _, text in file_remarks(ends, "", dt.datetime.now(dt.UTC))]
 
 
 async def log_daily(

@@ -9,8 +9,8 @@ from simulations.selftest.deployments.machines import Days
 from simulations.selftest.deployments.people import AwaitCommands
 from simulations.selftest.deployments.stage import Stage
 from simulations.selftest.deployments.story import new_fleet
-from simulations.selftest.incidents.plan import REAPED_AFTER, Plan
-from simulations.selftest.incidents.record import Record
+from simulations.selftest.incidents.plan import Plan
+from simulations.selftest.incidents.record import REAPED_AFTER, Record
 
 
 @contextmanager

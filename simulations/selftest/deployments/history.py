@@ -10,8 +10,7 @@ from math import inf
 from typing import Any, Literal, NamedTuple
 
 from simulations.selftest.deployments.versions import crashes_after
-from simulations.selftest.incidents.plan import DAY, REAPED_AFTER
-from simulations.selftest.incidents.record import Status
+from simulations.selftest.incidents.record import DAY, REAPED_AFTER, Status
 
 __all__ = [
     "ANCHOR", "EVENT", "NEWS_TIME", "VERDICT_TIME", "Check", "Command", "Deployment", "Flags",

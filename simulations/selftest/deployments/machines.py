@@ -17,7 +17,8 @@ from simulations.selftest.deployments.history import (
 )
 from simulations.selftest.deployments.story import Step
 from simulations.selftest.incidents.faults import make_fault
-from simulations.selftest.incidents.plan import DAY, Fault, Kind
+from simulations.selftest.incidents.plan import Fault, Kind
+from simulations.selftest.incidents.record import DAY
 
 if TYPE_CHECKING:
     from simulations.selftest.deployments.stage import Stage

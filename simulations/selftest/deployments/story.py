@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, ClassVar
 from simulations.selftest.deployments.history import NEWS_TIME, Check, Machine
 from simulations.selftest.deployments.stage import EXCHANGE_INTERVAL, Stage
 from simulations.selftest.incidents.fleet import Fleet
-from simulations.selftest.incidents.plan import DAY, REAPED_AFTER, Plan
-from simulations.selftest.incidents.record import Record
+from simulations.selftest.incidents.plan import Plan
+from simulations.selftest.incidents.record import DAY, REAPED_AFTER, Record
 from simulations.selftest.incidents.rules import judge
 from simulations.virtual import VirtualLoop
 

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from unittest.mock import patch
 
 from gossip.swim.detection.stall_clock import LocalClock
-from simulations.selftest.incidents.plan import DAY
+from simulations.selftest.incidents.record import DAY
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

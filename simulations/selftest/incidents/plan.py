@@ -14,10 +14,8 @@ __all__ = [
     "CHECKS",
     "CHECK_INTERVAL",
     "CUTS",
-    "DAY",
     "DAYS",
     "MIN_SIZE",
-    "REAPED_AFTER",
     "Care",
     "Ending",
     "Failure",
@@ -38,11 +36,8 @@ _LENGTHS = (1, 12), (12, 40), (45, 90), (45, 90)
 CHECKS = "web", "queue"
 """The applications of each member, by the names of their checks."""
 CHECK_INTERVAL = 3.0
-DAY = 86400.0
 DAYS = 1, 2, 4, 4, 10, 40, 365
 """How many days pass at a time. Periods of the agent end after 1, 3, 6 and 30."""
-REAPED_AFTER = 3 * DAY
-"""The agent's default reconnect timeout, which holds wherever days pass."""
 
 
 class Kind(StrEnum):

@@ -5,7 +5,7 @@ import pytest
 from agent.config.blocks import Ports
 from simulations.selftest.deployments.machines import FailOnce, Heal, Outage, Partition
 from simulations.selftest.deployments.people import AwaitCommands, AwaitRun, Deploy, Forget
-from simulations.selftest.incidents.plan import DAY
+from simulations.selftest.incidents.record import DAY
 from tests.support.long_stories import long_story
 
 pytestmark = pytest.mark.slow

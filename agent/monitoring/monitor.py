@@ -66,6 +66,18 @@ class Monitor:
             return [*self.https_warnings, f"the certificate for HTTPS {certificate.flaw}"]
         return self.https_warnings
 
+    def expiry_warnings(self) -> list[str]:
+        """Name the certificates that expire soon or have expired, unless `https_problems` does."""
+        ends = dict(self.agent.tls.ends) if self.agent.tls else {}
+        https = self.agent.https.current if self.agent.https else None
+        if https is not None and not https.has_expired:
+            ends |= https.ends
+        if not ends:
+            return []
+        from agent.tls.contexts import expiry_remarks  # noqa: PLC0415 - only with certificates
+
+        return expiry_remarks(ends)
+
     @property
     def https_port(self) -> int:
         """The port at which HTTPS is served, or -1."""

@@ -7,7 +7,8 @@ r"""Serf's member list, which combines membership changes and intents into one s
                      FAILED -----------------------------------------/   --reaped--> (none)
 
 A member that announces its own departure (membership's LEFT) becomes LEFT even if its leave intent
-has not arrived. Serf would report a failure first and correct it later.
+has not arrived. Serf would report a failure first and correct it later. So does one that is declared
+dead after its known end, and LEFT becomes FAILED if we have missed a return; see `gossip.serf.returns`.
 """
 
 from __future__ import annotations

@@ -267,7 +267,7 @@ class UserEvents:
     def ring_stamps(self, now: float) -> tuple[RingStamps, RingStamps]:
         """Return the stamps for our push/pull: those of advertised series, and those of old ones.
 
-        They travel apart, because releases up to 0.9.1 forget a head after six days. A stamp that
+        They travel apart, because releases up to 0.9.0 forget a head after six days. A stamp that
         they can read would make them deliver its event again.
         """
         runs, holes = self._log.runs, self.ordering.holes

@@ -1,10 +1,11 @@
 """The nightly search: from ``EFFORT=T2`` on, each day has seeds that no earlier day has tried."""
 
-import os
 from datetime import UTC, date, datetime
 from importlib import import_module
 
 import pytest
+
+from tests.support.effort import IS_NIGHTLY
 
 SEARCHES = {
     "applications": ("simulations.selftest.incidents", "-applications"),
@@ -15,7 +16,6 @@ SEARCHES = {
 }
 SEEDS_PER_DAY = 200
 """Of each search."""
-IS_NIGHTLY = os.environ.get("EFFORT", "T1") != "T1"
 
 
 def seed_of(day, number):

@@ -65,7 +65,7 @@ class UserEvents:
         self.answers = Answers(node, self.ordering)
         self.twins = Twins(timers, self._deliver)
         self.neighbors = Neighbors(node)
-        self._past = Past()
+        self._past = Past(node.config.name)
         self._has_history = self._log.floor is not None
         self._resume()
         if node.config.event_retention > ADVERTISED_FOR:

@@ -28,7 +28,8 @@ __all__ = ["Past"]
 class Past:
     """What the answers to one newcomer's joins have shown."""
 
-    def __init__(self) -> None:
+    def __init__(self, own_name: str) -> None:
+        self._own_name = own_name
         self._listed_at: dict[str, float] = {}
 
     def end(self, state: StateSync, now: float) -> int:
@@ -37,13 +38,17 @@ class Past:
         `now` is the driver's time, because the events also age while this process is stalled.
         """
         joined_at = self._listed_at.get(state.sender)
+        known = {self._own_name, *self._listed_at, *state.left_members}
         if len(self._listed_at) < PUSH_PULL_NODES_MAX:
             self._listed_at = dict.fromkeys(state.status_ltimes, now) | self._listed_at
         if joined_at is None:
             return state.event_ltime
         recent = [ltime for ltime, age in _least_ages(state) if age <= now - joined_at]
         limit = min([state.event_ltime, *recent])
-        # A time that the ring lacks may be that of a recent large event.
+        if not state.digest or not known.issuperset(state.status_ltimes):
+            # The sender may have just joined others, whose past is in its clock but not in its ring.
+            return limit
+        # Otherwise, a time that the ring lacks may be that of a recent large event.
         return max((ltime + 1 for ltime, _ in state.events if ltime < limit), default=0)
 
 

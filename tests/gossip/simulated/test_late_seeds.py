@@ -83,6 +83,28 @@ def test_two_newcomers_that_meet_first_skip_the_past_of_a_slow_seed(late):
     assert payloads(one) == payloads(other) == []
 
 
+@pytest.mark.parametrize("late", [0.005, 0.2])
+def test_a_listed_seed_that_has_just_found_the_pool_passes_on_where_its_past_ends(late):
+    pool = EventPool()
+    (old,) = pool.members(1)
+    pool.fire(old, "reboot")
+    first = pool.add("first", disk=Disk())
+    second = pool.newcomer("second", first)
+    pool.run(3)
+    pool.udp_cut = lambda source, target: old in {source, target} or target.name == "new"
+    new = pool.newcomer("new", first)
+    pool.run(0.01)
+    answer(pool, old, second)
+    pool.run(late)
+
+    answer(pool, second, new)
+
+    pool.run(3)
+    pool.join(new, old)
+    pool.run(1)
+    assert payloads(new) == []
+
+
 def test_gossip_that_overtakes_the_first_answer_is_dropped():
     pool = EventPool()
     (seed,) = pool.members(1)

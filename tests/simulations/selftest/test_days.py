@@ -6,9 +6,11 @@ import pytest
 
 from agent.events.rollouts.records import RolloutRecords
 from gossip.serf.awaited import Awaited
+from gossip.serf.user_events import UserEvents
 from simulations.selftest.deployments.draw import draw
-from simulations.selftest.deployments.machines import Days
-from simulations.selftest.deployments.story import play
+from simulations.selftest.deployments.machines import Days, Stop
+from simulations.selftest.deployments.people import Deploy
+from simulations.selftest.deployments.story import Story, play
 from simulations.selftest.incidents import faults, plan
 from simulations.selftest.incidents.rules import judge
 
@@ -60,3 +62,13 @@ def test_a_seed_finds_a_promise_that_expires_while_the_pool_is_off(monkeypatch):
     monkeypatch.setattr(Awaited, "renew", lambda *_: False)
 
     assert [one.rule for one in broken_in_incidents(*search)] == ["told"]
+
+
+@pytest.mark.slow
+def test_an_old_event_that_runs_without_its_date_breaks_a_rule(monkeypatch):
+    story = Story([Stop("m2"), Deploy("v1"), Days(4)])
+    assert play(story).violations == []
+
+    monkeypatch.setattr(UserEvents, "ring_stamps", lambda *_: ({}, {}))
+
+    assert any("without its date" in one for one in play(story).violations)

@@ -167,6 +167,7 @@ class Intents:
         node = self._node
         if node.failures and isinstance(intent, LeaveIntent):
             node.failures.note_leave(intent, now)
+            self._expect_farewell(intent, now)
         member = node.members.get(intent.node)
         if member is None:
             if not self.early.offer(intent, now):
@@ -174,8 +175,6 @@ class Intents:
             if isinstance(intent, JoinIntent):
                 self._repair.announced(intent.node, now)
             return True
-        if isinstance(intent, LeaveIntent):
-            self._expect_farewell(intent, now)
         if intent.ltime <= member.status_ltime:
             return False
         if isinstance(intent, JoinIntent):

@@ -68,8 +68,6 @@ class _Account:
     """The highest number that readers saw, by run."""
     too_old: dict[bytes, int] = field(default_factory=dict)
     """The heads of the member that settled this one."""
-    reads_starts: bool = False
-    """It is applying the answer to a pull that it sent while unsettled."""
 
 
 class Deliveries(Checker):
@@ -103,9 +101,7 @@ class Deliveries(Checker):
         call_before(
             events.answers, "answer", lambda ask, how, _now: self._answering(host, ask, how)
         )
-        call_before(
-            events.pulls, "_apply", lambda member, *_, **how: self._answered(host, member, **how)
-        )
+        call_before(events.pulls, "_apply", lambda member, *_, **__: self._answered(host, member))
 
     def _reopened(self, host: Host) -> _Account:
         log, disk = host.node.event_log, host.disk
@@ -139,7 +135,6 @@ class Deliveries(Checker):
             account.floor, account.too_old = log.floor, {}
             account.joined_at = min(account.joined_at, self.world.now)
         account.settled = log.settled
-        account.reads_starts = False
 
     # E1: one ascending sequence
 
@@ -251,9 +246,8 @@ class Deliveries(Checker):
             had = {ident: run.head for ident, run in log.runs.advertised.items()}
             self._answers.setdefault((asker, host.name), had if log.settled else {})
 
-    def _answered(self, host: Host, member: str, *, is_newcomer: bool) -> None:
+    def _answered(self, host: Host, member: str) -> None:
         account, had = self._accounts[host], self._answers.pop((host, member), {})
-        account.reads_starts = is_newcomer
         if not account.settled:
             account.too_old = {run: head for run, head in had.items() if run not in account.heads}
 
@@ -284,9 +278,7 @@ class Deliveries(Checker):
         is_own = head == start + 1 and any(
             fired.origin == host.name and fired.at < account.joined_at < inf for fired in last
         )
-        # Two pulls can overlap. The first answer settles, and the second may still skip the past.
-        is_past = account.reads_starts and any(fired.at < account.joined_at for fired in last)
-        if (start or (account.settled and not is_past) or is_due) and not is_own:
+        if (start or account.settled or is_due) and not is_own:
             self.watch.violated("E7", f"{host.name} skips number {head} in silence", host.name)
         self._account_for(host, run, start + 1, head, "skipped")
 

@@ -77,6 +77,7 @@ class Failures:
 
     def __init__(self, node: Node, snapshot: Snapshot | None) -> None:
         self.table = FailureTable()
+        self.returns = Returns(node, announces=True)
         self._node = node
         self._snapshot = snapshot
         self._old: set[str] = set()
@@ -122,8 +123,8 @@ class Failures:
 
     @cached_property
     def returns(self) -> Returns:
-        """Tells whether a member has been back since its end. Older flight records lack it."""
-        return Returns(self._node)
+        """Tells whether a member has been back since its end. Made here for older flight records."""
+        return Returns(self._node, announces=False)
 
     def end_stale_life(self, name: str, now: float) -> bool:
         """At a verdict: list the member as left if it has not been back since its end.
@@ -153,6 +154,8 @@ class Failures:
         held = self.table.get(name)
         if isinstance(intent, ReportedLeave):
             return
+        if member and is_forced:
+            self.returns.saw_leave(name, now)
         if member and member.status is not MemberStatus.LEFT:
             if intent.ltime > member.status_ltime:
                 self._announced.add(name)
@@ -265,6 +268,7 @@ class Failures:
     def restore(self, now: float) -> None:
         """List the failures of the previous start, and wait for its live peers."""
         node, snapshot = self._node, self._snapshot
+        self.returns.started_at = node.driver_time(now)
         if snapshot is None:
             return
         if snapshot.clock:
@@ -342,9 +346,7 @@ class Failures:
         node = self._node
         if state.sender == node.config.name:
             return
-        sender = node.members.get(state.sender)
-        if sender and sender.status in {MemberStatus.ALIVE, MemberStatus.FAILED}:
-            self.returns.heard_from(state.sender, now)
+        self.returns.heard_from(state.sender, now)
         self._check_pool(state, now)
         if state.failures and (
             state.failures != self.table.digest or self._from_disk or self._has_strangers(state)

@@ -6,8 +6,9 @@ facts show a return:
 
 * The member's status time is above that of its end. Seeds and pruned members return without a join
   intent, so a member sends one when it hears of its own end.
-* The member itself has answered our ping, or sent us its state, since that end. This covers earlier
-  releases, and a crash before that intent.
+* The member itself answers our ping, or sends us its state, while we hold that end. We then send
+  the intent for it. This covers earlier releases, and a crash before its own intent. To compare the
+  end's age with our last contact would not do, because a suspended machine's clock stands still.
 
 Serf does not refute its end, and its state names no sender. So a verdict on it always counts.
 """
@@ -35,6 +36,7 @@ BACKLOG_TIME = 1.0
 """Seconds after a stall in which we may still read what was sent during it."""
 FAREWELL_LAG = 10.0
 """Seconds by which a farewell may follow its leave intent, or the report of that leave."""
+_GOING = (MemberStatus.LEAVING, MemberStatus.LEFT)
 
 
 def surely_after(end_ltime: int) -> int:
@@ -48,22 +50,39 @@ def surely_after(end_ltime: int) -> int:
 class Returns:
     """What a `Node` knows about the return of its listed members.
 
+    Args:
+        announces: it sends intents. A node in the flight record of an earlier release does not.
+
     Attributes:
+        started_at: the driver's time of this node's start.
         departures: those of members that seem to be back, in case that news is stale.
     """
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: Node, *, announces: bool) -> None:
+        self.started_at = -inf
         self.departures: dict[str, NodeInfo] = {}
         self._node = node
-        self._heard_at: dict[str, float] = {}  # in the driver's time, like `Entry.at`
-        self._left_at: dict[str, float] = {}
+        self._announces = announces
+        self._outlived: dict[str, int] = {}  # of each member that we heard: its end's time, or -1
+        self._left_at: dict[str, float] = {}  # in the driver's time, like `Entry.at`
         self._farewells: dict[str, tuple[int, float]] = {}  # a leave's time, and a deadline
         self._backlog_until = -inf
 
     def heard_from(self, name: str, now: float) -> None:
         """Note a message that only a running member can have sent."""
-        if now >= self._backlog_until:
-            self._heard_at[name] = self._node.driver_time(now)
+        node = self._node
+        member = node.members.get(name)
+        if member is None or member.status in _GOING or now < self._backlog_until:
+            return
+        self._outlived.setdefault(name, -1)
+        end = node.failures.table.get(name) if node.failures else None
+        lingers = ROUNDING + node.config.leave_propagate_delay  # it still answers after its leave
+        if end is None or end.info or node.driver_time(now) <= end.at + lingers:
+            return
+        self._outlived[name] = end.version.ltime
+        if self._announces and member.status_ltime <= end.version.ltime:
+            intent = JoinIntent(surely_after(end.version.ltime), name)
+            node.intents.receive(intent, intent.encode(), None, now)
 
     def saw_leave(self, name: str, now: float) -> None:
         """Note a new leave intent. Unlike a peer's report, it tells when the leave happened."""
@@ -97,14 +116,16 @@ class Returns:
 
     def forget(self, name: str) -> None:
         """Note that a member is no longer listed."""
-        self._heard_at.pop(name, None)
+        self._outlived.pop(name, None)
         self._left_at.pop(name, None)
         self._farewells.pop(name, None)
         self.departures.pop(name, None)
 
     def has_outlived(self, name: str, end: Entry) -> bool:
         """Whether we have heard from a member since this end."""
-        return self._heard_at.get(name, -inf) > end.at + ROUNDING
+        if name not in self._outlived:
+            return False
+        return self._outlived[name] >= end.version.ltime or end.at < self.started_at - ROUNDING
 
     def left_after(self, name: str, failure: Entry) -> bool:
         """Whether we saw a leave since this failure. Across a cut, it can have the lower status time."""
@@ -123,6 +144,7 @@ class Returns:
         node = self._node
         own = node.members.get(node.config.name)
         ltime = surely_after(end.version.ltime)
-        if own and own.status is MemberStatus.ALIVE and own.status_ltime < ltime:
+        is_outranked = own and own.status is MemberStatus.ALIVE and own.status_ltime < ltime
+        if is_outranked and self._announces:
             node.member_clock.witness(ltime - 1)
             node.intents.announce_join(now)

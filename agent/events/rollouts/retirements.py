@@ -78,7 +78,12 @@ class Retirements:
         cluster = self._cluster
         member = turn.member
         is_alive = cluster.state_of(member) is State.ALIVE
-        if not is_alive and self._is_retired(member):
+        if turn.is_removed and cluster.internals.left_for(member) is not None:
+            # A peer's report of a leave looks like a force-leave, until we fetch the departure.
+            self._records.revise(
+                rollout, turn, is_retired=self._is_retired(member), is_removed=False
+            )
+        elif not is_alive and self._is_retired(member):
             # Just after a start, a member that has lately rebooted looks removed until it is met.
             changes = [] if turn.is_removed else cluster.changes_of(member)
             if changes and changes[-1].after in {State.LEFT, State.FORGOTTEN}:

@@ -24,6 +24,9 @@ if TYPE_CHECKING:
 
 __all__ = ["Past"]
 
+PROMPT = 0.25
+"""Seconds within which seeds answer together. A large event that only one of them has is then old."""
+
 
 class Past:
     """What the answers to one newcomer's joins have shown."""
@@ -45,6 +48,8 @@ class Past:
             return state.event_ltime
         recent = [ltime for ltime, age in _least_ages(state) if age <= now - joined_at]
         limit = min([state.event_ltime, *recent])
+        if now - joined_at < PROMPT:
+            return limit
         if not state.digest or not known.issuperset(state.status_ltimes):
             # The sender may have just joined others, whose past is in its clock but not in its ring.
             return limit

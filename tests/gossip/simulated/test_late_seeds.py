@@ -116,3 +116,19 @@ def test_gossip_that_overtakes_the_first_answer_is_dropped():
 
     pool.run(3)
     assert payloads(new) == []
+
+
+def test_an_old_large_event_that_the_first_of_two_prompt_seeds_lacks_is_skipped():
+    pool = EventPool()
+    sender, lagging = pool.members(2)
+    pool.isolate(sender)
+    pool.fire(sender, "reboot", bytes(5000), large=True)
+    pool.run(3)
+    new = pool.newcomer("new", lagging)
+    pool.run(0.01)
+
+    pool.heal()
+    answer(pool, sender, new)
+
+    pool.run(10)
+    assert (len(payloads(lagging)), payloads(new)) == (1, [])

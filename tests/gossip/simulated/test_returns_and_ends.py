@@ -76,10 +76,10 @@ def test_a_pruned_member_without_the_mark_need_not_show_its_return(seed):
 
 
 @pytest.mark.slow
-def test_members_that_never_probed_a_returned_member_announce_its_crash(seed):
+def test_members_that_never_probed_a_returned_member_announce_its_crash(seed, any_release):
     world, a, b, *_ = pool(seed, "abcdefghijklmnopqrst")
     prune_and_await_return(world, a, b)
-    world.run(5)
+    world.run(3)
     for host in world.running():
         host.events.clear()
 
@@ -182,3 +182,41 @@ def test_a_state_that_waited_during_a_pause_shows_no_return(seed):
     world.run(100)
 
     assert listed(world, "c") <= {"left", "unlisted"}
+
+
+@pytest.mark.parametrize("prune", [False, True])
+def test_a_suspended_observer_whose_clock_stood_still_revives_nobody(seed, prune):
+    world, a, _, c, d = pool(seed, "abcd")
+    world.run(120)
+    world.pause(c, 100)
+    cut_off(world, c, seconds=10)
+    world.leave(d)
+    world.run(40)
+    if prune:
+        world.force_leave(a, "d", prune=True)
+    world.run(49.999)
+    c.skew -= 100
+
+    heal(world)
+
+    assert listed(world, "d") <= {"left", "unlisted"}
+
+
+def test_a_force_leave_after_the_crash_holds_at_an_observer_that_missed_the_return(seed):
+    world, a, _, c, d = pool(seed, "abcd")
+    world.leave(d)
+    world.run(20)
+    cut_off(world, c)
+    a = world.restart(a, with_memory=True)  # its clock leaps beyond that of c
+    world.join(a, world.hosts["b"])
+    world.run(3)
+    d = world.restart(d, with_memory=True)
+    world.join(d, a)
+    world.run(10)
+    world.kill(d)
+    world.run(40)
+
+    world.force_leave(c, "d")
+
+    heal(world)
+    assert listed(world, "d") <= {"left", "unlisted"}

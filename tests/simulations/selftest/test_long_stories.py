@@ -188,10 +188,16 @@ def test_a_retired_member_that_returns_counts_again_until_another_force_leave(po
     assert pool.resume("m2") == 0
 
 
-def test_a_leave_in_the_last_turn_never_becomes_a_force_leave(pool):
+@pytest.mark.parametrize("is_one_cut_off", [False, True])
+def test_a_leave_in_the_last_turn_never_becomes_a_force_leave(pool, is_one_cut_off):
     pool.take(Deploy("v1", batch=1, healthy=3))
     pool.take(AwaitRun("m3"))
+    if is_one_cut_off:
+        pool.take(Partition(("m1",)))
     pool.stop("m3", for_good=True)
+    pool.wait(60)
+    pool.take(Heal())
+    pool.wait(100)
     pool.days(2)
 
     assert pool.wrong("m0") == {}

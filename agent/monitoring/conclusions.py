@@ -34,7 +34,7 @@ __all__ = [
 
 MAX_NAMED = 10
 """Services, datacenters or members that a finding names. A headline names fewer."""
-MAY_BE_CUT = "Nobody saw a stop, so the restarted members may be cut off instead."
+MAY_BE_CUT = "The restarted members may be cut off instead."
 """Two members that boot behind one firewall cannot tell that from a pool that has not booted."""
 PARTITION_WINDOW = 60.0
 """Failures within this many seconds may have one cause."""

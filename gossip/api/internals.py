@@ -157,8 +157,9 @@ class Internals:
             return False
         # A reaped departure leaves the same entry, but is unlisted and about a tombstone timeout old.
         member = self._pool.node.members.get(name)
-        share = 1.0 if member and member.status is MemberStatus.LEFT else 0.9
-        return self._machine().clock() - entry.at < share * self._pool.config.tombstone_timeout
+        if member and member.status is MemberStatus.LEFT:
+            return True
+        return self._machine().clock() - entry.at < 0.9 * self._pool.config.tombstone_timeout
 
     def age_of(self, series: bytes, seq: int) -> float:
         """Return the seconds since an event was fired or arrived, whichever seems longer ago.

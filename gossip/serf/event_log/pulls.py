@@ -314,7 +314,8 @@ class Pulls:
                 hole.expired = max(hole.expired, state.expired)
                 if is_newcomer and not log.runs.head(state.run):
                     ordering.start_after(state.run, state.start, now)
-        log.settled |= is_newcomer and answer.settled
+        # An overlapping pull may still tell where further series begin.
+        log.settled |= is_newcomer and answer.settled and not self._running
         sent = {state.run: state.expired for state in answer.runs}
         dropped: dict[bytes, int] = {}
         for event in answer.events:

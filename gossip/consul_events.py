@@ -9,7 +9,8 @@ is a msgpack map (current specification) with keys in this order and empty field
     p   payload
 
 The events of a rollout add ``ro``: the fields of `InRollout`, with the ID in 16 bytes. Events whose members
-were selected by tag add ``mw``, ``mt`` and ``mn`` for a `TagSelector`. Consul ignores these keys.
+were selected by tag add ``mw``, ``mt`` and ``mn`` for a `TagSelector`. A retry's copy adds ``lt``, the
+Lamport time of the first event, which then counts as its own. Consul ignores these keys.
 
 Every member receives the event and applies the filters itself.
 
@@ -314,8 +315,8 @@ def serf_event(name: str, payload: bytes, ltime: int) -> FiredEvent:
 # Encoding
 
 
-def encode_event(event: FiredEvent) -> bytes:
-    """Encode an event as a Serf payload. The Lamport time is not included."""
+def encode_event(event: FiredEvent, *, first_ltime: int = 0) -> bytes:
+    """Encode an event as a Serf payload, without its Lamport time. A copy has a `first_ltime`."""
     fields: dict[str, object] = {
         "ID": event.id,
         "n": event.name,
@@ -323,6 +324,7 @@ def encode_event(event: FiredEvent) -> bytes:
         "p": event.payload,
         "sf": event.service_filter,
         "tf": event.tag_filter,
+        "lt": first_ltime,
     }
     kept = {key: value for key, value in fields.items() if value or key in {"ID", "n"}}
     if rollout := event.rollout:
@@ -351,7 +353,7 @@ def decode_event(payload: bytes, ltime: int) -> FiredEvent:
             service_filter=codec.text(fields, b"sf"),
             tag_filter=codec.text(fields, b"tf"),
             version=codec.int64(fields, b"v"),
-            ltime=ltime,
+            ltime=_ltime_from(fields.get(b"lt"), ltime),
             rollout=_rollout_from(fields.get(b"ro"), ltime),
             tag_selector=_tag_selector_from(fields),
         )
@@ -360,6 +362,11 @@ def decode_event(payload: bytes, ltime: int) -> FiredEvent:
     if not event.name:
         raise WireError(f"{_LAYER}: it has no name", layer=_LAYER)
     return event
+
+
+def _ltime_from(value: object, ltime: int) -> int:
+    """Read the key ``lt``. A time after the event's own would supersede all later events."""
+    return value if type(value) is int and 0 < value < ltime else ltime
 
 
 def _tag_selector_from(fields: codec.Fields) -> TagSelector | None:

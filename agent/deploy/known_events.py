@@ -32,7 +32,8 @@ if TYPE_CHECKING:
 
     from agent.events.rollouts.records import RolloutRecords
     from gossip.aio import Cluster
-    from gossip.events import Member
+    from gossip.consul_events import FiredEvent
+    from gossip.events import Member, UserEvent
 
 __all__ = ["KnownEvents"]
 
@@ -164,13 +165,15 @@ class KnownEvents:
         names = {self._name, EVENT_PREFIX + self._name}
         named = (logged for logged in self._cluster.feed.events() if logged.name in names)
         seen = set()
-        newest = {}
+        newest: dict[tuple[EventSelector, str], tuple[FiredEvent, UserEvent]] = {}
         for count, logged in enumerate(sorted(named, key=lambda logged: logged.ltime), 1):
             with suppress(WireError):
                 event = fired_event(logged)
                 if event.rollout is None and event.id not in seen:  # members drop a repeat
                     seen.add(event.id)
-                    newest[meant_for(event), event.node_filter] = event, logged
+                    key = meant_for(event), event.node_filter
+                    if key not in newest or newest[key][0].ltime <= event.ltime:  # a copy is older
+                        newest[key] = event, logged
             if count % EVENTS_PER_TURN == 0:
                 await asyncio.sleep(0)
         kept = sorted(newest.values(), key=lambda pair: pair[0].ltime)[-MAX_LOGGED:]

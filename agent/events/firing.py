@@ -4,7 +4,7 @@
 
 A plain event is only sent. Whatever can refuse a request comes before the sending, so that a
 refusal means that nothing was fired. A *repeat* is a request whose ID is in use. It sends nothing,
-and gets the receipts of the first event.
+and gets the receipts of the first event. `agent.events.retries` is for an ID that only others know.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from agent.events.answers import NOT_JOINED, UNKNOWN_MEMBER, repeat_fields
 from agent.events.recent import new_event
 from agent.events.rendering import render_event
 from agent.events.retained import retain, sole_payload, unretained_warning
+from agent.events.retries import ID_OF_ROLLOUT
 from agent.events.selection import select
 from agent.events.sending import Fired, Refusal, RefusedError
 from agent.join_advice import IF_LAST, join_advice
@@ -32,6 +33,7 @@ from gossip.wire.retained import RetainedEvent
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
+    from agent.events.retries import Retries
     from agent.events.rollouts.records import RolloutRecords
     from agent.events.selection import Selection
     from agent.events.selectors import Selector
@@ -55,7 +57,6 @@ JOIN_GRACE = 3.0
 """Seconds from the agent's start in which an event without receipts waits for the first join."""
 JOIN_SHARE = 0.5
 """The share of its wait for which an event with receipts waits for that join."""
-ID_OF_ROLLOUT = "A rollout has this ID. Resume it with -batch, or use a new ID"
 
 
 class FireOptions(NamedTuple):
@@ -162,6 +163,7 @@ class Firing:
 
     cluster: Cluster
     sender: EventSender
+    retries: Retries
     rollouts: RolloutRecords
     is_joining: bool
     may_read: Callable[[str], bool]
@@ -202,7 +204,9 @@ class Firing:
             notes |= unretained_warning(keeper.note_unretained(request.name))
         return Outcome(fired, notes, selection, self.is_joining)
 
-    async def _send(self, request: Request, selection: Selection | None) -> Fired:
+    async def _send(
+        self, request: Request, selection: Selection | None, first_ltime: int = 0
+    ) -> Fired:
         options = request.options
         if options.ident and self.rollouts.get(request.name, options.ident):
             raise RefusedError(Refusal.ID_IN_USE, ID_OF_ROLLOUT)
@@ -218,6 +222,7 @@ class Firing:
                 ident=options.ident,
                 large=options.large,
                 more_nodes=more_nodes,
+                first_ltime=first_ltime,
                 tag_selector=selection.tag_selector if selection else None,
                 **(request.filters | {"node": node}),
             )
@@ -245,12 +250,13 @@ class Firing:
             raise RefusedError(Refusal.TOO_EARLY, f"{not_joined(self.cluster)}; nothing was fired")
         keeper = self.cluster.internals.keeper
         await keeper.up_to_date()
+        first_ltime = await self._first_ltime(request, selection, selector)
         with ExitStack() as room:
             try:
                 room.enter_context(keeper.room_for(request.name, request.payload, selector))
             except LimitError as error:
                 raise RefusedError(Refusal.IMPOSSIBLE, f"{error}; nothing was fired") from None
-            fired = await self._send(request, selection)
+            fired = await self._send(request, selection, first_ltime)
             notes = _repeat_notes(fired)
             if fired.repeat:
                 notes["Differs"] = self._differences(request, fired, selection)
@@ -266,6 +272,21 @@ class Firing:
                         "event retained" if notes["Retained"] else "event repeated", event.id
                     )
         return Outcome(fired, notes, selection, self.is_joining)
+
+    async def _first_ltime(
+        self, request: Request, selection: Selection | None, selector: EventSelector
+    ) -> int:
+        if request.options.serf or not request.options.ident:
+            return 0
+        nodes = selection.filters if selection else [request.filters["node"]]
+        event = new_event(
+            request.name,
+            request.payload,
+            ident=request.options.ident,
+            tag_selector=selection.tag_selector if selection else None,
+            **(request.filters | {"node": nodes[0]}),
+        )
+        return await self.retries.first_ltime(event, selector, len(nodes))
 
     def _retained_with_id(self, request: Request) -> RetainedEvent | None:
         """Return the entry with the request's name and ID. Prefer one with its selector too."""

@@ -98,15 +98,19 @@ class EventSender:
         large: bool = False,
         more_nodes: Sequence[str] = (),
         tag_selector: TagSelector | None = None,
+        first_ltime: int = 0,
         **filters: str,
     ) -> Fired:
         """Fire a Consul event, unless the log has one with this name and the ID `ident`.
 
-        Each node filter of `more_nodes` gives a further part.
+        Each node filter of `more_nodes` gives a further part. With `first_ltime`, the event is a
+        copy; see `agent.events.retries`.
         The result has no Lamport time. Raise `EventError` if the name or a filter is invalid.
         """
         event = new_event(name, payload, ident=ident, tag_selector=tag_selector, **filters)
-        return await self.fire_once(event, is_new=not ident, large=large, more_nodes=more_nodes)
+        return await self.fire_once(
+            event, is_new=not ident, large=large, more_nodes=more_nodes, first_ltime=first_ltime
+        )
 
     async def fire_once(
         self,
@@ -115,35 +119,38 @@ class EventSender:
         is_new: bool = False,
         large: bool,
         more_nodes: Sequence[str] = (),
+        first_ltime: int = 0,
     ) -> Fired:
         """`fire` a valid event. `is_new` spares the search for an ID that was made just now."""
         name, body = EVENT_PREFIX + event.name, self.encode(event, large=large)
+        if first_ltime:  # its key can make an event too large for gossip
+            body, large = encode_event(event, first_ltime=first_ltime), True
         key = name, event.id
         with self._counted():
             while earlier := self._named.get(key):
                 await earlier.wait()
             if not is_new and (found := self.logged(event.name, event.id)):
                 await self._cluster.firing.stored()  # it may have arrived just now
-                logged = (self.logged(event.name, part_id(event.id, str(n))) for n in count(1))
-                return found._replace(
-                    repeat=event, parts=tuple(filter(None, takewhile(bool, logged)))
-                )
+                return found._replace(repeat=event, parts=self.logged_parts(event))
             self._named[key] = asyncio.Event()
             try:
                 sent = await self._send(name, body, coalesce=False, large=large)
                 parts = [
-                    await self._fire_part(event, number, node, large=large)
+                    await self._fire_part(event, number, node, first_ltime, large=large)
                     for number, node in enumerate(more_nodes, 1)
                 ]
             finally:
                 self._named.pop(key).set()
-        return Fired(event, sent.series, sent.seq, parts=tuple(parts), ltime=sent.ltime)
-
-    async def _fire_part(self, first: FiredEvent, number: int, node: str, *, large: bool) -> Fired:
-        event = replace(first, id=part_id(first.id, str(number)), node_filter=node)
-        sent = await self._send(
-            EVENT_PREFIX + event.name, encode_event(event), coalesce=False, large=large
+        return Fired(
+            event, sent.series, sent.seq, parts=tuple(parts), ltime=first_ltime or sent.ltime
         )
+
+    async def _fire_part(
+        self, first: FiredEvent, number: int, node: str, first_ltime: int, *, large: bool
+    ) -> Fired:
+        event = replace(first, id=part_id(first.id, str(number)), node_filter=node)
+        body = encode_event(event, first_ltime=first_ltime)
+        sent = await self._send(EVENT_PREFIX + event.name, body, coalesce=False, large=large)
         return Fired(event, sent.series, sent.seq)
 
     async def fire_serf(
@@ -203,14 +210,20 @@ class EventSender:
         """Return the first copy that has a stamp, or else the first without one."""
         copies = list(self._ids.copies(EVENT_PREFIX + name, ident.encode()))[::-1]
         if first := min(copies, key=lambda copy: copy.run is None, default=None):
+            event = fired_event(first)
             return Fired(
-                replace(fired_event(first), ltime=0),
+                replace(event, ltime=0),
                 first.run,
                 first.seq,
                 origin=first.origin,
-                ltime=first.ltime,
+                ltime=event.ltime,
             )
         return None
+
+    def logged_parts(self, first: FiredEvent) -> tuple[Fired, ...]:
+        """Return the further events of a selection, as far as the log has them."""
+        logged = (self.logged(first.name, part_id(first.id, str(n))) for n in count(1))
+        return tuple(filter(None, takewhile(bool, logged)))
 
     async def _send(self, name: str, payload: bytes, *, coalesce: bool, large: bool) -> Sent:
         try:

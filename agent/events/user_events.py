@@ -9,6 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from agent.events.recent import RING_SIZE, UserEvent
+from agent.events.retries import Retries
 from agent.events.sending import EventSender
 from agent.logs.lines import Value
 from gossip.consul_events import VERSION, fired_event
@@ -41,6 +42,8 @@ class UserEvents:
         self._cluster = cluster
         self._recent = recent
         self.sender = EventSender(cluster, ids)
+        self.retries = Retries(cluster, self.sender)
+        cluster.internals.reports.sources.append(self.retries.report)
         self._newest = 0  # the highest Lamport time that was listed
         self._after = ""  # the cursor up to which the log has been read
         self._delayed: list[tuple[UserEvent, SerfEvent]] = []

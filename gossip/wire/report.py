@@ -15,6 +15,7 @@ from gossip.wire.retained import EventSelector
 __all__ = [
     "CriticalCheck",
     "FailingCheck",
+    "InLog",
     "PastTrouble",
     "Question",
     "Report",
@@ -48,6 +49,7 @@ class Question(NamedTuple):
         wants_checks: `Report.failing_checks` is wanted, and with `wants_output` their output.
         wants_runs: `Report.last_runs` is wanted.
         wants_troubles: with `wants_checks`, also `Report.warning_checks` and `Report.troubles`.
+        wants_log: `Report.in_log` is wanted for `event`.
     """
 
     name: str
@@ -66,6 +68,7 @@ class Question(NamedTuple):
     wants_output: bool = False
     wants_runs: bool = False
     wants_troubles: bool = False
+    wants_log: bool = False
 
 
 class Run(NamedTuple):
@@ -274,6 +277,20 @@ class PastTrouble(NamedTuple):
     spans_restart: bool = False
 
 
+class InLog(NamedTuple):
+    """What a member's log has under a name and ID.
+
+    Attributes:
+        ltime: the event's Lamport time, or 0 if there is none.
+        checksum: tells events with other payloads or selectors apart, or 0.
+        parts: the number of events that its selection of members needed, or 0 if that is unknown.
+    """
+
+    ltime: int = 0
+    checksum: int = 0
+    parts: int = 0
+
+
 class Report(NamedTuple):
     """A member's answer to a `Question`.
 
@@ -318,6 +335,7 @@ class Report(NamedTuple):
         troubles: the last ended ones, oldest first, and then the open ones. Both lists are for
             `Question.wants_troubles`, and None from releases up to 0.8.0.
         maintenance_overdue: the seconds by which its maintenance has outlasted ``maint -for``, or 0.
+        in_log: for `Question.wants_log`. None from a library member, and from releases up to 0.9.0.
     """
 
     now: float
@@ -356,6 +374,7 @@ class Report(NamedTuple):
     warning_count: int = 0
     troubles: tuple[PastTrouble, ...] | None = None
     maintenance_overdue: float = 0.0
+    in_log: InLog | None = None
 
     def without_stderr(self) -> Report:
         """Return the report without what its handlers printed."""

@@ -119,6 +119,7 @@ async def _fire_here(call: Call, options: FireOptions) -> Outcome:
     firing = Firing(
         cluster=agent.cluster,
         sender=agent.user_events.sender,
+        retries=agent.user_events.retries,
         rollouts=agent.rollouts,
         is_joining=is_joining,
         may_read=partial(may_read, call),

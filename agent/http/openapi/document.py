@@ -29,7 +29,7 @@ _ERRORS = {
 }
 _PAYLOAD_ERRORS = {
     "408": "The body arrived too slowly.",
-    "409": "The ID belongs to a rollout.",
+    "409": "The ID belongs to a rollout, or to an older event that differs or was replaced.",
     "413": "The body is too large.",
     "501": "The request needs a feature that only Consul has.",
 }

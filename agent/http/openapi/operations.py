@@ -86,7 +86,9 @@ _ALLOW_MAINTENANCE = parameter(
     "allow-maintenance", BOOLEAN, "With `expect`: maintenance does not count as a critical check."
 )
 _FIRE = (
-    parameter("id", TEXT | {"format": "uuid"}, "The event's ID. A retry with it fires nothing."),
+    parameter(
+        "id", TEXT | {"format": "uuid"}, "The event's ID. A retry with it runs nothing twice."
+    ),
     parameter("request-id", TEXT | {"format": "uuid"}, "Like `id`, but a Serf event ignores it."),
     parameter(
         "receipts",

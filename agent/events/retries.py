@@ -1,0 +1,154 @@
+"""Recognizes a retry with ``?retain`` at an agent that joined after the first request.
+
+Its log lacks the ID, so it asks a few members about theirs:
+
+    nobody has the ID                   the request fires a new event
+    the event differs or was replaced   the request is refused
+    otherwise                           the agent sends a *copy*, with the first Lamport time
+
+Older members drop the copy, and give the receipts of the first event. A newer member's `latest`
+handler sees by that time that it has already run the event as the retained one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from random import Random
+from typing import TYPE_CHECKING
+
+from agent.events.sending import Refusal, RefusedError
+from gossip.api.retained.table import checksum_of
+from gossip.consul_events import meant_for
+from gossip.events import MemberStatus
+from gossip.system.machine import machine_of
+from gossip.wire.report import InLog, Question, Report
+
+if TYPE_CHECKING:
+    from agent.events.sending import EventSender
+    from gossip.aio import Cluster
+    from gossip.consul_events import FiredEvent
+    from gossip.wire.retained import EventSelector, RetainedEvent
+
+__all__ = ["ID_OF_ROLLOUT", "Retries"]
+
+WITNESSES = 4
+"""Members that are asked."""
+PATIENCE = 0.5
+"""Seconds for their answers. A silent member delays a new event by this much."""
+ID_OF_ROLLOUT = "A rollout has this ID. Resume it with -batch, or use a new ID"
+_REPLACED = "has been replaced or forgotten since. To fire it again, use a new ID"
+_DIFFERS = "has another payload or selector. To fire yours, use a new ID"
+_OUTGROWN = "selected fewer members. Repeat the request at an agent that was a member then"
+
+
+class Retries:
+    """Asks other members whether an ID is in use, and answers their questions."""
+
+    def __init__(self, cluster: Cluster, sender: EventSender) -> None:
+        self._cluster = cluster
+        self._sender = sender
+
+    def report(self, question: Question, report: Report) -> Report:
+        """Add to this agent's report what its log has under an ID."""
+        if not question.wants_log:
+            return report
+        found = self._sender.logged(question.name, question.event)
+        if found is None:
+            return report._replace(in_log=InLog())
+        parts = 1 + len(self._sender.logged_parts(found.event))
+        return report._replace(in_log=InLog(found.ltime, _checksum(found.event), parts))
+
+    async def first_ltime(self, event: FiredEvent, selector: EventSelector, parts: int) -> int:
+        """Return the Lamport time for a copy of `event`, or 0 if the request needs no copy.
+
+        `parts` counts the events that its selection needs. Raise `RefusedError`.
+        """
+        has_skipped_events = self._cluster.first_event_time > 1
+        if not (has_skipped_events and self._entries(event)) or self._has_logged(event):
+            return 0
+        first = await self._find(event)
+        if first is None or self._has_logged(event):  # it may have arrived meanwhile
+            return 0
+        ltime = self._compare(event, selector, first)
+        if first.parts and parts > first.parts:  # no member would know the IDs of the further ones
+            raise _refusal(_OUTGROWN)
+        return ltime
+
+    def _compare(self, event: FiredEvent, selector: EventSelector, first: InLog) -> int:
+        """Return the first event's Lamport time, unless it differs or was replaced."""
+        entry = self._cluster.internals.keeper.table.entry((event.name, selector))
+        if entry and entry.rank >= (first.ltime, event.id):
+            if entry.id != event.id or entry.forgotten:
+                raise _refusal(_REPLACED)
+            if entry.payload != event.payload:
+                raise _refusal(_DIFFERS)
+            return entry.ltime
+        is_for_others = any(one.rank == (first.ltime, event.id) for one in self._entries(event))
+        if is_for_others or first.checksum not in {0, _checksum(event)}:
+            raise _refusal(_DIFFERS)
+        return first.ltime  # it was fired, but not retained
+
+    async def _find(self, event: FiredEvent) -> InLog | None:
+        """Return what other members have logged under an event's name and ID."""
+        members = self._witnesses(event)
+        question = Question(event.name, event.id, rollout=event.id, wants_log=True)
+        reports = await self._ask(members, question)
+        if any(report.rollouts for report in reports):
+            raise RefusedError(Refusal.ID_IN_USE, ID_OF_ROLLOUT)
+        answers = [report.in_log for report in reports if report.in_log is not None]
+        if found := [one for one in answers if one.ltime]:
+            return min(found)
+        if len(answers) == len(members):
+            return None
+
+        # A member is silent, or does not report its log. A recent event is still in there.
+        retention = self._cluster.config.event_retention
+        for report in reports:
+            run = report.asked if report.in_log is None else None
+            if run and run.cursor and report.now - (run.fired_at or run.at) < retention:
+                return InLog(run.age)
+        for entry in self._entries(event):
+            if entry.id == event.id and machine_of().wall() - entry.fired_at < retention:
+                return InLog(entry.ltime)
+        return None
+
+    def _witnesses(self, event: FiredEvent) -> list[str]:
+        """Choose whom to ask. Those who have retained this ID, or else this name, come first."""
+        cluster = self._cluster
+        alive = {one.name for one in cluster.members() if one.status is MemberStatus.ALIVE}
+        others = sorted(filter(cluster.gives_receipts, alive - {cluster.config.name}))
+        Random(event.id).shuffle(others)
+        priority = {one.origin: 1 for one in self._entries(event)}
+        priority |= {one.origin: 2 for one in self._entries(event) if one.id == event.id}
+        return sorted(others, key=lambda name: -priority.get(name, 0))[:WITNESSES]
+
+    async def _ask(self, members: list[str], question: Question) -> list[Report]:
+        """Return the reports that arrive in time."""
+        reports = []
+
+        async def ask(member: str) -> None:
+            report = await self._cluster.internals.reports.ask(member, question)
+            if isinstance(report, Report):
+                reports.append(report)
+
+        with suppress(TimeoutError):
+            async with asyncio.timeout(PATIENCE):
+                await asyncio.gather(*map(ask, members))
+        return reports
+
+    def _entries(self, event: FiredEvent) -> list[RetainedEvent]:
+        table = self._cluster.internals.keeper.table
+        return [one for one in table.entries() if one.name == event.name]
+
+    def _has_logged(self, event: FiredEvent) -> bool:
+        return self._sender.logged(event.name, event.id) is not None
+
+
+def _checksum(event: FiredEvent) -> int:
+    """Sum up what a retry must not change, in 32 bits, which any reader of JSON can hold."""
+    return checksum_of((event.payload, meant_for(event))) >> 32
+
+
+def _refusal(cause: str) -> RefusedError:
+    return RefusedError(Refusal.ID_IN_USE, f"Nothing was fired: the event with this ID {cause}")

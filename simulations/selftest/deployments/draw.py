@@ -67,6 +67,8 @@ _CRASH_LOOP = "crash-loop"
 """A last round, which leaves the story before it as it is. Every fourth seed has it."""
 _DAYS = "days"
 """Days pass twice, between the steps that the seed has anyway. No seed has it unless it is wanted."""
+_RETRY = "retry"
+"""A last round, in which new machines get the retries of a command. It too must be wanted."""
 
 
 def draw(seed: int, wanted: Collection[str] = ()) -> Story:
@@ -74,7 +76,7 @@ def draw(seed: int, wanted: Collection[str] = ()) -> Story:
     rng = Random(f"deployments {seed}")
     features = {name for name, share in _TRAITS.items() if rng.random() < share}
     features.update(rng.sample(list(_ACTIONS), rng.randint(3, 6)), wanted)
-    is_troubled = seed % 2 and not set(wanted) - {*_TRAITS, _CRASH_LOOP, _DAYS}
+    is_troubled = seed % 2 and not set(wanted) - {*_TRAITS, _CRASH_LOOP, _DAYS, _RETRY}
     if is_troubled:
         features -= {"incident", "two-apps", "failing-handler", "failing-check"} - set(wanted)
     if seed % 8 == 4:
@@ -94,6 +96,8 @@ def draw(seed: int, wanted: Collection[str] = ()) -> Story:
         steps += crash_round(Random(f"crashes {seed}"), seed // 4, author.names)
     if _DAYS in features:
         _insert_days(Random(f"days {seed}"), steps)
+    if _RETRY in features:
+        steps += _retry_round(Random(f"retry {seed}"), len(author.names))
     return Story(
         steps,
         apps=tuple(apps),
@@ -112,6 +116,22 @@ def _insert_days(rng: Random, steps: list[Step]) -> None:
     places = [index for index, step in enumerate(steps) if isinstance(step, ends)]
     for index in sorted(rng.sample([*places, len(steps)], 2), reverse=True):
         steps.insert(index, machines.Days(rng.choice(DAYS), stops_clocks=rng.random() < 0.3))
+
+
+def _retry_round(rng: Random, size: int) -> _Steps:
+    """Retry at machines that are younger than the event, which another may have followed."""
+    selectors = "", "", "web", "^m"
+    first = people.Deploy("retried", rng.choice(selectors), retain=True)
+    yield from (machines.Calm(), first, people.AwaitCommands())
+    for name in (f"m{size}", f"m{size + 1}"):
+        if rng.random() < 0.4:
+            to = rng.choice((first.to, "api", *selectors))
+            yield from (people.Deploy(f"before-{name}", to, retain=True), people.AwaitCommands())
+        elif rng.random() < 0.15:
+            yield people.Forget(ANCHOR, first.to)
+        handlers: list[Handler] = ["latest", "latest", "latest", "user", "none"]
+        yield from (machines.Wait(2), machines.Join(name, handler=rng.choice(handlers)))
+        yield from (machines.Wait(rng.choice(_PAUSES)), people.Retry(name, first.version))
 
 
 class _Author:
@@ -380,4 +400,4 @@ _ACTIONS: dict[str, Callable[[_Author], _Steps]] = {
     "truncated-file": _Author.truncate,
     "lost-disk": _Author.lose_disk,
 }
-FEATURES = (*_TRAITS, *_ACTIONS, _MISSED_ROTATION, _CRASH_LOOP, _DAYS)
+FEATURES = (*_TRAITS, *_ACTIONS, _MISSED_ROTATION, _CRASH_LOOP, _DAYS, _RETRY)

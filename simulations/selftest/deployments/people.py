@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 __all__ = [
     "AwaitCommands", "AwaitRun", "CheckUnits", "Deploy", "Forget", "KillCommands", "Leave",
-    "Maintain", "Resume", "Retag", "Retire", "ReuseId", "Rotate", "SetHandler",
+    "Maintain", "Resume", "Retag", "Retire", "Retry", "ReuseId", "Rotate", "SetHandler",
 ]  # fmt: skip
 
 
@@ -109,6 +109,30 @@ class ReuseId(Step):
         event = stage.history.deployments[-1]
         flags = replace(event.flags, to=self.to, version=self.version or event.flags.version)
         stage.commands.start(event, flags, event.agent)
+
+
+@dataclass(frozen=True)
+class Retry(AtAgent):
+    """The command that retained `version` by a single event is repeated at this agent."""
+
+    version: str
+
+    def is_possible(self, stage: Stage) -> bool:
+        is_informed = super().is_possible(stage) and not stage.history.is_cut(stage.fleet.now)
+        return is_informed and self._event(stage) is not None
+
+    async def take(self, stage: Stage) -> None:
+        if event := self._event(stage):
+            await stage.commands.start(event, event.flags, self.name)
+
+    def _event(self, stage: Stage) -> Deployment | None:
+        """Find the event, unless the logs are about to drop it. Its ID then rightly fires anew."""
+        oldest = stage.fleet.now - stage.fleet.settings["event_retention"] + NEWS_TIME
+        for event in stage.history.deployments:
+            is_wanted = event.flags.version == self.version and event.flags.retain
+            if is_wanted and event.began_at > oldest and stage.commands.logged_time(event):
+                return event
+        return None
 
 
 @dataclass(frozen=True)

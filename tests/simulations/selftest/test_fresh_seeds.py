@@ -11,6 +11,7 @@ SEARCHES = {
     "applications": ("simulations.selftest.incidents", "-applications"),
     "splits": ("simulations.selftest.incidents", "-kind=split", "-faults=1"),
     "deployments": ("simulations.selftest.deployments",),
+    "deployments-retry": ("simulations.selftest.deployments", "-with=retry"),
     "deployments-days": ("simulations.selftest.deployments", "-with=days"),
     "incidents-days": ("simulations.selftest.incidents", "-days", "-faults=2"),
 }

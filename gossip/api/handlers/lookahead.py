@@ -84,7 +84,8 @@ class Lookahead:
             await asyncio.sleep(SETTLE)
             await self._catch_up.keeper.up_to_date()
             return False
-        if is_late and (rival := self._catch_up.rival_of(taken.event)):
+        is_copy = taken.event.ltime < taken.logged.ltime  # a retry has sent an old event again
+        if (is_late or is_copy) and (rival := self._catch_up.rival_of(taken.event)):
             self.latest.note_rank(rival.name, rival.rank)
         self._deadline = None
         return True

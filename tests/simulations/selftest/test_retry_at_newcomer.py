@@ -128,6 +128,11 @@ def test_the_copy_does_not_overtake_a_newer_event(steps):
     assert ran(played(*deploy("v2"), *steps, RETRY))[-1] == "v3"
 
 
+def test_the_copy_yields_to_a_retained_event_that_has_yet_to_run():
+    stage = played(*deploy("v2"), *deploy("v3", "web"), Wait(2), Join("m2"), Wait(0.5), RETRY)
+    assert ran(stage) == ["v3"]
+
+
 def test_a_plain_handler_gets_its_first_run():
     stage = played(*deploy("v2"), Wait(2), Join("m2", handler="user"), Wait(6), RETRY)
     assert (status(stage), ran(stage)) == (0, ["v2"])

@@ -1,9 +1,11 @@
 """Advice on what to do after a refused join, for the overview and ``gossip join``."""
 
-__all__ = ["IF_LAST", "join_advice"]
+__all__ = ["IF_LAST", "IF_RETIRED", "join_advice"]
 
 IF_LAST = "If it is the last machine of its pool, remove join.hcl or its retry_join, and restart it"
 """The step for an agent whose seeds do not answer."""
+IF_RETIRED = "If a datacenter was retired, remove its servers from retry_join_wan, and reload"
+"""The same for WAN seeds."""
 
 _KEY = (
     "give both agents the same gossip key (-encrypt); after a missed rotation, see"

@@ -58,6 +58,7 @@ __all__ = [
     "ACROSS",
     "NO_PATH",
     "NO_SERVERS",
+    "UNREACHED",
     "Forwarder",
     "MovedError",
     "NotSentError",
@@ -168,6 +169,17 @@ class Forwarder:
     def sends_tokens(self) -> bool:
         """Whether servers are verified, so that tokens may be sent to them."""
         return may_send_token(self._tls())
+
+    def separate(self) -> Forwarder:
+        """Return a forwarder with its own connections and counters. The caller closes it."""
+        return Forwarder(
+            self.servers,
+            self._own_name,
+            self._files,
+            is_server=self._is_server,
+            source=self._source,
+            tls=self._tls,
+        )
 
     async def close(self) -> None:
         """Close all connections; requests in progress fail. Idempotent."""

@@ -5,21 +5,25 @@ from __future__ import annotations
 from bisect import bisect_right
 from typing import TYPE_CHECKING
 
-from agent.pools.phrases import some_names
+from agent.join_advice import join_advice
+from agent.pools.phrases import shorten, some_names
 from gossip.serf.awaited import PRESUMED
 from gossip.serf.short_timeouts import LONG_ABSENCE
 from gossip.stories import Story, duration
 from gossip.swim.evidence import Tcp, Way
+from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
 
     from gossip.swim.evidence import Change
+    from gossip.wire.address import Address
 
 __all__ = [
     "DATACENTER_PROBLEMS",
     "MACHINE_ANSWERS",
     "MAX_NAMED",
+    "MAX_REFUSAL",
     "MAY_BE_CUT",
     "PARTITION_WINDOW",
     "cut_off",
@@ -28,12 +32,15 @@ __all__ = [
     "leaderless_texts",
     "machine_answers",
     "partition_story",
+    "refused_join",
     "repair_step",
     "unseen_since_restart",
 ]
 
 MAX_NAMED = 10
 """Services, datacenters or members that a finding names. A headline names fewer."""
+MAX_REFUSAL = 400
+"""Characters of the reason for a refused join, which a peer may have written."""
 MAY_BE_CUT = "Nobody saw a stop, so the restarted members may be cut off instead."
 """Two members that boot behind one firewall cannot tell that from a pool that has not booted."""
 PARTITION_WINDOW = 60.0
@@ -46,7 +53,7 @@ DATACENTER_PROBLEMS = {
     "lost": (
         ("is lost", "are lost"),
         "All servers of {names} have failed in the WAN pool, so no request gets there.",
-        "Check the servers of {first} and the network to them; see `gossip members -wan`.",
+        "Check the servers of {first} and the network to them; on a server, see `gossip members -wan`.",
     ),
     "unreachable": (
         ("cannot be reached", "cannot be reached"),
@@ -109,6 +116,18 @@ def repair_step(own: str, far: str, reconnect_timeout: float) -> str:
         f"{step} The parts forget each other after {duration(reconnect_timeout)}. "
         "Then only their seeds or `gossip join` join them again."
     )
+
+
+def refused_join(joiner: str, dialed: Address, reason: str, *, may_name: bool) -> Story:
+    """Explain a refused join. Its reason names members, so it is given only with `may_name`."""
+    text = f"A join of {joiner} was refused."
+    if may_name:
+        text = (
+            f"{joiner.capitalize()} reached {join_host_port(*dialed)}, "
+            f"but could not join: {shorten(reason, MAX_REFUSAL)}."
+        )
+    step = join_advice(reason) or "read the logs of both agents"
+    return Story(text, f"{step[0].upper()}{step[1:]}.")
 
 
 def unseen_since_restart(change: Change, incarnation: int) -> str:

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from agent.monitoring.conclusions import refused_join
 from agent.pools.phrases import shorten
 from agent.pools.servers import leader_of, raft_may_lead, server_of
 from gossip.events import MemberStatus
+from gossip.stories import Story
 from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:
@@ -17,11 +19,13 @@ if TYPE_CHECKING:
     from agent.pools.wan import WanPool
     from gossip.events import Member
 
-__all__ = ["Datacenter", "Federation", "federation_of", "namesakes_of"]
+__all__ = ["Datacenter", "Federation", "federation_of", "namesakes_of", "with_refusal"]
 
 MAX_NAMESAKES = 16
 MAX_NAMESAKE = 200
 """Entries of `Federation.namesakes`, and the characters of one."""
+MAX_TEXT = 600
+"""Characters of an error or advice that a server has sent."""
 
 
 class Datacenter(NamedTuple):
@@ -29,9 +33,11 @@ class Datacenter(NamedTuple):
 
     Attributes:
         state: ``alive``, ``lost``, ``leaderless`` or ``left``. It is ``unreachable`` if a server
-            that does not show its WAN pool got no answer from there.
+            got no answer from there.
         alive: with `failed`, the servers that the token may read; 0 if they are unknown.
         flaps: the highest count of a flapping server among those.
+        port: with `error`, where and why requests fail although gossip arrives. It is 0 if the
+            server does not show its WAN pool, so that an unreachable datacenter may be lost.
     """
 
     name: str
@@ -39,6 +45,8 @@ class Datacenter(NamedTuple):
     alive: int = 0
     failed: int = 0
     flaps: int = 0
+    port: int = 0
+    error: str = ""
 
     def render(self) -> dict[str, Any]:
         """Return the JSON."""
@@ -51,16 +59,20 @@ class Federation(NamedTuple):
     Attributes:
         is_cut_off: a server cannot find its WAN pool.
         namesakes: name and address of the servers of our datacenter's name outside our LAN pool.
+        refusal: why it is cut off, if a seed has answered its join.
     """
 
     datacenters: tuple[Datacenter, ...] = ()
     is_cut_off: bool = False
     namesakes: tuple[str, ...] = ()
+    refusal: Story = Story("")
 
     def render(self) -> dict[str, Any]:
         """Return the JSON that `decode` reads."""
         datacenters = [one.render() for one in self.datacenters]
         data = {"Datacenters": datacenters, "CutOff": self.is_cut_off}
+        if self.refusal.text:
+            data |= {"Refusal": self.refusal.text, "Next": self.refusal.next}
         return data | {"Namesakes": list(self.namesakes)} if self.namesakes else data
 
     @classmethod
@@ -70,11 +82,16 @@ class Federation(NamedTuple):
             Datacenter(
                 one.text("Name"),
                 one.text("State"),
-                *map(one.unsigned, ("Alive", "Failed", "Flaps")),
+                one.unsigned("Alive"),
+                one.unsigned("Failed"),
+                one.unsigned("Flaps"),
+                one.unsigned("Port"),
+                shorten(one.text("Error"), MAX_TEXT),
             )
             for one in body.objects("Datacenters")
         )
-        return cls(datacenters, body.truth("CutOff"), _bounded(body.texts("Namesakes")))
+        refusal = Story(*(shorten(body.text(key), MAX_TEXT) for key in ("Refusal", "Next")))
+        return cls(datacenters, body.truth("CutOff"), _bounded(body.texts("Namesakes")), refusal)
 
 
 def federation_of(wan: Pool, own: str, shows: Callable[[str], bool]) -> Federation:
@@ -93,6 +110,17 @@ def federation_of(wan: Pool, own: str, shows: Callable[[str], bool]) -> Federati
     # After a restart, the pool has no record of the servers that failed before.
     is_cut_off = wan.seeds.isolated and not _count(members, MemberStatus.FAILED)
     return Federation(tuple(datacenters), is_cut_off)
+
+
+def with_refusal(federation: Federation, wan: Pool, *, may_name: bool) -> Federation:
+    """Add a refused join that keeps this server from the other datacenters."""
+    refusal = wan.seeds.recent_refusal
+    # The servers of one datacenter meet in the WAN pool too, so none of several is ever alone.
+    is_apart = not federation.datacenters and wan.cluster.joiner.misses_seeds
+    if not (refusal and refusal.dialed and (federation.is_cut_off or is_apart)):
+        return federation
+    story = refused_join("that server", refusal.dialed, refusal.reason, may_name=may_name)
+    return federation._replace(is_cut_off=True, refusal=story)
 
 
 def namesakes_of(wan: WanPool, shows: Callable[[str], bool]) -> tuple[str, ...]:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from agent.monitoring.outages import MAX_NAMED, Finding
-from agent.monitoring.reach import REFUSAL_SHOWN
 from agent.pools.phrases import shorten, some_names
+from agent.pools.seeds import REFUSAL_SHOWN
 from gossip.events import MemberStatus
 from gossip.wire.address import join_host_port
 

@@ -98,8 +98,10 @@ async def explain(
         shown[-1]["Next"] = step  # the stored advice does not know of the claim
     notes += map(Story, condition.notes())
     if last.after is State.ALIVE:
-        step = f"{condition.next_step()} {step}".strip()
-    findings = (*reach.credible(outages.severe()), *outages.lesser())
+        links = outages.unreachable(only=last.member.rpartition(".")[2]) if history.wan else []
+        notes += (Story(link.reason) for link in links)
+        step = " ".join([condition.next_step(), *(link.next for link in links), step]).strip()
+    findings = (*reach.credible(outages.severe()), *outages.lesser(), *outages.unreachable())
     problems = [finding.summary for finding in findings]
     return {
         "Member": last.member,

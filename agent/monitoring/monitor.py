@@ -7,6 +7,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING
 
 from agent.monitoring.incidents.tracker import Tracker
+from agent.monitoring.links import Links
 from agent.monitoring.metrics.measurements import Measurements
 from gossip.system.tasks import Tasks
 
@@ -35,6 +36,7 @@ class Monitor:
     Attributes:
         reporter: renders the metrics; None until the first scrape.
         incidents: the history. It is empty until its `start` is called.
+        links: the probes of the other datacenters. Only a server in the WAN pool makes any.
         member_texts: the JSON of members, by the pool's name and whether it is indented.
         connections: the counters of each listener, by its name.
         http_port: updated by the HTTP server if the system chose the port.
@@ -50,6 +52,7 @@ class Monitor:
         self.metrics = Measurements(self._tasks, lambda: self.watches)
         self.reporter: Reporter | None = None
         self.incidents = Tracker(agent, self._tasks)
+        self.links = Links(agent.forwarder, self._tasks)
         self.member_texts: dict[tuple[str, bool], MemberTexts] = {}
         self.connections: dict[str, Callable[[], Mapping[str, int]]] = {}
         self.http_port = agent.config.ports.http
@@ -109,10 +112,12 @@ class Monitor:
         return self.watches.stats() if self.watches else dict.fromkeys(names, 0)
 
     async def start(self) -> None:
-        """Begin the history and the notifications of the agent, which has started."""
+        """Begin the history, the notifications and the probes of the agent, which has started."""
         await self.follow_receivers()  # first, to hear of incidents that ended while it was down
         await self.incidents.start()
         await self.follow_receivers()  # for those that are still open
+        if self.agent.wan is not None:
+            self._tasks.spawn(self.links.watch(self.agent.wan))
 
     async def follow_receivers(self) -> None:
         """Notify the configured receivers. Call it after a reload."""
@@ -129,7 +134,10 @@ class Monitor:
         from agent.monitoring.survey import Survey  # noqa: PLC0415 - at first use
 
         return Survey(
-            self.agent, self._tasks, lambda: self._notifier.problems() if self._notifier else {}
+            self.agent,
+            self._tasks,
+            self.links,
+            lambda: self._notifier.problems() if self._notifier else {},
         )
 
     @cached_property

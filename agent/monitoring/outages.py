@@ -10,6 +10,7 @@ from agent.acl.needs import may_read
 from agent.acl.rights import Need
 from agent.config.rule_language import Policy
 from agent.events.aside import ADVICE
+from agent.join_advice import IF_RETIRED
 from agent.model.entries import Status, folded
 from agent.monitoring.conclusions import (
     DATACENTER_PROBLEMS,
@@ -39,6 +40,10 @@ __all__ = ["MAX_NAMED", "Finding", "Observer", "Outages", "as_argument", "check_
 MAX_QUOTED = 120
 """Characters of a check's output in a sentence."""
 _REPORTED = "Members with report_checks also tell of lasting failures."
+_SILENT_SEEDS = Story(
+    "Neither its WAN seeds nor the servers that it knew before its start answer.",
+    f"Check the servers of the other datacenters, and the network to them. {IF_RETIRED}.",
+)
 _ALL_SERVICES = Need("service", Policy.READ, tree=True)
 _ALL_EVENTS = Need("event", Policy.READ, tree=True)
 
@@ -138,6 +143,29 @@ class Outages:
             reason = f"{found[-1].text}. {reason}"
         return [Finding("incident", headline, reason, "Run `gossip history` for the details.")]
 
+    def unreachable(self, only: str = "") -> list[Finding]:
+        """Return the finding about datacenters that gossip reaches, and requests do not.
+
+        It ranks below every local problem: a firewall may keep requests out on purpose.
+        """
+        datacenters = self._report.federation.datacenters
+        found = [one for one in datacenters if one.port and only in {"", one.name}]
+        if not found:
+            return []
+        first = found[0]
+        named = some_names([one.name for one in found], MAX_NAMED)
+        subject = f"Datacenters {named} are" if found[1:] else f"Datacenter {named} is"
+        ports = some_names(sorted({str(one.port) for one in found}))
+        reason = (
+            f"The WAN pool lists {first.name} as alive, but the last probe from a server of "
+            f"{self._own} failed ({first.error}). Events and other requests take the same path."
+        )
+        step = (
+            f"Check that the servers of {first.name} run, and that those of {self._own} can reach "
+            f"their TCP port {first.port}. Behind NAT, set advertise_addr_wan."
+        )
+        return [Finding("datacenter", f"{subject} unreachable on port {ports}", reason, step)]
+
     def deliberate(self) -> list[Finding]:
         """Return the finding about maintenance mode, which ranks last."""
         listed = [check for check in self.checks.listed if is_maintenance(check)]
@@ -183,19 +211,18 @@ class Outages:
 
     def _datacenters(self) -> Iterator[Finding]:
         federation = self._report.federation
+        datacenters = [one for one in federation.datacenters if not one.port]  # see `unreachable`
         for state in DATACENTER_PROBLEMS:
-            if names := [one.name for one in federation.datacenters if one.state == state]:
+            if names := [one.name for one in datacenters if one.state == state]:
                 headline, reason, step = datacenter_texts(state, names)
                 if state == "lost" and (cause := self._stray_ping_from(names)):
                     reason += f" {cause.text}"
                     step = f"{cause.next} {step}"
                 yield Finding("datacenter", headline, reason, step)
         if federation.is_cut_off and not self._pool.history.wan:
+            story = federation.refusal if federation.refusal.text else _SILENT_SEEDS
             yield Finding(
-                "datacenter",
-                f"A server of {self._own} cannot reach its WAN pool",
-                "Neither its WAN seeds nor the servers that it knew before its start answer.",
-                "Check the servers of the other datacenters, and the network to them.",
+                "datacenter", f"A server of {self._own} cannot reach its WAN pool", *story
             )
 
     def _stray_ping_from(self, datacenters: list[str]) -> Story | None:

@@ -143,7 +143,7 @@ class Overview:
         problems = [self._with_address(one) for one in findings if one]
         problems = problems or self._outages.incidents(self._shows)
         planned = self._absentees.expected(), *self._outages.deliberate()
-        return [*problems, *filter(None, planned)]
+        return [*problems, *self._outages.unreachable(), *filter(None, planned)]
 
     def _rollouts(self) -> list[dict[str, Any]]:
         """Tell a stream's reader of each step. The events of a rollout select only their members."""

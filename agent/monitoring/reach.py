@@ -6,31 +6,27 @@ import time
 from functools import cached_property
 from typing import TYPE_CHECKING
 
-from agent.join_advice import IF_LAST, join_advice
+from agent.join_advice import IF_LAST, IF_RETIRED
 from agent.monitoring.conclusions import (
+    MAX_REFUSAL,
     PARTITION_WINDOW,
     cut_off,
     is_smaller_side,
     machine_answers,
     partition_story,
+    refused_join,
 )
 from agent.monitoring.never_met import recent_callers
 from agent.monitoring.outages import Finding
 from agent.pools.phrases import counted, shorten, some_names
 from gossip.events import MemberStatus
 from gossip.swim.evidence import Path, State
-from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:
     from agent.pools.census import Census
     from agent.pools.pool import Pool
 
 __all__ = ["Reach", "lone_warning", "with_callers", "with_cause"]
-
-REFUSAL_SHOWN = 90.0
-"""Seconds beyond the retry interval for which a refusal is named. Each attempt repeats it."""
-MAX_REFUSAL = 400
-"""Characters of its reason, which a peer may have written."""
 
 
 def with_cause(finding: Finding, pool: Pool, *, may_name: bool) -> Finding:
@@ -39,19 +35,15 @@ def with_cause(finding: Finding, pool: Pool, *, may_name: bool) -> Finding:
     The text of a refusal names members, so without `may_name` only the advice is given.
     """
     reasons, steps = [finding.reason], [finding.next]
-    refusal = pool.cluster.last_refusal()
-    oldest = time.monotonic() - pool.seeds.settings.retry_interval - REFUSAL_SHOWN
-    if refusal and refusal.at >= oldest:
-        text = shorten(refusal.reason, MAX_REFUSAL)
+    if refusal := pool.seeds.recent_refusal:
         if refusal.dialed:
-            where = join_host_port(*refusal.dialed)
-            cause = f"This agent reached {where}, but could not join: {text}."
-            step = join_advice(refusal.reason) or "read the logs of both agents"
+            story = refused_join("this agent", refusal.dialed, refusal.reason, may_name=may_name)
             if finding.state != "differ":  # those texts only guess, or advise another join
                 reasons, steps = [], []
-            reasons.insert(0, cause if may_name else "A join of this agent was refused.")
-            steps.insert(0, f"{step[0].upper()}{step[1:]}.")
+            reasons.insert(0, story.text)
+            steps.insert(0, story.next)
         elif may_name:
+            text = shorten(refusal.reason, MAX_REFUSAL)
             reasons.insert(0, f"{pool.cluster.config.name} has refused a member. {text}.")
     if pool.cluster.internals.ignores_configured_key and finding.state != "differ":
         step = (
@@ -206,7 +198,9 @@ class Reach:
         )
         trying = f" Trying {counted(len(seeds), 'seed')}." if seeds else ""
         step = f"Check the network of {self._own}, then whether the other agents run."
-        if seeds and not self._lost and self._pool.seeds.is_joining:
+        if seeds and not self._lost and self._pool.history.wan:
+            step += f" {IF_RETIRED}."
+        elif seeds and not self._lost and self._pool.seeds.is_joining:
             step += f" {IF_LAST}."
         return Finding(
             "isolated",

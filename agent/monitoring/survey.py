@@ -21,7 +21,13 @@ from agent.decode import Body
 from agent.forward.forwarder import is_leaderless
 from agent.model.entries import Status
 from agent.monitoring.critical import Critical, decode_check, summarize
-from agent.monitoring.datacenters import Datacenter, Federation, federation_of, namesakes_of
+from agent.monitoring.datacenters import (
+    Datacenter,
+    Federation,
+    federation_of,
+    namesakes_of,
+    with_refusal,
+)
 from agent.pools.phrases import shorten
 from agent.secrets.credentials import can_be_sent, digest
 from agent.store.engine import NoLeaderError
@@ -35,6 +41,7 @@ if TYPE_CHECKING:
     from agent.agent import Agent
     from agent.forward.messages import Answer
     from agent.model.entries import CheckEntry
+    from agent.monitoring.links import Links
     from agent.store.store import Store
     from gossip.system.tasks import Tasks
 
@@ -114,10 +121,15 @@ class Survey:
     """Makes the reports of one agent, in `tasks`. `receivers` returns `Report.receivers`."""
 
     def __init__(
-        self, agent: Agent, tasks: Tasks, receivers: Callable[[], Mapping[str, str]] = dict
+        self,
+        agent: Agent,
+        tasks: Tasks,
+        links: Links,
+        receivers: Callable[[], Mapping[str, str]] = dict,
     ) -> None:
         self._agent, self._tasks, self._receivers = agent, tasks, receivers
         self._servers = agent.servers
+        self._links = links
         self._readers: dict[tuple[bytes, Rights | None], _Reader] = {}
         self._index = 0
         self._critical: list[CheckEntry] = []
@@ -153,7 +165,7 @@ class Survey:
         return CatalogFacts(self._summaries[rights, asker], store.disk.problem)
 
     def federation(self, rights: Rights | None) -> Federation:
-        """Read this agent's WAN pool."""
+        """Read this agent's WAN pool, and the last probes of the other datacenters."""
         if self._agent.wan is None:
             return Federation()
 
@@ -161,7 +173,18 @@ class Survey:
             return not rights or rights.reads("node", name)
 
         federation = federation_of(self._agent.wan, self._servers.datacenter, shows)
-        return federation._replace(namesakes=namesakes_of(self._agent.wan, shows))
+        may_name = not rights or rights.grants(ALL_NODES)
+        return with_refusal(federation, self._agent.wan, may_name=may_name)._replace(
+            datacenters=tuple(map(self._with_probe, federation.datacenters)),
+            namesakes=namesakes_of(self._agent.wan, shows),
+        )
+
+    def _with_probe(self, datacenter: Datacenter) -> Datacenter:
+        failure = self._links.failures.get(datacenter.name)
+        if failure is None or datacenter.state != "alive":
+            return datacenter
+        error = shorten(failure.error, MAX_ERROR)
+        return datacenter._replace(state="unreachable", port=failure.port, error=error)
 
     # Making a report
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import time
 from dataclasses import dataclass, fields
 from typing import TYPE_CHECKING
 
@@ -19,11 +20,14 @@ from gossip.system.discovery.forms import Source
 if TYPE_CHECKING:
     from agent.config.schema import AgentConfig
     from gossip.aio import Cluster
+    from gossip.swim.outbox import Refusal
 
 __all__ = ["SeedSettings", "Seeds"]
 
 FOUND_WITHIN = 45.0
 """Seconds in which a pool finds its seed again, which has left and restarted without seeds of its own."""
+REFUSAL_SHOWN = 90.0
+"""Seconds beyond the retry interval for which a refusal is named. Each attempt repeats it."""
 POLL_INTERVAL = 0.05
 """Seconds between looks whether the first join has succeeded."""
 
@@ -114,6 +118,13 @@ class Seeds:
         ):
             return True
         return self._is_first_join_open or cluster.joiner.misses_seeds or cluster.rejoining
+
+    @property
+    def recent_refusal(self) -> Refusal | None:
+        """The last join that this agent or a peer has refused, unless it is too old to matter."""
+        refusal = self._cluster.last_refusal()
+        oldest = time.monotonic() - self.settings.retry_interval - REFUSAL_SHOWN
+        return refusal if refusal and refusal.at >= oldest else None
 
     @property
     def has_never_met(self) -> bool:

@@ -19,8 +19,9 @@ function buildCheck({ Node, Name, ServiceName, Output, Notes, Maintenance }) {
   return html("li", {}, html("p", {}, title), text && output(text));
 }
 
-function buildDatacenter({ Name, State, Alive, Failed, Flaps }) {
+function buildDatacenter({ Name, State, Alive, Failed, Flaps, Port }) {
   const details = [
+    Port && `requests to port ${Port} fail`,
     Alive && `${plural(Alive, "server")} alive`,
     Failed && `${plural(Failed, "server")} failed`,
     Flaps && `flapping, ${Flaps} times`,

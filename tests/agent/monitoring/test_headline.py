@@ -7,7 +7,6 @@ from uuid import UUID
 
 import pytest
 
-from agent.monitoring import reach
 from agent.monitoring.incidents.entry import Entry
 from agent.monitoring.incidents.incident import Kind
 from agent.monitoring.overview import Overview
@@ -136,7 +135,7 @@ async def test_both_sides_tell_of_a_refusal_by_one_side(monkeypatch):
         await one.get("/v1/agent/agreement")
         assert "may have refused" in (await overview(one))["Reason"]
         assert "Member is unwanted" in (await overview(seed))["Reason"]
-        monkeypatch.setattr(reach, "REFUSAL_SHOWN", -1000)
+        monkeypatch.setattr("agent.pools.seeds.REFUSAL_SHOWN", -1000)
         assert "unwanted" not in (await overview(seed))["Reason"]
 
 

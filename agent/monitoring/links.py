@@ -1,0 +1,99 @@
+"""Probes whether a server's requests reach the other datacenters.
+
+Gossip cannot tell: it has its own port, and a third datacenter relays it around a cut link. The
+probes run without a reader, so that a single ``gossip explain`` has their result and need not wait.
+They open no incident, because one unanswered request is too little for an alarm.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, NamedTuple
+from urllib.parse import quote
+
+from agent.forward.forwarder import ACROSS, UNREACHED
+from gossip.errors import GossipError
+
+if TYPE_CHECKING:
+    from agent.forward.forwarder import Forwarder
+    from agent.pools.servers import Server
+    from agent.pools.wan import WanPool
+    from gossip.system.tasks import Tasks
+
+__all__ = ["Failure", "Links"]
+
+INTERVAL = 30.0
+"""Seconds between two probes of one datacenter at least."""
+LOOK_INTERVAL = 5.0
+"""Seconds between looks for datacenters that are new, or due."""
+TIMEOUT = 10.0
+"""Seconds for a probe, as for a user's request."""
+MAX_PROBED = 64
+"""Datacenters that are probed within one `INTERVAL`."""
+
+
+class Failure(NamedTuple):
+    """Why a probe got no answer, and the port of the datacenter's first server."""
+
+    port: int
+    error: str
+
+
+class Links:
+    """The links from one server to the other datacenters.
+
+    Attributes:
+        failures: by datacenter, if its last probe has failed.
+    """
+
+    def __init__(self, forwarder: Forwarder, tasks: Tasks) -> None:
+        self._forwarder = forwarder
+        self._tasks = tasks
+        self._recent: set[str] = set()
+        self.failures: dict[str, Failure] = {}
+
+    async def watch(self, wan: WanPool) -> None:
+        """Keep probing each other datacenter that has a live server of ours."""
+        while True:
+            await asyncio.sleep(LOOK_INTERVAL)
+            targets = self._targets(wan)
+            # A datacenter that was lost must not return with a failure from before.
+            self.failures = {name: one for name, one in self.failures.items() if name in targets}
+            for name, server in targets.items():
+                if name not in self._recent and len(self._recent) < MAX_PROBED:
+                    self._recent.add(name)
+                    self._tasks.spawn(self._take_turn(server))
+
+    def _targets(self, wan: WanPool) -> dict[str, Server]:
+        """Return a server of each datacenter. Consul's speak another protocol on that port."""
+        servers = self._forwarder.servers
+        targets: dict[str, Server] = {}
+        for name in sorted(wan.datacenters() - {servers.datacenter}):
+            if ours := [server for server in servers.of(name) if server.ours]:
+                targets[name] = ours[0]
+        return targets
+
+    async def _take_turn(self, server: Server) -> None:
+        try:
+            if error := await self._probe(server.dc):
+                self.failures[server.dc] = Failure(server.address[1], error)
+            else:
+                self.failures.pop(server.dc, None)
+            await asyncio.sleep(INTERVAL)
+        finally:
+            self._recent.discard(server.dc)
+
+    async def _probe(self, name: str) -> str:
+        """Return the error of a request to a datacenter, or "" if a server has answered."""
+        # A probe must leave no idle connection. After a cut or a reboot, a user's write on it
+        # would end with an unknown outcome, where a new connection gives a certain one.
+        forwarder = self._forwarder.separate()
+        target = f"/v1/status/leader?dc={quote(name, safe='', errors='surrogateescape')}"
+        deadline = asyncio.get_running_loop().time() + TIMEOUT
+        try:
+            await forwarder.request(name, "GET", target, deadline=deadline, from_client=False)
+        except GossipError as error:
+            return str(error).removeprefix(UNREACHED).removeprefix(ACROSS)
+        finally:
+            await forwarder.close()
+        return ""

@@ -135,6 +135,8 @@ def _run_command(name: str, argv: list[str]) -> int:
         return 1
     except CommandError as error:
         write_error(str(error), as_json=context.json, details=error.details)
+        if not context.json:  # a program reads the error as one document
+            context.explain_no_path(str(error), flags.text("datacenter"))
         return error.code
     except KeyboardInterrupt:
         return 0 if context.following else INTERRUPTED

@@ -142,6 +142,8 @@ def _report(
         context.print_json(event)
     else:
         context.print("\n".join(lines))
+        for datacenter, result in (event.get("Datacenters") or {}).items():
+            context.explain_no_path(str(result.get("Error")), datacenter)
     return 0 if is_good else INCOMPLETE
 
 

@@ -11,6 +11,7 @@ from agent.commands.support.client import ApiError, segment
 from agent.commands.support.last_runs import run_text
 from agent.commands.support.moments import length_of, local_moment
 from agent.commands.support.requests import heading, known, unknown
+from agent.commands.support.sites import no_wan_hint
 from agent.commands.support.troubles import trouble_lines
 from agent.flags import Flag, UsageError
 
@@ -56,6 +57,8 @@ def _not_found(client: Client, name: str, *, wan: bool) -> str:
     names = [str(member.get("Name")) for member in members or () if isinstance(member, dict)]
     if name in names:
         return "this agent keeps no journal; point -http-addr at a gossip-agent"
+    if wan and (hint := no_wan_hint(client)):
+        return hint
     return unknown("member", name, names, "gossip members -wan" if wan else "gossip members")
 
 

@@ -18,6 +18,9 @@ if TYPE_CHECKING:
 
 __all__ = ["COMMAND"]
 
+ALIVE = 1
+"""The ``Status`` of a live member."""
+
 
 def run(context: Context) -> int:
     """Force one member to leave, and print any warning from the agent."""
@@ -34,12 +37,18 @@ def run(context: Context) -> int:
         wan_name = "" if wan else _name_left_in_wan(client, members.get(name, {}))
         # The agent answers 200 for any name, and a token may hide all names from this command.
         if not _send(context, client, name, query) and members and name not in members:
+            if wan:
+                raise CommandError(_unknown_server(name, members))
             if name not in nodes:
-                if not wan:
-                    _refuse_wan_member(client, name)
-                listing = f"gossip members{' -wan' if wan else ''}"
-                raise CommandError(unknown("node", name, sorted({*members, *nodes}), listing))
+                _refuse_wan_member(client, name)
+                names = sorted({*members, *nodes})
+                raise CommandError(unknown("node", name, names, "gossip members"))
             _refuse_external(client, name)
+    if members.get(name, {}).get("Status") == ALIVE:
+        context.hint(
+            f"{name} was listed as alive. If it runs, it refutes this and stays: "
+            "run `gossip leave` there instead."
+        )
     if wan_name:
         flags = "-wan -prune" if context.flags.on("prune") else "-wan"
         context.note(
@@ -59,6 +68,16 @@ def _by_name(
 ) -> dict[str, dict[str, Any]]:
     listed = known(client, path, query) or ()
     return {str(one.get(key)): one for one in listed if isinstance(one, dict)}
+
+
+def _unknown_server(name: str, members: dict[str, dict[str, Any]]) -> str:
+    """Suggest no live server: all names of one datacenter look alike."""
+    gone = sorted(one for one, member in members.items() if member.get("Status") != ALIVE)
+    return (
+        f"{unknown('node', name, gone, 'gossip members -wan')}\n"
+        "The WAN pool has only servers. Remove a client in its own datacenter, "
+        "by its node name and without -wan."
+    )
 
 
 def _name_left_in_wan(client: Client, member: dict[str, Any]) -> str:

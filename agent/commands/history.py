@@ -7,6 +7,7 @@ from agent.commands.support.client import ApiError
 from agent.commands.support.moments import length_of, local_moment
 from agent.commands.support.payloads import quoted_payload
 from agent.commands.support.requests import heading
+from agent.commands.support.sites import local_history_hint
 from agent.flags import Flag
 
 TYPE_CHECKING = False
@@ -25,8 +26,9 @@ def run(context: Context) -> int:
     no_args(context)
     query = {key: value for key in ("since", "member") if (value := context.flags.text(key))}
     with heading("Error reading the history"):
+        client = context.client()
         try:
-            found = context.client().get("/v1/agent/history", query).json()
+            found = client.get("/v1/agent/history", query).json()
         except ApiError as error:
             if error.status != 404:
                 raise
@@ -59,6 +61,7 @@ def run(context: Context) -> int:
         context.print(columns(rows))
     else:
         context.note(f"The agent has run since {since}, and has no entry to show for that time.")
+    context.hint(local_history_hint(client))
     return 0
 
 

@@ -18,6 +18,7 @@ def run(context: Context) -> int:
     query: dict[str, object] = {"wan": "1"} if context.flags.on("wan") else {}
     with heading("Error joining"):
         client = context.client()
+    client.warn = None  # whether a warning matters depends on the other addresses
     joined, failures = 0, {}
     warnings: list[str] = []  # of the addresses that are the agent itself
     for address in context.args:

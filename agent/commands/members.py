@@ -18,6 +18,7 @@ from agent.commands.support.client import ApiError
 from agent.commands.support.moments import absence_notes
 from agent.commands.support.requests import follow, heading, own_name, unknown
 from agent.commands.support.selection import EXACT_FLAGS, exact_query, refuse_empty
+from agent.commands.support.sites import no_wan_hint
 from agent.flags import Flag, UsageError
 from agent.version import is_ours, release_of
 
@@ -54,9 +55,13 @@ def run(context: Context) -> int:
         if context.flags.on("agreement"):
             return _agreement(context, client, query)
         if context.flags.on("watch"):
+            if context.flags.on("wan"):
+                context.hint(no_wan_hint(client))
             _watch(context, client, query, wanted)
             return 0
         members = client.get(PATH, query).objects()
+    if context.flags.on("wan") and not members:
+        context.hint(no_wan_hint(client))
     has_unknown = _note_unknown(context, members)
     members = list(filter(wanted, members))
     members.sort(key=lambda member: (_segment(member), str(member.get("Name", ""))))

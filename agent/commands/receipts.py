@@ -73,6 +73,8 @@ def _query(context: Context) -> dict[str, Any]:
     refuse_empty(context.flags)
     query = selector_query(context.flags)
     if datacenter := context.flags.text("datacenter"):
+        if datacenter == "*":
+            raise UsageError(["flag -datacenter: receipts are read from one datacenter at a time"])
         query["dc"] = datacenter
     if "expect" in context.flags.values:
         query["expect"] = context.flags.text("expect")

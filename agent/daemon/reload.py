@@ -34,6 +34,8 @@ log = logging.getLogger(__name__)
 
 RELOADABLE = frozenset(s.key.partition(".")[0] for s in DECLARED if s.reloadable)
 """The top-level settings and blocks that a reload applies. All others need a restart."""
+_WAN_SEEDS = frozenset({"start_join_wan", "retry_join_wan"})
+"""They are valid only with a WAN pool, so they wait for the restart that opens one."""
 
 
 class Reloader:
@@ -100,8 +102,9 @@ async def take_over(agent: Agent, config: AgentConfig) -> list[str]:
         raise GossipError("the agent is leaving")
     old = agent.config
     changed = list(_changed(old, config))
-    applied = old.replace(**{key: getattr(config, key) for key in RELOADABLE})
-    restart = [key for key in changed if key.partition(".")[0] not in RELOADABLE]
+    reloadable = RELOADABLE if old.runs_wan else RELOADABLE - _WAN_SEEDS
+    applied = old.replace(**{key: getattr(config, key) for key in reloadable})
+    restart = [key for key in changed if key.partition(".")[0] not in reloadable]
     applied, kept = _keep_closed(old, applied)
     restart += kept
     agent.local.check_references(applied)

@@ -197,9 +197,8 @@ class Overview:
             unseen_since_restart(change, self._cluster.failed_incarnation(name)) or newest["Text"]
         )
         if (held := self._pool.absences.held_until(name) - time.monotonic()) > 0:
-            text += (
-                f" It is in maintenance, which holds back notifications for {roughly(held)} more."
-            )
+            end = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(time.time() + held))
+            text += f" It is in maintenance, which holds back notifications until {end}."
         headline = f"{len(changes)} of {counted(self._size, 'member')} {predicate}"
         reason = f"{text} {addition}".rstrip()
         names = some_names([change.member for change in reversed(changes)], MAX_NAMED)

@@ -146,7 +146,12 @@ def _given(flags: ParsedFlags) -> dict[str, Any]:
 
 def _accept(invitation: Invitation, values: dict[str, Any]) -> None:
     if values.get("datacenter", invitation.datacenter).lower() != invitation.datacenter:
-        raise UsageError([f'flag -datacenter: the invitation is for "{invitation.datacenter}"'])
+        problem = (
+            f'flag -datacenter: the invitation is for "{invitation.datacenter}". A new site takes'
+            " -encrypt-file instead, with the key that `gossip keyring -list` shows there;"
+            " see docs/guide/datacenters.md"
+        )
+        raise UsageError([problem])
     if "encrypt" in values:
         raise UsageError(["flag -encrypt: excludes -invitation, which has the key"])
     values |= {"datacenter": invitation.datacenter, "encrypt": invitation.key}

@@ -193,6 +193,7 @@ class Context:
         self.argv = list(argv)
         self.json = wants_json(flags)
         self.following = False
+        self._client: Client | None = None  # a token on stdin cannot be read for a second one
 
     @property
     def args(self) -> list[str]:
@@ -225,7 +226,16 @@ class Context:
         remark = ""
         if not address:
             address, remark = default_address(has_token=bool(token))
-        return Client(address, token, tls, auth, remark=remark)
+        client = self._client = Client(address, token, tls, auth, remark=remark)
+        client.warn = lambda text: self.note(f"Warning: {text}")
+        return client
+
+    def explain_no_path(self, error: str, datacenter: str) -> None:
+        """If `error` is that a datacenter has no path, note the cause."""
+        if "No path to datacenter" in error and datacenter and self._client:
+            from agent.commands.support.sites import no_path_hint  # noqa: PLC0415 - rarely needed
+
+            self.hint(no_path_hint(self._client, datacenter))
 
     def _setting(self, flag: str, variable: str) -> str:
         """Return the flag's value or else the environment variable's, stripped."""
@@ -276,6 +286,11 @@ class Context:
     def note(self, text: str) -> None:
         """Write a warning to stderr."""
         write_error(text, as_json=self.json, key="Warning")
+
+    def hint(self, text: str) -> None:
+        """Write one line to stderr, unless it is empty."""
+        if text:
+            self.note(printable(text))
 
 
 def _env_bool(variable: str, *, default: bool) -> bool:

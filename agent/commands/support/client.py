@@ -23,7 +23,7 @@ from agent.commands.support.proxies import (
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     import ssl
-    from collections.abc import Generator, Iterator, Mapping
+    from collections.abc import Callable, Generator, Iterator, Mapping
     from typing import Any
 
 __all__ = ["DEFAULT_ADDRESS", "ApiError", "Client", "Response", "TlsSettings", "refusal", "segment"]
@@ -159,6 +159,9 @@ class Client:
         auth: ``user:password`` or ``user``, for a proxy's Basic authentication.
         remark: added to the error if no connection can be made.
 
+    Attributes:
+        warn: called with the agent's warning about a request, unless it repeats the last one.
+
     Raises:
         ApiError: from the constructor, when address, token or a file for TLS cannot be used.
     """
@@ -179,6 +182,8 @@ class Client:
             pair = (auth if ":" in auth else f"{auth}:").encode("utf-8", "surrogateescape")
             self.headers["Authorization"] = f"Basic {b64encode(pair).decode()}"
         self._remark = remark
+        self.warn: Callable[[str], None] | None = None
+        self._last_warning = ""
         tls = tls or TlsSettings()
         scheme, self._host, self._port, path = _parse_address(address.strip() or DEFAULT_ADDRESS)
         self._path = path if scheme == "unix" else ""
@@ -298,7 +303,12 @@ class Client:
         # An agent rejects an oversized body before reading all of it; its response names the limit.
         with suppress(BrokenPipeError, ConnectionResetError):
             connection.request(method, self._prefix + _target(path, query), body, headers)
-        return connection.getresponse()
+        answer = connection.getresponse()
+        warning = answer.getheader("X-Gossip-Warning")
+        if self.warn and warning and warning != self._last_warning:
+            self._last_warning = warning
+            self.warn(warning)
+        return answer
 
     @contextmanager
     def _connection_errors(self, timeout: float) -> Iterator[None]:

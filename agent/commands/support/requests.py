@@ -51,6 +51,7 @@ _NEXT_STEPS = {
     "starts: join it with `gossip join`",
     "No cluster leader": "one server needs -bootstrap to lead, and a few seconds after its start",
     "No path to datacenter": "`gossip catalog datacenters` lists those that are known",
+    "is not in the WAN pool": "run this on a server",
     "ACL bootstrap no longer allowed": (
         "use the existing management token, or set acl_master_token on the server"
     ),

@@ -40,6 +40,8 @@ MAX_ANNOTATED = 50
 """Members that an alert names."""
 TRIAL_LIFE = 60.0
 """Seconds after which a test alert expires."""
+_WORD = re.compile(r"'?gossip (?:force-leave|explain)(?: -[a-z-]+)* [\w.-]+'?\.?(?!\S)|\S+")
+"""A command counts as one word, since a shell would execute a name in backticks of its own."""
 _PUNCTUATED = re.compile(r"""([("']*)(.*?)([)"',.:;]*)""")
 _PLAIN = re.compile(r"-?[^\W_]+(?:[-_'][^\W_]+)*|\d+(?:[.:]\d+)*|")
 _OF_MEMBERS = frozenset({Kind.FAILED, Kind.MISSING, Kind.FLAPPING, Kind.UNHEALTHY})
@@ -201,7 +203,7 @@ def chat_text(text: str, *, entities: bool = True) -> str:
     characters becomes a code span, and no backtick is left that could end it. Slack's webhooks
     need HTML's `entities`; Apprise adds them itself where they are needed.
     """
-    words = plain_text(text).replace("`", "'").split()
+    words = _WORD.findall(plain_text(text).replace("`", "'"))
     return " ".join(_chat_word(word, entities=entities) for word in words)
 
 
@@ -209,7 +211,7 @@ def _chat_word(text: str, *, entities: bool) -> str:
     parts = _PUNCTUATED.fullmatch(text)
     assert parts is not None  # noqa: S101 - the pattern matches every word
     before, word, after = parts.groups()
-    if _PLAIN.fullmatch(word):
+    if all(map(_PLAIN.fullmatch, word.split())):
         return text
     # Slack reads <…> and URLs even in a code span. A zero-width space breaks a mention or a URL.
     word = escape(word, quote=False) if entities else word.replace("<", "<\u200b")

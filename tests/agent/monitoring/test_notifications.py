@@ -365,6 +365,9 @@ async def test_a_resolved_alert_does_not_end_in_alertmanagers_future(scene, is_k
     [
         ("web_1 (db-2) failed at 12:03:02, in 0.6 s.", None),
         ("Run `gossip members -wan`.", "Run 'gossip members -wan'."),
+        ("If so: gossip force-leave -wan e3.east", "If so: `gossip force-leave -wan e3.east`"),
+        ("Run `gossip explain a.b`.", "Run '`gossip explain a.b`'."),
+        ("If so: gossip force-leave web-1", None),
         ("<!channel>: @all", "`&lt;!channel&gt;`: `@\u200ball`"),
         ("[a](http://b) *c* _d_ :x: ~e", "`[a](http:\u200b//b`) `*c*` `_d_` `:x`: `~e`"),
         ("a`*b*`c\n# d\u202e", "`a'*b*'c` `#` d"),

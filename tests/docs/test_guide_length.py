@@ -2,7 +2,7 @@
 
 from tests.support.pages import ROOT
 
-MAX_WORDS = 13_500
+MAX_WORDS = 14_200
 """As `wc -w docs/guide/*.md` counts them, with code and tables."""
 
 

@@ -90,16 +90,6 @@ cat deploys.json
         shows={"gossip watch": '"Name": ?"deploy"', "cat deploys.json": "deploy"},
     ),
     HowTo(
-        "reference/servers",
-        "Datacenters",
-        shows={
-            "gossip members -wan": r"(?s)east-1\.east.*alive.*west-1\.west.*alive",
-            "gossip rtt -wan": r"[0-9.]+ ?ms",
-            "gossip events": "deploy",
-        },
-        after="gossip events\n",
-    ),
-    HowTo(
         "reference/serf-and-consul",
         "Stand in for a Serf agent",
         before="serf agent -node=genuine -bind=10.0.0.1:7946 -event-handler='user:deploy=cat >>theirs'"

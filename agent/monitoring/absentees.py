@@ -27,6 +27,7 @@ class Absentees:
     """The expected members at one moment, without those that `shows` hides."""
 
     def __init__(self, absences: Absences, shows: Callable[[str], bool] | None) -> None:
+        self._absences = absences
         expected = absences.expected()
         shown = (expected[name] for name in filter(shows, expected))
         self._all = sorted(shown, key=attrgetter("due_at", "name"))
@@ -71,6 +72,12 @@ class Absentees:
             f"{self._stop(away[-1])}. It will be reported as missing if it is late.",
             names=_names(away),
         )
+
+    def end_of_hold(self, name: str) -> str:
+        """Return when a member's maintenance stops holding back notifications, if it still does."""
+        if (end := self._absences.held_until(name)) <= self._now:
+            return ""
+        return f"{datetime.fromtimestamp(end + self._wall_offset, UTC):%Y-%m-%d %H:%M} UTC"
 
     def _due(self, absent: Expected) -> datetime:
         return datetime.fromtimestamp(absent.due_at + self._wall_offset, UTC)

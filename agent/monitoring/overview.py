@@ -196,8 +196,7 @@ class Overview:
         text = (
             unseen_since_restart(change, self._cluster.failed_incarnation(name)) or newest["Text"]
         )
-        if (held := self._pool.absences.held_until(name) - time.monotonic()) > 0:
-            end = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(time.time() + held))
+        if end := self._absentees.end_of_hold(name):
             text += f" It is in maintenance, which holds back notifications until {end}."
         headline = f"{len(changes)} of {counted(self._size, 'member')} {predicate}"
         reason = f"{text} {addition}".rstrip()

@@ -74,7 +74,7 @@ def test_join_needs_an_address(fake: FakeAgent, gossip: Any) -> None:
 def test_force_leave_puts_and_says_nothing(
     fake: FakeAgent, gossip: Any, argv: list[str], query: dict[str, str]
 ) -> None:
-    fake.members = [member("web/7")]
+    fake.members = [member("web/7", 4)]
     assert gossip("force-leave", "web/7", *argv) == (0, "", "")
     (request,) = fake.requests_for("/v1/agent/force-leave/web%2F7")
     assert (request.method, request.query) == ("PUT", query)

@@ -413,7 +413,7 @@ def test_a_reload_logs_each_warning_once(tmp_path: Path) -> None:
 
 async def test_wan_seeds_wait_for_the_restart_that_makes_a_client_a_server() -> None:
     async with running() as one:
-        restart = await reload(one, server=True, retry_join_wan=(NOWHERE,), log_level="DEBUG")
+        restart = await reload(one, **WAN, retry_join_wan=(NOWHERE,), log_level="DEBUG")
 
         assert {"server", "retry_join_wan"} <= set(restart)
         assert (one.agent.config.retry_join_wan, one.agent.config.log_level) == ((), "DEBUG")

@@ -2,7 +2,9 @@
 
 import asyncio
 import json
+import time
 from dataclasses import replace
+from datetime import datetime
 
 import aiohttp
 import pytest
@@ -182,3 +184,15 @@ async def test_each_token_gets_only_the_checks_that_it_may_read(tmp_path):
             assert ("secret" in str(seen), seen["ChecksOmitted"]) == (False, 0)
         seen = await overview(web, "?token=mine")  # the server would refuse this token
         assert (seen["Headline"], seen["More"]) == ("1 check is critical: secret on web", 0)
+
+
+@pytest.mark.virtual_time
+async def test_a_failure_in_maintenance_names_the_end_of_the_hold():
+    async with running("one", pool=STEADY) as one, running("web", pool=STEADY) as web:
+        await web.put("/v1/agent/maintenance?enable=true&for=2h")
+        await web.agent.join(one.gossip)
+        await says(one, "2 members")
+        await web.agent.stop()
+        reason = (await says(one, "holds back notifications until"))["Reason"]
+        end = datetime.fromisoformat(reason.split("until ")[1].split(" UTC")[0] + "Z")
+        assert end.timestamp() - time.time() == pytest.approx(7200, abs=120)

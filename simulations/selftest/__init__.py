@@ -5,9 +5,10 @@ No plan, fixture or demo may know them.
     fuzz          malformed bytes for every parser
     planted       bugs that the protocol's checkers must find
     consistency   three servers on etcd, under faults
-    search        the driver that the next two share
+    search        the driver that the next three share
     incidents     notifications, compared with what happened
     deployments   rollouts, copied disks and moved machines
+    datacenters   events, keys and alarms across two or three sites
     restarts      kills and power cuts of real processes
     former        the names under which earlier manuals print these commands
 """

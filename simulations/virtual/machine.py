@@ -6,6 +6,7 @@ import asyncio
 import errno
 import math
 import socket
+import struct
 from contextlib import suppress
 from contextvars import Context
 from typing import TYPE_CHECKING, Any, cast
@@ -39,6 +40,8 @@ class VirtualSocket:
     """A fake socket with the interface that libraries use on a transport's socket."""
 
     proto = 0
+    drops_unsent = False
+    """Whether closing discards the segments that a cut has held up."""
 
     def __init__(
         self,
@@ -71,8 +74,10 @@ class VirtualSocket:
         """Return 0 for every option."""
         return 0
 
-    def setsockopt(self, *_: object) -> None:
-        """Ignore socket options."""
+    def setsockopt(self, *option: object) -> None:
+        """Ignore all options except ``SO_LINGER`` with a time of 0."""
+        if option[:2] == (socket.SOL_SOCKET, socket.SO_LINGER):
+            self.drops_unsent = option[2] == struct.pack("ii", 1, 0)
 
     def listen(self, _backlog: int) -> None:
         """Do nothing. The accept queue is not simulated."""

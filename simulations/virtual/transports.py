@@ -220,6 +220,9 @@ class Stream(asyncio.Transport):
         if not self._closing:
             self._closing = True
             self.machine.streams.pop(self, None)
+            if self._outgoing and self.get_extra_info("socket").drops_unsent:
+                self._outgoing.clear()
+                self._send_reset()
             if self._protocol is not None:
                 self._soon(self._protocol.connection_lost, error)
 

@@ -51,7 +51,9 @@ ORDER = [
 ]
 GROUPS = {
     "simulations.experiments": "scenarios model",
-    "simulations.selftest": "fuzz planted consistency search incidents deployments restarts former",
+    "simulations.selftest": (
+        "fuzz planted consistency search incidents deployments datacenters restarts former"
+    ),
 }
 """The folders that no user's simulation needs, each with the order of its own entries."""
 USERS_WAYS_IN = {
@@ -130,6 +132,7 @@ def imports_of(module: str, source: str) -> list[Import]:
 
 
 HOST_AGENTS = {
+    "simulations.selftest.datacenters.sites",
     "simulations.selftest.incidents.fleet",
     "simulations.selftest.incidents.process",
     "simulations.selftest.deployments.commands",
@@ -391,6 +394,13 @@ def test_the_judges_of_deployments_share_no_code_with_the_product() -> None:
     imported = {target_of(item.imported) for item in all_imports() if item.importer in judges}
 
     assert (imported & MODULES.keys()) - judges == {"simulations.selftest.incidents.record"}
+
+
+def test_the_judge_of_datacenters_shares_no_code_with_the_product() -> None:
+    judge = "simulations.selftest.datacenters.rules"
+    imported = {target_of(item.imported) for item in all_imports() if item.importer == judge}
+
+    assert imported & MODULES.keys() == {"simulations.selftest.incidents.record"}
 
 
 def test_there_are_no_import_cycles() -> None:

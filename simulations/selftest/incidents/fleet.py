@@ -71,6 +71,7 @@ class Fleet:
         own_settings: the same for single machines, by name.
         tuning: further fields of their pool's `Config`.
         reap_timeout: their reconnect timeout.
+        has_full_servers: see `AgentProcess`.
         on_status: called when an agent starts, begins to stop, or is killed.
         broken: the addresses at which a TCP check fails, each with its output. All others pass.
     """
@@ -85,6 +86,7 @@ class Fleet:
         self.own_settings: dict[str, dict[str, Any]] = defaultdict(dict)
         self.tuning: dict[str, Any] = {}
         self.reap_timeout = REAP_TIMEOUT
+        self.has_full_servers = False
         self.on_status: Callable[[str, Status], None] = lambda _name, _status: None
         self.broken: dict[str, str] = {}
         self.disks = Disks(loop, folder)
@@ -231,6 +233,7 @@ class Fleet:
         defaults: dict[str, Any] = {
             "node_name": name,
             "node_id": str(uuid.uuid5(uuid.NAMESPACE_DNS, name)),
+            "bind_addr": self.loop.machines[name].ip,
             "server": name == plan.server,
             "bootstrap": name == plan.server,
             "report_checks": plan.report_delay,
@@ -238,7 +241,6 @@ class Fleet:
         }
         return AgentConfig(
             data_dir=str(self.disks.folder(name)),
-            bind_addr=self.loop.machines[name].ip,
             expect_back=EXPECT_BACK if plan.expects_back else 0.0,
             notify=(Receiver(f"http://{self._ips[RECEIVER]}:{RECEIVER_PORT}/hook", Format.JSON),),
             **(defaults | self.settings | self.own_settings[name]),
@@ -248,7 +250,7 @@ class Fleet:
         if self.record.actions:  # the story begins after the first starts
             self.note(f"{name} starts")
         tuning = self.tuning | {"reconnect_timeout": self.reap_timeout}
-        process = AgentProcess(self._config(name), tuning)
+        process = AgentProcess(self._config(name), tuning, full_server=self.has_full_servers)
         self._running[name] = process
         self.loop.machines[name].on_kill(process.close)
         process.monitor.incidents.listeners.append(partial(self._note_incident, name))

@@ -10,6 +10,7 @@ from agent.daemon.reload import Reloader
 from agent.daemon.watches import OptionalWatches
 from agent.http.app import HttpServer
 from agent.http.endpoint import Call
+from agent.http.forward_listener import ForwardListener
 from agent.http.guard import Caller
 from agent.local.maintenance import maintain_node
 from agent.monitoring.monitor import Monitor
@@ -23,9 +24,15 @@ __all__ = ["AgentProcess"]
 
 
 class AgentProcess:
-    """An agent with its monitor, routes and watches. `tuning` overrides settings of its pool."""
+    """An agent with its monitor, routes and watches. `tuning` overrides settings of its pool.
 
-    def __init__(self, config: AgentConfig, tuning: Mapping[str, Any]) -> None:
+    With `full_server`, a server takes forwarded requests, and leaves at SIGTERM only if it is
+    configured to. Otherwise it has no server port, and always leaves.
+    """
+
+    def __init__(
+        self, config: AgentConfig, tuning: Mapping[str, Any], *, full_server: bool = False
+    ) -> None:
         node_id = ensure_node_id(config)
         self.agent = Agent(
             config,
@@ -36,6 +43,7 @@ class AgentProcess:
         self.monitor = Monitor(self.agent)
         self.is_listening = False
         self._http = HttpServer(self.monitor)
+        self._forward = ForwardListener(self.monitor) if full_server and config.server else None
         self._watches: OptionalWatches = OptionalWatches(self.monitor, self._http.ask)
 
     async def start(self) -> None:
@@ -43,6 +51,8 @@ class AgentProcess:
         await self.agent.start()
         await self.monitor.start()
         await self._watches.open()
+        if self._forward:
+            await self._forward.start()
         self.is_listening = True
         self._watches.follow()
         await self.agent.join_configured()
@@ -70,11 +80,14 @@ class AgentProcess:
         """Do what SIGTERM does before `close`."""
         if self.agent.config.expect_back:
             await self.agent.absence.promise_return(self.agent.config.expect_back)
-        await self.agent.leave()
+        if not self._forward or self.agent.config.leave_on_terminate:
+            await self.agent.leave()
 
     async def close(self) -> None:
         """Stop, after the time that a running handler gets."""
         await self._watches.close()
         self.is_listening = False
+        if self._forward:
+            await self._forward.close()
         await self.monitor.close()
         await self.agent.stop()

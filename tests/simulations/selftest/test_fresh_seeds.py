@@ -13,6 +13,7 @@ SEARCHES = {
     "deployments": ("simulations.selftest.deployments",),
     "deployments-days": ("simulations.selftest.deployments", "-with=days"),
     "incidents-days": ("simulations.selftest.incidents", "-days", "-faults=2"),
+    "datacenters": ("simulations.selftest.datacenters",),
 }
 SEEDS_PER_DAY = 200
 """Of each search."""

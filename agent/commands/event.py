@@ -137,6 +137,8 @@ def _report(
         if has_receipts and not context.json:
             context.note(lines.pop())
         lines += results
+    if "Datacenters" in event and "Warning" in event:
+        context.note(printable(event["Warning"]))
     is_good &= _note_retention(context, query, event)
     if context.json:
         context.print_json(event)
@@ -227,7 +229,9 @@ def _consequence(error: ApiError, query: dict[str, object]) -> str:
     if 300 <= error.status < 500 or any(part in str(error) for part in _REFUSALS):
         return ""
     text = "; the event may have been fired"
-    if _UNREACHED in str(error):
+    if text in str(error):  # the agent has said so
+        text = ""
+    elif _UNREACHED in str(error):
         text = (
             "; this agent fired nothing, but if a proxy tried another one first, that one may have"
         )

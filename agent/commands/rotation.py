@@ -30,6 +30,10 @@ __all__ = ["rotate", "warn_of_lockout"]
 
 FAILED = 4  # Serf's status code, as the API shows it
 KEY_BYTES = 32  # AES-256
+MISSES_SEED = (
+    "a seed in retry_join_wan has not answered, so its datacenter would lack the new key: "
+    "wait for it, or remove it from retry_join_wan and run gossip reload"
+)
 OUTDATED = """\
 The agents keep the new key in their data directories. Copies of an earlier key are now outdated:
   * the key file of scripts and user data: put the new key there (`gossip keyring -list` shows it)
@@ -103,6 +107,7 @@ class _HttpKeys:
         self._client = client
         self._query = query
         self._sizes: list[tuple[str, int]] = []
+        self._misses_seed = False
         self._known: set[str] = set()
 
     async def ask(self, action: RotationAction, key: bytes) -> KeyResult:
@@ -110,11 +115,13 @@ class _HttpKeys:
 
         Raises:
             ApiError: the initial listing failed, so nothing was changed.
-            RotationError: the action failed on at least one member.
+            RotationError: the action failed on at least one member, or may omit a datacenter.
         """
         self._known.add(encode_key(key))
         if action == "list":
             return self._start()
+        if self._misses_seed:
+            raise RotationError(MISSES_SEED)
         try:
             if action == "verify":
                 return self._verify()
@@ -153,6 +160,7 @@ class _HttpKeys:
             raise ApiError("the agent lists no pool")
         self.pools = [pool_name(pool) for pool in pools]
         self._sizes = _sizes(pools)
+        self._misses_seed = any(pool.get("MissesSeed") for pool in pools)
         return _together(pools)
 
     def _verify(self) -> KeyResult:

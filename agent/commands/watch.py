@@ -87,6 +87,7 @@ def _changes(context: Context, client: Client, plan: Plan, progress: Progress) -
     Raises:
         ApiError: the first request failed, or the agent refuses a later one.
     """
+    client.follows = True
     first, untold, failures, was_away = True, 0, 0, False
     while True:
         started = time.monotonic()

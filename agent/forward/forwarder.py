@@ -9,7 +9,7 @@ unreachable or refused it. An unanswered write may have been processed, and repe
 worse than an error. Reads and session renewals are always retried, and at once when their server is
 declared failed or replaced as leader. Servers that failed recently are tried last.
 
-Cancelling a request closes its connection, which cancels the work on the server. A client that
+Cancelling a request resets its connection, which cancels the work on the server. A client that
 abandons a blocking query thus frees the whole chain.
 """
 
@@ -23,6 +23,7 @@ from collections import Counter
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, replace
 from functools import cached_property
+from math import inf
 from typing import TYPE_CHECKING, TypeVar
 
 from agent.forward.envelope import SALT_SIZE, open_clear, open_sealed, seal
@@ -61,6 +62,7 @@ __all__ = [
     "Forwarder",
     "MovedError",
     "NotSentError",
+    "UnansweredError",
     "is_leaderless",
 ]
 
@@ -89,6 +91,10 @@ UNSEALED = "keys travel sealed with the gossip key of the pool in between, which
 """Why a secret request was not sent."""
 
 
+class UnansweredError(GossipError):
+    """A server may have processed the request. A stalled one may still do so."""
+
+
 class NotSentError(GossipError):
     """No server has processed the request."""
 
@@ -106,6 +112,7 @@ class _Delivery:
     leader: bool
     only_leader: bool
     wait_ends: float
+    patience: float = inf  # seconds to connect to each server
     retried: bool = False
 
 
@@ -243,6 +250,8 @@ class Forwarder:
             only_leader=only and not server,
             wait_ends=asyncio.get_running_loop().time() + wait if wait else 0.0,
         )
+        if not delivery.repeatable and len(candidates) > 1:
+            delivery.patience = wait / len(candidates)  # a dead one must not use up an event's wait
         try:
             async with asyncio.timeout_at(deadline):
                 with self._file_for_watch() if wait else nullcontext():
@@ -251,7 +260,7 @@ class Forwarder:
                             raise MovedError(NO_LEADER if leader else f"{ACROSS}the server failed")
         except TimeoutError:
             self.stats["timeouts"] += 1
-            raise GossipError(f"{ACROSS}no answer in time") from None
+            raise UnansweredError(f"{ACROSS}no answer in time") from None
         self.stats["sent"] += 1
         return answer if bare_errors else _with_error_prefix(answer)
 
@@ -311,7 +320,8 @@ class Forwarder:
                 _remember(self._failed_at, server, asyncio.get_running_loop().time())
                 log.warning("no answer server=%s error=%s", Value(server.name), Value(error))
                 if not left or (error.processed and not delivery.repeatable):
-                    raise (GossipError if error.processed else NotSentError)(str(error)) from None
+                    kind = UnansweredError if error.processed else NotSentError
+                    raise kind(str(error)) from None
             else:
                 # A server that has lost etcd did nothing, and the next one may still reach it.
                 if not (left and server.is_elected and is_leaderless(answer)):
@@ -343,7 +353,13 @@ class Forwarder:
             try:
                 envelope = seal(encode_request(request), key, salt)
                 reply = await self._poster.post(
-                    server.address, envelope, tls, server.dc, blocks=blocks
+                    server.address,
+                    envelope,
+                    tls,
+                    server.dc,
+                    blocks=blocks,
+                    repeatable=delivery.repeatable,
+                    patience=delivery.patience,
                 )
                 received = _open(reply, key, salt)
             except UnreachedError as error:

@@ -5,12 +5,14 @@ from __future__ import annotations
 import asyncio
 import ssl
 from functools import lru_cache
+from math import inf
 from typing import TYPE_CHECKING, Any
 
 import aiohttp
 
 from agent.forward.post_errors import PostError, RefusedError, UnreachedError
 from agent.net.posting import TcpPool, new_session, post
+from agent.net.tcp_options import drop_unsent_at_close, notice_dead_peer
 from agent.net.unreachable import why_unreachable
 from agent.tls.verification import server_name
 from gossip.errors import GossipError
@@ -18,6 +20,8 @@ from gossip.system.zones import LINK_LOCAL
 from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:
+    import socket
+
     from aiohttp.connector import Connection
 
     from agent.tls.contexts import Tls
@@ -49,8 +53,21 @@ _ALERT = "_ALERT_"
 """Marks the OpenSSL errors that report an alert from the peer."""
 
 
-class _WatchPool(TcpPool):
-    """The connections for blocking queries, opened a few at a time.
+class _ServerPool(TcpPool):
+    """Connections that do not deliver an abandoned request later, when it could undo a newer one."""
+
+    async def connect(self, req: aiohttp.ClientRequest, *args: Any, **options: Any) -> Connection:
+        connection = await super().connect(req, *args, **options)
+        if connection.transport and (sock := connection.transport.get_extra_info("socket")):
+            self._prepare(sock)
+        return connection
+
+    def _prepare(self, sock: socket.socket) -> None:
+        drop_unsent_at_close(sock)
+
+
+class _WaitPool(_ServerPool):
+    """The connections for requests that wait at the server, opened a few at a time.
 
     A connection takes one of the server's ordinary slots until its request arrives. Thousands that
     open at once, as after a server's failure, would keep other requests out.
@@ -65,6 +82,17 @@ class _WatchPool(TcpPool):
             return await super().connect(req, *args, **options)
 
 
+class _WatchPool(_WaitPool):
+    """The same for reads, which are sent again if their connection is dead.
+
+    An event cannot be, so it has to keep its connection through a cut.
+    """
+
+    def _prepare(self, sock: socket.socket) -> None:
+        super()._prepare(sock)
+        notice_dead_peer(sock)
+
+
 class Poster:
     """The connections of one agent to servers.
 
@@ -74,7 +102,7 @@ class Poster:
 
     def __init__(self, source: str = "") -> None:
         self._source, _, self._zone = source.partition("%")
-        self._pools: dict[bool, aiohttp.ClientSession] = {}  # by whether their requests block
+        self._pools: dict[type[_ServerPool], aiohttp.ClientSession] = {}
         self._closed = False
 
     async def close(self) -> None:
@@ -91,18 +119,22 @@ class Poster:
         datacenter: str = "",
         *,
         blocks: bool = False,
+        repeatable: bool = False,
+        patience: float = inf,
     ) -> bytes:
         """Send an envelope to a server and return the response envelope.
 
         `tls` decides whether TLS is used and how the server is verified. `datacenter` determines
         the name expected in the server's certificate. `blocks` marks a blocking query; the caller
-        limits their number.
+        limits their number. It gets TCP keepalive if it is `repeatable`. `patience` shortens its
+        time to connect, down to that of other requests.
 
         Raises:
             PostError: the request failed; see the subclasses. The text is meant for users.
             GossipError: the poster is closed.
         """
-        pool, name, context = self._open(blocks=blocks), None, None
+        pool, name, context = self._open(blocks=blocks, repeatable=repeatable), None, None
+        patience = min(patience, WATCH_CONNECT_TIMEOUT) if blocks else 0.0
         if tls is not None and tls.outgoing is not None:
             name, context = server_name(datacenter, tls.domain), tls.outgoing
             if not _is_dns_name(name):  # the datacenter name comes from gossip
@@ -114,9 +146,7 @@ class Poster:
             headers=_HEADERS,
             ssl=context or True,
             server_hostname=name,
-            timeout=aiohttp.ClientTimeout(
-                sock_connect=WATCH_CONNECT_TIMEOUT if blocks else CONNECT_TIMEOUT
-            ),
+            timeout=aiohttp.ClientTimeout(sock_connect=max(patience, CONNECT_TIMEOUT)),
         )
         try:
             async with request as response:
@@ -136,18 +166,21 @@ class Poster:
         host = join_host_port(f"{ip}%{self._zone}" if in_zone else ip, port)
         return f"{'https' if secure else 'http'}://{host}{FORWARD_PATH}"
 
-    def _open(self, *, blocks: bool) -> aiohttp.ClientSession:
+    def _open(self, *, blocks: bool, repeatable: bool) -> aiohttp.ClientSession:
         if self._closed:
             raise GossipError("the agent is stopping")
-        if blocks not in self._pools:
-            pool = (_WatchPool if blocks else TcpPool)(
+        kind = _ServerPool
+        if blocks:
+            kind = _WatchPool if repeatable else _WaitPool
+        if kind not in self._pools:
+            pool = kind(
                 limit=0 if blocks else MAX_CONNECTIONS,
                 keepalive_timeout=KEEP_ALIVE,
                 # aiohttp cannot bind to a zone. The system picks the address from the target.
                 local_addr=(self._source, 0) if self._source and not self._zone else None,
             )
-            self._pools[blocks] = new_session(pool)
-        return self._pools[blocks]
+            self._pools[kind] = new_session(pool)
+        return self._pools[kind]
 
 
 async def _body(content: aiohttp.StreamReader) -> bytes:

@@ -33,7 +33,7 @@ from agent.acl.rights import ANONYMOUS, AclError
 from agent.config.acl_rules import LOCAL_TRUST
 from agent.decode import DecodeError
 from agent.forward.batches import Batcher, Lane
-from agent.forward.forwarder import MovedError, NotSentError, is_leaderless
+from agent.forward.forwarder import MovedError, NotSentError, UnansweredError, is_leaderless
 from agent.forward.messages import Answer
 from agent.http.access import OPEN, run_authorized
 from agent.http.access_log import redact
@@ -249,6 +249,8 @@ class Dispatcher:
             return await self._handle_or_forward(route, call)
         except GossipError as error:
             answer = _error_answer(error, call)
+            if isinstance(error, UnansweredError):
+                answer.body += route.if_unanswered.encode()
             answer.headers.update(route.error_headers)
             return answer
 

@@ -278,6 +278,7 @@ class Route:
         batches: answers are short and errors bare, so writes may reach the leader in a batch.
         repeatable: a write that is safe to send again if its server does not answer.
         error_headers: sent when the token is refused or no server answers.
+        if_unanswered: ends the error of a forwarded request that may have had its effect.
         has_tokens: the path, body or answer contains tokens, so forwarding needs verified TLS.
         datacenter: returns the datacenter named in a body, or "". It overrides ``?dc=``.
         filters: the fields that ``?filter=`` may use. If None, filters are rejected.
@@ -304,6 +305,7 @@ class Route:
     batches: bool = False
     repeatable: bool = False
     error_headers: Mapping[str, str] = field(default_factory=dict)
+    if_unanswered: str = ""
     has_tokens: bool = False
     datacenter: Callable[[bytes], str] | None = None
     filters: Fields | None = None

@@ -16,6 +16,7 @@ import time
 from math import inf
 from typing import TYPE_CHECKING, NamedTuple
 
+from agent.events.absence import AWAY, known_members
 from gossip.events import MemberFailed, MemberStatus
 from gossip.serf.tags import BACK_TAG, HOLD_TAG, tags_of
 
@@ -89,6 +90,16 @@ class Absences:
             elif tag := _BACK.fullmatch(tags_of(meta).get(BACK_TAG, "")):
                 found[name] = Expected(name, left_at, left_at + int(tag[1]), tag[2])
         return found
+
+    def returning(self) -> list[str]:
+        """Return the members that are expected, have left in maintenance, or are still awaited."""
+        names = {*self.expected(), *self._cluster.internals.awaited()}
+        for member in known_members(self._cluster):
+            if member.status in AWAY and not self.is_removed(member.name):
+                is_held = self.held_until(member.name) > time.monotonic()
+                if is_held or promises_return(member.tags):  # it may still be leaving
+                    names.add(member.name)
+        return sorted(names)
 
     def held_until(self, name: str) -> float:
         """Return the monotonic end of a member's ``maint -for``, or -inf if it has none."""

@@ -95,6 +95,22 @@ class WanPool(Pool):
             if member.status is not MemberStatus.LEFT
         }
 
+    def returning_datacenters(self) -> set[str]:
+        """Return the datacenters of the servers that are away, but not for good."""
+        names = (name for name in self.absences.returning() if not self.absences.is_retired(name))
+        return {name.rpartition(".")[2] for name in names}
+
+    @property
+    def may_miss_datacenters(self) -> bool:
+        """Whether a seed has not answered, and no other datacenter is known that it could be in.
+
+        A rebuilt server cannot tell a site that is cut off from one that is retired or not yet built.
+        """
+        listed = {member.tags.get("dc", "") for member in self.cluster.members()}
+        if not self.seeds.addresses or (listed | self.returning_datacenters()) - {self._datacenter}:
+            return False
+        return self.cluster.joiner.misses_seeds or self.seeds.is_joining
+
     def namesakes(self) -> list[Member]:
         """Return the live servers of our datacenter's name that our LAN pool does not list."""
         changes = self.cluster.last_changes()

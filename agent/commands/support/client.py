@@ -163,6 +163,9 @@ class Client:
         ApiError: from the constructor, when address, token or a file for TLS cannot be used.
     """
 
+    follows = False
+    """Whether the caller repeats a failed request, so that a dead connection should fail soon."""
+
     def __init__(
         self,
         address: str = "",
@@ -294,6 +297,10 @@ class Client:
         if query and (needed := needed_parameters(query, path)):
             headers = headers | {QUERY_HEADER: needed}
         self._open(connection)
+        if (self.follows or timeout is None) and not self._path:
+            from agent.net.tcp_options import notice_dead_peer  # noqa: PLC0415 - rarely needed
+
+            notice_dead_peer(connection.sock)
         connection.sock.settimeout(timeout)
         # An agent rejects an oversized body before reading all of it; its response names the limit.
         with suppress(BrokenPipeError, ConnectionResetError):
@@ -305,12 +312,11 @@ class Client:
         """Convert timeouts and connection errors to `ApiError`."""
         try:
             yield
-        except TimeoutError:
-            message = f"no answer from {self.address} within {timeout:g} seconds"
-            raise ApiError(message, sent=True) from None
         except (http.client.HTTPException, OSError) as error:
             reason = self._reason(error, "it closed the connection")
             message = f"lost the connection to {self.address}: {reason}"
+            if isinstance(error, TimeoutError) and not error.errno:  # else the kernel has given up
+                message = f"no answer from {self.address} within {timeout:g} seconds"
             raise ApiError(message, sent=True) from None
 
     def _open(self, connection: http.client.HTTPConnection) -> None:

@@ -30,7 +30,7 @@ __all__ = [
     "with_next_step",
 ]
 
-WAIT = 55.0  # seconds per blocking query; also bounds the time to notice a vanished peer
+WAIT = 55.0  # seconds per blocking query
 ANSWER_TIMEOUT = WAIT * 17 / 16 + 20.0  # allows for the agent's jitter and 20 seconds of delay
 _RETRY_MAX = 15.0
 
@@ -177,6 +177,7 @@ def patiently(
     Raises:
         ApiError: the agent refuses the request.
     """
+    client.follows = True
     lost, delay = False, 1.0
     while True:
         try:

@@ -9,6 +9,7 @@ from agent.acl.needs import to_deregister, to_register
 from agent.decode import Body
 from agent.http.access import OPEN, lists
 from agent.http.api.entries import node_data, node_json, row_data, row_json, service_data
+from agent.http.api.fire_targets import FOR_EVENT, targets_of
 from agent.http.api.readable import READABLE
 from agent.http.endpoint import Access, Call, Forwards, Methods, Reply, Route, Rows
 from agent.http.error_responses import HttpError
@@ -201,6 +202,8 @@ def _check_mode(call: Call) -> None:
 
 async def datacenters(call: Call) -> Reply:
     """List the datacenters that the servers know, this one first. No leader is needed."""
+    if call.hops and call.has(FOR_EVENT):
+        return Reply(targets_of(call.agent))
     return Reply(call.agent.datacenters())
 
 

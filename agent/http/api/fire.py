@@ -18,6 +18,7 @@ from agent.http.access import in_path, may_read, writes
 from agent.http.admission import record_token
 from agent.http.answers import to_json
 from agent.http.api.fire_options import (
+    MAY_HAVE_FIRED,
     event_selector,
     fire_options,
     prepare_fire,
@@ -62,6 +63,7 @@ def routes() -> tuple[Route, ...]:
             body=_payload,
             check=prepare_fire,
             waits=lambda call: fire_options(call).wait,
+            if_unanswered=MAY_HAVE_FIRED,
             fans_out=True,
             combines=(*FILTERS, *MEMBER_SELECTORS, "dc"),
         ),

@@ -10,9 +10,12 @@ from urllib.parse import urlencode
 from agent.events.answers import judge_everywhere, reason_of, repeat_fields
 from agent.events.recent import new_event
 from agent.events.rendering import render_event
+from agent.events.retained import flags_of
 from agent.events.selectors import FILTERS, MEMBER_SELECTORS
 from agent.forward.forwarder import NO_SERVERS
 from agent.forward.messages import TOKEN_HEADER
+from agent.http.api.fire_options import MAY_HAVE_FIRED, event_selector
+from agent.http.api.fire_targets import FOR_EVENT, Targets, targets_of
 from agent.http.api.fire_unknown import warn_of_unknown
 from agent.http.endpoint import Call, Reply
 from gossip.errors import GossipError
@@ -27,6 +30,8 @@ REMOTE_SHARE = 0.9
 """The share of ``?wait=`` that each datacenter has for its receipts. The rest is for the way."""
 MAX_ERROR = 500
 """Bytes of a datacenter's error that are shown."""
+SPLIT = "the datacenters have different retained events; fire the one that you want with a new ID"
+UNCOMPARED = "it is unknown whether this datacenter retains the same event as the others"
 _SELECTED = ("Selection", "AlreadyFired", "Differs")
 
 
@@ -36,13 +41,15 @@ async def fire_everywhere(call: Call, options: FireOptions, payload: bytes) -> R
     filters = {key: call.get(key) for key in FILTERS}
     event = new_event(call.rest, payload, ident=options.ident, tag_selector=None, **filters)
     call.agent.user_events.sender.encode(event, large=options.large)
-    datacenters = await _datacenters(call, deadline)
+    targets = await _targets(call, deadline)
+    datacenters = targets["Datacenters"]
     wait = max(deadline - asyncio.get_running_loop().time(), 0.01) * REMOTE_SHARE
     kept = {key: call.get(key) for key in ("large", "receipts", "retain") if call.has(key)}
     query = kept | filters | {"id": event.id, "serf": "false", "wait": f"{wait:.3f}s"}
 
     selectors = {key: call.all(key) for key in MEMBER_SELECTORS}
     body = render_event(event)
+    decided: dict[str, dict[str, Any]] = {}  # the results that say whether the event is retained
 
     async def fire_in(datacenter: str) -> dict[str, Any]:
         parameters = urlencode(
@@ -52,31 +59,75 @@ async def fire_everywhere(call: Call, options: FireOptions, payload: bytes) -> R
             async with asyncio.timeout_at(deadline):
                 answer = await _again(call, "PUT", f"{call.target.partition('?')[0]}?{parameters}")
         except TimeoutError:
-            return _result(f"no answer within {options.wait:g}s; the event may have been fired")
-        return _result_of(answer, body)
+            return _result(f"no answer within {options.wait:g}s{MAY_HAVE_FIRED}")
+        result = _result_of(answer, body)
+        if options.retain and answer.status in {200, 409}:
+            decided[datacenter] = result
+        return result
 
     results = await asyncio.gather(*map(fire_in, datacenters))
     body["Datacenters"] = dict(zip(datacenters, results, strict=True))
+    if len(decided) > 1 and not all(result.get("Retained") for result in decided.values()):
+        await _compare_retained(call, decided, deadline)
+    if targets["Warning"]:
+        body["Warning"] = targets["Warning"]
     warn_of_unknown(call, body)  # the datacenters have not seen them
     if options.receipts:
         judge_everywhere(body, handled=options.handled)
     return Reply(body, status=502 if any(result["Error"] for result in results) else 200)
 
 
-async def _datacenters(call: Call, deadline: float) -> list[str]:
+async def _compare_retained(
+    call: Call, results: dict[str, dict[str, Any]], deadline: float
+) -> None:
+    """Add errors to the results of a late retry, if it leaves the datacenters on different events.
+
+    Each datacenter orders its own events. One that missed the first request takes the retry as its
+    newest event, while the others have long replaced it.
+    """
+    found = await asyncio.gather(*(_retained_in(call, name, deadline) for name in results))
+    is_split = len(set(found) - {None}) > 1
+    has_taker = any(result.get("Retained") for result in results.values())
+    for result, events in zip(results.values(), found, strict=True):
+        if events is None:
+            result["Error"] = result["Error"] or UNCOMPARED
+        elif is_split and result.get("Retained"):
+            result["Error"] = f"retained here, but not everywhere, so {SPLIT}"
+        elif is_split and not has_taker:
+            result["Error"] = f"{result['Error'] or 'not retained'}, and {SPLIT}"
+
+
+async def _retained_in(call: Call, datacenter: str, deadline: float) -> frozenset[object] | None:
+    """Return what a datacenter retains for the request's name and selector, or None if unknown."""
+    query = urlencode({"dc": datacenter, "name": call.rest}, errors="surrogateescape")
+    flags = flags_of(event_selector(call))
+    try:
+        async with asyncio.timeout_at(deadline):
+            answer = await _again(call, "GET", f"/v1/event/retained?{query}")
+        events = json.loads(answer.body)["Events"]
+        return frozenset((one["ID"], one["Payload"]) for one in events if one["Flags"] == flags)
+    except (TimeoutError, ValueError, TypeError, KeyError):
+        return None
+
+
+async def _targets(call: Call, deadline: float) -> Targets:
     """Return all datacenters. Only servers know them, so a client does not answer by itself."""
     agent, cause = call.agent, NO_SERVERS
     if agent.config.server:
-        return agent.datacenters()
+        return targets_of(agent)
     if any(server.ours for server in agent.servers.of(agent.config.datacenter)):
         try:
             async with asyncio.timeout_at(deadline):
-                answer = await _again(call, "GET", "/v1/catalog/datacenters")
+                answer = await _again(call, "GET", f"/v1/catalog/datacenters?{FOR_EVENT}")
         except TimeoutError:
             cause = "no answer in time"
         else:
             if answer.status == 200:
-                return [str(name) for name in json.loads(answer.body)]
+                match json.loads(answer.body):
+                    case {"Datacenters": list(names), "Warning": str(warning)}:
+                        return Targets(Datacenters=list(map(str, names)), Warning=warning)
+                    case list(names):  # from an older server
+                        return Targets(Datacenters=list(map(str, names)), Warning="")
             cause = _text(answer)
     raise GossipError(f"{cause}: ?dc=* needs a server to list the datacenters; nothing was fired")
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 from typing import TYPE_CHECKING
 from urllib.parse import urlencode
 
@@ -33,6 +34,7 @@ if TYPE_CHECKING:
     from agent.http.endpoint import Call
 
 __all__ = [
+    "MAY_HAVE_FIRED",
     "FireOptions",
     "event_selector",
     "fire_options",
@@ -46,6 +48,7 @@ __all__ = [
 WAIT = 10.0
 """Seconds for receipts and for other datacenters, unless ``?wait=`` is given."""
 HANDLED = "handled"
+MAY_HAVE_FIRED = "; the event may have been fired"
 _GUARDS = frozenset({TAG_GUARD, EXACT_GUARD, RETAIN_GUARD})
 _UUID = re.compile("[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE | re.ASCII)
 
@@ -194,9 +197,21 @@ def fire_options(call: Call) -> FireOptions:
         progress=truth(call, "progress", default=False),
         everywhere=everywhere,
         retain=truth(call, "retain", default=False),
-        # Consul's Go client adds ?wait to every request, so alone it means nothing.
-        wait=_wait(call) if receipts or everywhere else 0.0,
+        wait=_wait(call) if receipts or everywhere else _wait_on_the_way(call),
     )
+
+
+def _wait_on_the_way(call: Call) -> float:
+    """Return the wait of a request without receipts, as ``?dc=*`` sends it to another datacenter.
+
+    Consul's Go client adds ``?wait`` to every request. So it means nothing without ``?id``, and is
+    never refused.
+    """
+    is_for_here = call.get("dc") in {"", call.agent.config.datacenter}
+    if call.has("id") and call.has("wait") and not is_for_here:
+        with suppress(HttpError):
+            return _wait(call)
+    return 0.0
 
 
 def _wait(call: Call) -> float:

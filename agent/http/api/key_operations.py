@@ -13,13 +13,11 @@ from __future__ import annotations
 
 import asyncio
 import json
-import time
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
 
 from agent.events.absence import AWAY, known_members
 from agent.events.answers import NOT_JOINED
-from agent.pools.absences import promises_return
 from agent.pools.owner import unseen_servers
 from agent.pools.servers import server_of
 from gossip.api.keys import key_counts
@@ -66,6 +64,7 @@ class PoolKeys:
         error: Serf's error summary; empty if every member succeeded.
         failed: failed members, which may return with their old keys.
         expected: the same for members that have left, but are expected back or in maintenance.
+        misses_seed: see `agent.pools.wan.WanPool.may_miss_datacenters`.
     """
 
     datacenter: str
@@ -77,6 +76,7 @@ class PoolKeys:
     error: str = ""
     failed: Sequence[str] = ()
     expected: Sequence[str] = ()
+    misses_seed: bool = False
 
     @classmethod
     def of(
@@ -101,7 +101,7 @@ class PoolKeys:
         return "WAN" if self.wan else f"{self.datacenter} (LAN)"
 
     def to_json(self) -> dict[str, Any]:
-        """Render Consul's JSON object, plus our own ``FailedNodes`` and ``ExpectedNodes``, if any."""
+        """Render Consul's JSON object, plus those of our own fields that are set."""
         shown = {
             "WAN": self.wan,
             "Datacenter": self.datacenter,
@@ -113,8 +113,9 @@ class PoolKeys:
             "Error": self.error,
             "FailedNodes": self.failed,
             "ExpectedNodes": self.expected,
+            "MissesSeed": self.misses_seed,
         }
-        for name in ("Messages", "Error", "FailedNodes", "ExpectedNodes"):
+        for name in ("Messages", "Error", "FailedNodes", "ExpectedNodes", "MissesSeed"):
             if not shown[name]:
                 del shown[name]
         return shown
@@ -186,7 +187,11 @@ async def operate(
     own, *others = agent.datacenters()
     if local_only:
         return [await _ask_pool(agent.lan, own, asked)]
-    wan = [await _ask_pool(agent.wan, own, asked, wan=True)] if agent.wan else []
+    wan = []
+    if agent.wan:
+        misses_seed = agent.wan.may_miss_datacenters  # as of the same moment as `others`
+        keys = await _ask_pool(agent.wan, own, asked, wan=True)
+        wan.append(replace(keys, misses_seed=misses_seed))
     limit = asyncio.Semaphore(ACROSS_TOGETHER)
 
     async def across(datacenter: str) -> PoolKeys:
@@ -237,18 +242,7 @@ async def _ask_pool(
     )
     failed = [m.name for m in pool.cluster.members() if m.status is MemberStatus.FAILED]
     keys = PoolKeys.of(result, datacenter, wan=wan, failed=sorted(failed))
-    return replace(keys, expected=_expected(pool))
-
-
-def _expected(pool: Pool) -> list[str]:
-    absences = pool.absences
-    names = {*absences.expected(), *pool.cluster.internals.awaited()}
-    for member in known_members(pool.cluster):
-        if member.status in AWAY and not absences.is_removed(member.name):
-            is_held = absences.held_until(member.name) > time.monotonic()
-            if is_held or promises_return(member.tags):  # it may still be leaving
-                names.add(member.name)
-    return sorted(names)
+    return replace(keys, expected=pool.absences.returning())
 
 
 async def _ask_across(agent: Agent, datacenter: str, asked: _KeyRequest) -> PoolKeys:

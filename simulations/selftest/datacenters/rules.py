@@ -70,6 +70,7 @@ class Judge:
         runs: by machine, the versions that its handlers got since its disk was new.
         up_since: the start of each running agent.
         unknown: by site, the sites that its server may rightly not know until the next calm.
+        blank: the sites whose server has forgotten its peers since the last calm.
         days_at: when days last passed.
     """
 
@@ -79,6 +80,7 @@ class Judge:
         self.runs: dict[str, list[str]] = defaultdict(list)
         self.up_since: dict[str, float] = {}
         self.unknown: dict[str, set[str]] = defaultdict(set)
+        self.blank: set[str] = set()
         self.days_at = -inf
         self._sites = set(sites)
         self._clock = clock
@@ -163,12 +165,14 @@ class Judge:
         self._calm_at = self._clock()
         self._last_deployment = None
         self.unknown.clear()
+        self.blank.clear()
 
     def _judge_success(self, attempt: Attempt) -> None:
         event = attempt.event
         omitted = self._sites - self.unknown[attempt.agent[0]] - attempt.results.keys()
         is_warned = "retry_join_wan" in attempt.answer.get("Warning", "")
-        self.need(not omitted or is_warned, f"W1 {event.version} omits {sorted(omitted)}")
+        is_excused = is_warned and attempt.agent[0] in self.blank
+        self.need(not omitted or is_excused, f"W1 {event.version} omits {sorted(omitted)}")
         if not attempt.answer.get("Receipts", {}).get("Complete"):
             return
         for name, since in self.up_since.items():

@@ -62,7 +62,6 @@ class Stage:
         self._story = story
         self._cut: set[str] = set()
         self._soon: tuple[Any, ...] = ()
-        self._blank: set[str] = set()  # sites whose server has forgotten its peers since the calm
         sites.on_run = self.judge.ran
 
     def take(self, kind: str, *arguments: object) -> None:
@@ -195,7 +194,6 @@ class Stage:
         judge.need(not alarms, f"W5 no end of {alarms}")
         judge.need(self._is_whole(), "W4 the servers do not all see each other")
         judge.calmed()
-        self._blank.clear()
         for site in self._story.sites:
             attempt = self.fire(f"{site}1", "job")
             is_plain = attempt.status == 200 and "Warning" not in attempt.answer
@@ -216,11 +214,13 @@ class Stage:
     def _forget_peers(self, site: str) -> None:
         """A server will start with only its seeds. It cannot always tell that a site is missing."""
         sites = self._story.sites
-        self._blank.add(site)
+        self.judge.blank.add(site)
         if self._story.one_seed and site == sites[0]:  # its only seed is itself
             self._excuse(site, sites)
-        if len(sites) > 2 and len(self._blank) > 1:  # two may meet, and neither knows the third
-            self._excuse("".join(self._blank), sites)
+        if (
+            len(sites) > 2 and len(self.judge.blank) > 1
+        ):  # two may meet, and neither knows the third
+            self._excuse("".join(self.judge.blank), sites)
 
     def _send(self, event: Event, at: str) -> Attempt:
         fleet = self.fleet

@@ -261,7 +261,8 @@ async def test_certificates_are_read_again_at_a_reload(certificates: Certificate
         both = certificates.path("ca").read_text() + certificates.path("other").read_text()
         certificates.path("ca").write_text(both)
         assert await take_over(one.agent, one.agent.config) == []
-        await internals.connection_pools(internals.poster(web.agent.forwarder)).pop(False).close()
+        _, pool = internals.connection_pools(internals.poster(web.agent.forwarder)).popitem()
+        await pool.close()
         assert "the server's certificate is refused by" in (await web.get("/x")).text
         assert await take_over(web.agent, web.agent.config) == []
         assert (await web.get("/x")).status == 200

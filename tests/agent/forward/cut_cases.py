@@ -1,0 +1,118 @@
+"""Connections through a cut, on a real kernel. `test_cuts.py` runs these in a namespace."""
+
+import asyncio
+import socket
+import subprocess
+from contextlib import contextmanager, suppress
+from types import SimpleNamespace
+
+import pytest
+
+from agent.commands.support.client import ApiError, Client
+from agent.commands.support.requests import patiently
+from agent.forward.post import Poster
+from agent.http.endpoint import Reply
+from tests.support.agents import eventually, running
+from tests.support.forwarding import join, join_wan, serve, server
+
+NOTICED_WITHIN = 35
+
+
+@contextmanager
+def forgotten(*ports):
+    """A firewall drops the packets of the present connections to these ports."""
+    sockets = subprocess.check_output(["ss", "-Htn"], text=True).splitlines()
+    ends = [[end.rpartition(":")[2] for end in line.split()[3:5]] for line in sockets]
+    sources = ",".join(near for near, far in ends if int(far) in ports)
+    rules = f"tcp sport {{ {sources} }} drop; tcp dport {{ {sources} }} drop"
+    chain = f"chain input {{ type filter hook input priority 0; {rules}; }}"
+    subprocess.run(["nft", f"table ip cut {{ {chain}; }}"], check=True)
+    try:
+        yield
+    finally:
+        subprocess.run(["nft", "delete table ip cut"], check=True)
+
+
+@pytest.mark.parametrize("blocks", [False, True])
+async def test_an_abandoned_request_does_not_arrive_after_the_repair(blocks):
+    late = asyncio.Queue()
+
+    async def answer_once(reader, writer):
+        sock = writer.get_extra_info("socket")  # a probe learns of the reset that the cut drops
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 2)
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 2)
+        await reader.readuntil(b"first")
+        writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
+        data = b""
+        with suppress(ConnectionResetError):
+            data = await reader.read(1000)
+        late.put_nowait(data)
+        writer.close()
+
+    poster = Poster()
+    async with await asyncio.start_server(answer_once, "127.0.0.1", 0) as listener:
+        address = listener.sockets[0].getsockname()
+        await poster.post(address, b"first", blocks=blocks)
+        with forgotten(address[1]):
+            with pytest.raises(TimeoutError):
+                await asyncio.wait_for(poster.post(address, b"second", blocks=blocks), 0.3)
+            await poster.close()
+
+        assert await late.get() == b""
+
+
+@pytest.mark.timeout(120)
+async def test_watches_and_streams_notice_a_dead_connection_and_an_event_outlasts_it():
+    arrived = []
+    repaired = asyncio.Event()
+
+    async def hold_first(call):
+        arrived.append(call.get("hold"))
+        if call.get("hold") and arrived.count(call.get("hold")) == 1:
+            await repaired.wait()
+        return Reply("news")
+
+    async with (
+        server("one", "dc1") as one,
+        running("web") as web,
+        server("east", "east") as east,
+        server("west", "west") as west,
+    ):
+        await join(web, one)
+        await join_wan(east, west)
+        serve(hold_first, one, web)
+        send = west.agent.user_events.sender.fire
+
+        async def fire_late(*args, **options):
+            arrived.append("event")
+            await repaired.wait()
+            return await send(*args, **options)
+
+        def stream():
+            with pytest.raises(ApiError, match=r"lost the connection .* timed out"):
+                list(Client(f"127.0.0.1:{one.port}").lines("/x", {"hold": "stream"}))
+
+        def follow():
+            context = SimpleNamespace(note=print)
+            patiently(context, Client(f"127.0.0.1:{one.port}"), "/x", {"hold": "follow"}, {})
+
+        def ask(agent, method, target):
+            return asyncio.to_thread(Client(f"127.0.0.1:{agent.port}").request, method, target)
+
+        west.agent.user_events.sender.fire = fire_late
+        event = asyncio.create_task(ask(east, "PUT", "/v1/event/fire/x?dc=*&wait=70s"))
+        await eventually(lambda: arrived)
+        watch = ask(web, "GET", "/x?index=1&hold=watch")
+        readers = asyncio.gather(watch, asyncio.to_thread(stream), asyncio.to_thread(follow))
+        await eventually(lambda: len(arrived) == 4)
+        await ask(web, "GET", "/x?index=1")  # leaves an idle connection for the next watch
+        servers = (*web.agent.servers.of("dc1"), *east.agent.servers.of("west"))
+        try:
+            with forgotten(one.port, *(s.address[1] for s in servers)):
+                async with asyncio.timeout(NOTICED_WITHIN + 10):  # for a busy machine
+                    await asyncio.gather(readers, ask(web, "GET", "/x?index=1"))
+        finally:
+            repaired.set()
+
+        assert (await event).json()["Datacenters"]["west"]["Error"] == ""

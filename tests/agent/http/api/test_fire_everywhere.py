@@ -1,0 +1,52 @@
+"""Events for other datacenters, in the cases that the search across datacenters does not draw."""
+
+import asyncio
+from uuid import uuid4
+
+import pytest
+
+from agent.cli import main
+from agent.forward.messages import Answer
+from tests.support.forwarding import server, two_datacenters
+
+
+@pytest.mark.parametrize("wait", ["0ms", "10"])
+async def test_without_receipts_an_unusable_wait_is_ignored(wait):
+    async with two_datacenters() as (client, *_):
+        answer = await client.put(f"/v1/event/fire/x?dc=dc2&id={uuid4()}&wait={wait}")
+
+    assert answer.status == 200
+
+
+async def test_a_client_takes_the_plain_list_of_an_older_server(monkeypatch):
+    monkeypatch.setattr("agent.http.api.catalog.FOR_EVENT", "unknown")
+    async with two_datacenters() as (client, *_):
+        answer = await client.put("/v1/event/fire/x?dc=*")
+
+    assert list(answer.json["Datacenters"]) == ["dc1", "dc2"]
+
+
+async def test_a_late_retry_fails_if_the_retained_events_cannot_be_compared(monkeypatch):
+    target = f"/v1/event/fire/x?dc=*&retain&id={uuid4()}"
+    async with two_datacenters() as (_, one, *_):
+        await one.put(target)
+        await one.put("/v1/event/fire/x?dc=*&retain")
+        request = one.agent.forwarder.request
+
+        async def only_writes(dc, method, *args, **options):
+            return Answer(500) if method == "GET" else await request(dc, method, *args, **options)
+
+        monkeypatch.setattr(one.agent.forwarder, "request", only_writes)
+        answer = await one.put(target)
+
+    assert (answer.status, "unknown whether" in answer.text) == (502, True)
+
+
+async def test_the_command_prints_the_warning_about_a_missing_seed(monkeypatch, capsys):
+    monkeypatch.setattr("agent.pools.wan.WanPool.may_miss_datacenters", True)
+    async with server("one", "dc1") as one:
+        status = await asyncio.to_thread(
+            main, ["event", f"-http-addr=127.0.0.1:{one.port}", "-dc=*", "x"]
+        )
+
+    assert (status, capsys.readouterr().err.count("retry_join_wan")) == (0, 1)

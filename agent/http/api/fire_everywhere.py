@@ -33,6 +33,8 @@ MAX_ERROR = 500
 SPLIT = "the datacenters have different retained events; fire the one that you want with a new ID"
 UNCOMPARED = "it is unknown whether this datacenter retains the same event as the others"
 _SELECTED = ("Selection", "AlreadyFired", "Differs")
+_Retained = frozenset[tuple[str, str | None]] | None
+"""The ID and payload of a datacenter's retained event, if it has one. None if that is unknown."""
 
 
 async def fire_everywhere(call: Call, options: FireOptions, payload: bytes) -> Reply:
@@ -49,7 +51,7 @@ async def fire_everywhere(call: Call, options: FireOptions, payload: bytes) -> R
 
     selectors = {key: call.all(key) for key in MEMBER_SELECTORS}
     body = render_event(event)
-    decided: dict[str, dict[str, Any]] = {}  # the results that say whether the event is retained
+    retained: dict[str, _Retained] = {}
 
     async def fire_in(datacenter: str) -> dict[str, Any]:
         parameters = urlencode(
@@ -61,14 +63,15 @@ async def fire_everywhere(call: Call, options: FireOptions, payload: bytes) -> R
         except TimeoutError:
             return _result(f"no answer within {options.wait:g}s{MAY_HAVE_FIRED}")
         result = _result_of(answer, body)
-        if options.retain and answer.status in {200, 409}:
-            decided[datacenter] = result
+        if result.get("Retained"):
+            retained[datacenter] = frozenset({(event.id, body["Payload"])})
+        elif options.retain and answer.status in {200, 409} and len(datacenters) > 1:
+            retained[datacenter] = await _retained_in(call, datacenter, deadline)
         return result
 
     results = await asyncio.gather(*map(fire_in, datacenters))
     body["Datacenters"] = dict(zip(datacenters, results, strict=True))
-    if len(decided) > 1 and not all(result.get("Retained") for result in decided.values()):
-        await _compare_retained(call, decided, deadline)
+    _compare_retained(body["Datacenters"], retained)
     if targets["Warning"]:
         body["Warning"] = targets["Warning"]
     warn_of_unknown(call, body)  # the datacenters have not seen them
@@ -77,18 +80,16 @@ async def fire_everywhere(call: Call, options: FireOptions, payload: bytes) -> R
     return Reply(body, status=502 if any(result["Error"] for result in results) else 200)
 
 
-async def _compare_retained(
-    call: Call, results: dict[str, dict[str, Any]], deadline: float
-) -> None:
+def _compare_retained(results: dict[str, Any], retained: dict[str, _Retained]) -> None:
     """Add errors to the results of a late retry, if it leaves the datacenters on different events.
 
     Each datacenter orders its own events. One that missed the first request takes the retry as its
     newest event, while the others have long replaced it.
     """
-    found = await asyncio.gather(*(_retained_in(call, name, deadline) for name in results))
-    is_split = len(set(found) - {None}) > 1
+    is_split = len(set(retained.values()) - {None}) > 1
     has_taker = any(result.get("Retained") for result in results.values())
-    for result, events in zip(results.values(), found, strict=True):
+    for datacenter, events in retained.items():
+        result = results[datacenter]
         if events is None:
             result["Error"] = result["Error"] or UNCOMPARED
         elif is_split and result.get("Retained"):
@@ -97,8 +98,8 @@ async def _compare_retained(
             result["Error"] = f"{result['Error'] or 'not retained'}, and {SPLIT}"
 
 
-async def _retained_in(call: Call, datacenter: str, deadline: float) -> frozenset[object] | None:
-    """Return what a datacenter retains for the request's name and selector, or None if unknown."""
+async def _retained_in(call: Call, datacenter: str, deadline: float) -> _Retained:
+    """Return what a datacenter retains for the request's name and selector."""
     query = urlencode({"dc": datacenter, "name": call.rest}, errors="surrogateescape")
     flags = flags_of(event_selector(call))
     try:

@@ -1,7 +1,6 @@
 """The search across datacenters: a sample of seeds, and the faults that it must find."""
 
 from dataclasses import replace
-from unittest.mock import AsyncMock
 
 import pytest
 
@@ -35,7 +34,7 @@ FAULTS = {
     "a late retry splits in silence": (
         "W10",
         Story([CUT, DEPLOY, HEAL, DEPLOY, ("retry", "e1", 1), ("retry", "w0", 1)]),
-        ("agent.http.api.fire_everywhere._compare_retained", AsyncMock()),
+        ("agent.http.api.fire_everywhere._compare_retained", lambda *_: None),
     ),
     "the wait needs receipts": (
         "W9",
@@ -129,6 +128,13 @@ def test_an_unanswered_event_for_one_site_may_have_been_fired(agent):
         status, body = stage.sites.request(agent, "PUT", "/v1/event/fire/x?dc=w")
 
     assert (status, body.count(b"may have been fired")) == (500, 1)
+
+
+@pytest.mark.slow
+def test_a_split_is_reported_although_a_third_site_uses_up_the_wait():
+    steps = [CUT, DEPLOY, HEAL, DEPLOY, ("cut", "e", "n"), ("retry", "e1", 1)]
+
+    assert play(Story(steps, "ewn")).judge.violations == []
 
 
 @pytest.mark.slow

@@ -41,7 +41,7 @@ MAX_NAMED = 10
 """Services, datacenters or members that a finding names. A headline names fewer."""
 MAX_REFUSAL = 400
 """Characters of the reason for a refused join, which a peer may have written."""
-MAY_BE_CUT = "Nobody saw a stop, so the restarted members may be cut off instead."
+MAY_BE_CUT = "The restarted members may be cut off instead."
 """Two members that boot behind one firewall cannot tell that from a pool that has not booted."""
 PARTITION_WINDOW = 60.0
 """Failures within this many seconds may have one cause."""

@@ -112,9 +112,10 @@ def unescape_pipes(text: str) -> str:
 def menu() -> list[object]:
     """Return the groups and pages of docs/index.md.
 
-    The theme shows a group closed, so the pages of the guide stand at the top level.
+    The theme shows a group closed, so the pages of the guide stand at the top level. The index
+    repeats the menu, so it gets none of the few rows that fit a screen; the README links to it.
     """
-    entries: list[object] = [{"Overview": "README.md"}, "docs/index.md"]
+    entries: list[object] = [{"Overview": "README.md"}]
     for group in (ROOT / "docs/index.md").read_text("utf-8").split("\n## ")[1:]:
         links = re.findall(r"(?m)^\* \[(.+?)\]\((.+?)\)", group)
         pages = [{title: os.path.normpath(f"docs/{link}")} for title, link in links]

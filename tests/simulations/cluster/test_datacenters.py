@@ -252,7 +252,8 @@ async def test_the_command_line_asks_for_the_wan_pool(datacenters: LocalDatacent
         ("dc1-node1.dc1", "alive", "server", "dc1"),
         ("dc2-node1.dc2", "alive", "server", "dc2"),
     ]
-    assert await gossip(client, "members", "-wan") == (2, "")
+    hint = "A client is not in the WAN pool. Run this on a server: dc1-node1\n"
+    assert await gossip(client, "members", "-wan") == (2, hint)
     code, out = await gossip(client, "join", "-wan", "127.0.0.1:1")
     assert (code, "Must be a server to join WAN cluster" in out) == (1, True)
     address = "{}:{}".format(*(datacenters.clusters[1].agents[0].wan or ()))

@@ -143,7 +143,7 @@ class Overview:
         problems = [self._with_address(one) for one in findings if one]
         problems = problems or self._outages.incidents(self._shows)
         planned = self._absentees.expected(), *self._outages.deliberate()
-        return [*problems, *filter(None, planned)]
+        return [*problems, *self._outages.unreachable(), *filter(None, planned)]
 
     def _rollouts(self) -> list[dict[str, Any]]:
         """Tell a stream's reader of each step. The events of a rollout select only their members."""
@@ -196,10 +196,8 @@ class Overview:
         text = (
             unseen_since_restart(change, self._cluster.failed_incarnation(name)) or newest["Text"]
         )
-        if (held := self._pool.absences.held_until(name) - time.monotonic()) > 0:
-            text += (
-                f" It is in maintenance, which holds back notifications for {roughly(held)} more."
-            )
+        if end := self._absentees.end_of_hold(name):
+            text += f" It is in maintenance, which holds back notifications until {end}."
         headline = f"{len(changes)} of {counted(self._size, 'member')} {predicate}"
         reason = f"{text} {addition}".rstrip()
         names = some_names([change.member for change in reversed(changes)], MAX_NAMED)

@@ -23,7 +23,7 @@ from agent.commands.support.proxies import (
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     import ssl
-    from collections.abc import Generator, Iterator, Mapping
+    from collections.abc import Callable, Generator, Iterator, Mapping
     from typing import Any
 
 __all__ = ["DEFAULT_ADDRESS", "ApiError", "Client", "Response", "TlsSettings", "refusal", "segment"]
@@ -159,9 +159,15 @@ class Client:
         auth: ``user:password`` or ``user``, for a proxy's Basic authentication.
         remark: added to the error if no connection can be made.
 
+    Attributes:
+        warn: called with the agent's warning about a request, unless it repeats the last one.
+
     Raises:
         ApiError: from the constructor, when address, token or a file for TLS cannot be used.
     """
+
+    follows = False
+    """Whether the caller repeats a failed request, so that a dead connection should fail soon."""
 
     def __init__(
         self,
@@ -179,6 +185,8 @@ class Client:
             pair = (auth if ":" in auth else f"{auth}:").encode("utf-8", "surrogateescape")
             self.headers["Authorization"] = f"Basic {b64encode(pair).decode()}"
         self._remark = remark
+        self.warn: Callable[[str], None] | None = None
+        self._last_warning = ""
         tls = tls or TlsSettings()
         scheme, self._host, self._port, path = _parse_address(address.strip() or DEFAULT_ADDRESS)
         self._path = path if scheme == "unix" else ""
@@ -294,23 +302,31 @@ class Client:
         if query and (needed := needed_parameters(query, path)):
             headers = headers | {QUERY_HEADER: needed}
         self._open(connection)
+        if (self.follows or timeout is None) and not self._path:
+            from agent.net.tcp_options import notice_dead_peer  # noqa: PLC0415 - rarely needed
+
+            notice_dead_peer(connection.sock)
         connection.sock.settimeout(timeout)
         # An agent rejects an oversized body before reading all of it; its response names the limit.
         with suppress(BrokenPipeError, ConnectionResetError):
             connection.request(method, self._prefix + _target(path, query), body, headers)
-        return connection.getresponse()
+        answer = connection.getresponse()
+        warning = answer.getheader("X-Gossip-Warning")
+        if self.warn and warning and warning != self._last_warning:
+            self._last_warning = warning
+            self.warn(warning)
+        return answer
 
     @contextmanager
     def _connection_errors(self, timeout: float) -> Iterator[None]:
         """Convert timeouts and connection errors to `ApiError`."""
         try:
             yield
-        except TimeoutError:
-            message = f"no answer from {self.address} within {timeout:g} seconds"
-            raise ApiError(message, sent=True) from None
         except (http.client.HTTPException, OSError) as error:
             reason = self._reason(error, "it closed the connection")
             message = f"lost the connection to {self.address}: {reason}"
+            if isinstance(error, TimeoutError) and not error.errno:  # else the kernel has given up
+                message = f"no answer from {self.address} within {timeout:g} seconds"
             raise ApiError(message, sent=True) from None
 
     def _open(self, connection: http.client.HTTPConnection) -> None:

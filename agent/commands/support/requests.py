@@ -30,7 +30,7 @@ __all__ = [
     "with_next_step",
 ]
 
-WAIT = 55.0  # seconds per blocking query; also bounds the time to notice a vanished peer
+WAIT = 55.0  # seconds per blocking query
 ANSWER_TIMEOUT = WAIT * 17 / 16 + 20.0  # allows for the agent's jitter and 20 seconds of delay
 _RETRY_MAX = 15.0
 
@@ -51,6 +51,7 @@ _NEXT_STEPS = {
     "starts: join it with `gossip join`",
     "No cluster leader": "one server needs -bootstrap to lead, and a few seconds after its start",
     "No path to datacenter": "`gossip catalog datacenters` lists those that are known",
+    "is not in the WAN pool": "run this on a server",
     "ACL bootstrap no longer allowed": (
         "use the existing management token, or set acl_master_token on the server"
     ),
@@ -177,6 +178,7 @@ def patiently(
     Raises:
         ApiError: the agent refuses the request.
     """
+    client.follows = True
     lost, delay = False, 1.0
     while True:
         try:

@@ -14,6 +14,7 @@ SEARCHES = {
     "deployments-retry": ("simulations.selftest.deployments", "-with=retry"),
     "deployments-days": ("simulations.selftest.deployments", "-with=days"),
     "incidents-days": ("simulations.selftest.incidents", "-days", "-faults=2"),
+    "datacenters": ("simulations.selftest.datacenters",),
 }
 SEEDS_PER_DAY = 200
 """Of each search."""

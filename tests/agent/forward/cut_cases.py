@@ -12,6 +12,7 @@ from agent.commands.support.client import ApiError, Client
 from agent.commands.support.requests import patiently
 from agent.forward.post import Poster
 from agent.http.endpoint import Reply
+from simulations.cluster.network.nftables import Rule, replace_rules
 from tests.support.agents import eventually, running
 from tests.support.forwarding import join, join_wan, serve, server
 
@@ -19,18 +20,20 @@ NOTICED_WITHIN = 35
 
 
 @contextmanager
-def forgotten(*ports):
-    """A firewall drops the packets of the present connections to these ports."""
-    sockets = subprocess.check_output(["ss", "-Htn"], text=True).splitlines()
-    ends = [[end.rpartition(":")[2] for end in line.split()[3:5]] for line in sockets]
-    sources = ",".join(near for near, far in ends if int(far) in ports)
-    rules = f"tcp sport {{ {sources} }} drop; tcp dport {{ {sources} }} drop"
-    chain = f"chain input {{ type filter hook input priority 0; {rules}; }}"
-    subprocess.run(["nft", f"table ip cut {{ {chain}; }}"], check=True)
+def dropped(*ports):
+    """A firewall drops all packets to these ports."""
+    replace_rules([Rule(port=port) for port in ports], local=True)
     try:
         yield
     finally:
-        subprocess.run(["nft", "delete table ip cut"], check=True)
+        replace_rules([], local=True)
+
+
+def forgotten(*ports):
+    """The present connections to these ports get no more packets. New ones work."""
+    sockets = subprocess.check_output(["ss", "-Htn"], text=True).splitlines()
+    ends = [[int(end.rpartition(":")[2]) for end in line.split()[3:5]] for line in sockets]
+    return dropped(*(near for near, far in ends if far in ports))
 
 
 @pytest.mark.parametrize("blocks", [False, True])
@@ -54,7 +57,7 @@ async def test_an_abandoned_request_does_not_arrive_after_the_repair(blocks):
     async with await asyncio.start_server(answer_once, "127.0.0.1", 0) as listener:
         address = listener.sockets[0].getsockname()
         await poster.post(address, b"first", blocks=blocks)
-        with forgotten(address[1]):
+        with dropped(address[1]):
             with pytest.raises(TimeoutError):
                 await asyncio.wait_for(poster.post(address, b"second", blocks=blocks), 0.3)
             await poster.close()
@@ -107,9 +110,8 @@ async def test_watches_and_streams_notice_a_dead_connection_and_an_event_outlast
         readers = asyncio.gather(watch, asyncio.to_thread(stream), asyncio.to_thread(follow))
         await eventually(lambda: len(arrived) == 4)
         await ask(web, "GET", "/x?index=1")  # leaves an idle connection for the next watch
-        servers = (*web.agent.servers.of("dc1"), *east.agent.servers.of("west"))
         try:
-            with forgotten(one.port, *(s.address[1] for s in servers)):
+            with forgotten(one.port, one.server_port, west.server_port):
                 async with asyncio.timeout(NOTICED_WITHIN + 10):  # for a busy machine
                     await asyncio.gather(readers, ask(web, "GET", "/x?index=1"))
         finally:

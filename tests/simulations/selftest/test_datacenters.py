@@ -78,6 +78,7 @@ def test_an_expected_site_counts_for_events_until_it_is_retired_but_not_for_the_
         assert stage.sites.rotate("e0")[0] == 0
 
 
+@pytest.mark.slow
 def test_a_server_that_misses_a_seed_installs_no_key_until_the_seed_is_removed():
     with new_stage(Story()) as stage:
         sites = stage.sites
@@ -97,6 +98,7 @@ def test_a_server_that_misses_a_seed_installs_no_key_until_the_seed_is_removed()
         assert "Warning" not in stage.fire("e1", "job").answer
 
 
+@pytest.mark.slow
 def test_the_retry_of_an_event_that_all_sites_have_replaced_fails_only_if_they_differ():
     with new_stage(Story()) as stage:
         stage.take(*DEPLOY)

@@ -9,9 +9,9 @@ from contextlib import suppress
 __all__ = ["drop_unsent_at_close", "notice_dead_peer"]
 
 KEEPALIVE = {
-    "TCP_KEEPIDLE": 15,
-    "TCP_KEEPINTVL": 5,
-    "TCP_KEEPCNT": 3,
+    "TCP_KEEPIDLE": 8,
+    "TCP_KEEPINTVL": 1,
+    "TCP_KEEPCNT": 22,
     # In milliseconds. The kernel sends no probes while the request itself is unacknowledged.
     "TCP_USER_TIMEOUT": 30_000,
 }
@@ -27,7 +27,7 @@ def drop_unsent_at_close(sock: socket.socket) -> None:
 def notice_dead_peer(sock: socket.socket) -> None:
     """End the connection once the peer's kernel has been silent for 30 s.
 
-    A cut of just over 10 s can swallow all probes, so this suits only requests that can be repeated.
+    A cut of just over 20 s can swallow all probes, so this suits only requests that can be repeated.
     """
     with suppress(OSError):  # as above
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)

@@ -109,7 +109,10 @@ class WanPool(Pool):
         listed = {member.tags.get("dc", "") for member in self.cluster.members()}
         if not self.seeds.addresses or (listed | self.returning_datacenters()) - {self._datacenter}:
             return False
-        return self.cluster.joiner.misses_seeds or self.seeds.is_joining
+        ours = {
+            (member.addr, member.port) for member in self.cluster.members()
+        }  # also stopped ones
+        return self.cluster.joiner.misses_seeds_besides(ours) or self.seeds.is_joining
 
     def namesakes(self) -> list[Member]:
         """Return the live servers of our datacenter's name that our LAN pool does not list."""

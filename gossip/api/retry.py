@@ -31,7 +31,7 @@ from gossip.system.tasks import Tasks
 from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping, Sequence
+    from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
     from gossip.driver.history import JoinHistory
     from gossip.serf.node import Node
@@ -143,7 +143,11 @@ class Joiner:
     @property
     def misses_seeds(self) -> bool:
         """Whether a seed has no address, or one that leads neither to a member nor to this node."""
-        return self._is_seeking and bool(self._seeker.missing())
+        return self.misses_seeds_besides(())
+
+    def misses_seeds_besides(self, addresses: Collection[Address]) -> bool:
+        """Like `misses_seeds`, but these addresses do not count."""
+        return self._is_seeking and bool(self._seeker.missing(but=addresses))
 
     def why_not_joined(self) -> str:
         """For a node that has met no member: say why it is not a pool of one. Empty if it may be."""

@@ -31,7 +31,7 @@ from gossip.swim.members import Status
 from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping, Sequence
+    from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
     from random import Random
 
     from gossip.serf.node import Node
@@ -126,12 +126,16 @@ class Seeker:
         """Whether no other member is alive."""
         return self._node.members.counts[MemberStatus.ALIVE] <= 1
 
-    def missing(self) -> list[str]:
-        """Return the seeds that have no address, or one that is neither a member nor an alias."""
+    def missing(self, but: Collection[Address] = ()) -> list[str]:
+        """Return the seeds that have no address, or one that is neither a member nor an alias.
+
+        The addresses in `but` are not missed.
+        """
         return [
             seed
             for seed, addresses in self._seeds.items()
-            if addresses is not None and (not addresses or any(map(self._is_missing, addresses)))
+            if addresses is not None
+            and (not addresses or any(self._is_missing(at) for at in addresses if at not in but))
         ]
 
     def errors(self, seeds: Iterable[str]) -> list[str]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 from urllib.parse import urlencode
 
 from agent.events.answers import judge_everywhere, reason_of, repeat_fields
@@ -14,18 +14,21 @@ from agent.events.retained import flags_of
 from agent.events.selectors import FILTERS, MEMBER_SELECTORS
 from agent.forward.forwarder import NO_SERVERS
 from agent.forward.messages import TOKEN_HEADER
-from agent.http.api.fire_options import MAY_HAVE_FIRED, event_selector
+from agent.http.api.fire_options import MAY_HAVE_FIRED, WAIT, event_selector
 from agent.http.api.fire_targets import FOR_EVENT, Targets, targets_of
 from agent.http.api.fire_unknown import warn_of_unknown
 from agent.http.endpoint import Call, Reply
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:
+    from collections.abc import Coroutine
+
     from agent.events.firing import FireOptions
     from agent.forward.messages import Answer
 
 __all__ = ["fire_everywhere"]
 
+T = TypeVar("T")
 REMOTE_SHARE = 0.9
 """The share of ``?wait=`` that each datacenter has for its receipts. The rest is for the way."""
 MAX_ERROR = 500
@@ -69,7 +72,10 @@ async def fire_everywhere(call: Call, options: FireOptions, payload: bytes) -> R
             retained[datacenter] = await _retained_in(call, datacenter, deadline)
         return result
 
-    results = await asyncio.gather(*map(fire_in, datacenters))
+    async def fire_in_all() -> list[dict[str, Any]]:
+        return await asyncio.gather(*map(fire_in, datacenters))
+
+    results = await (fire_in_all() if options.receipts else _despite_hangup(fire_in_all()))
     body["Datacenters"] = dict(zip(datacenters, results, strict=True))
     _compare_retained(body["Datacenters"], retained)
     if targets["Warning"]:
@@ -80,14 +86,27 @@ async def fire_everywhere(call: Call, options: FireOptions, payload: bytes) -> R
     return Reply(body, status=502 if any(result["Error"] for result in results) else 200)
 
 
+async def _despite_hangup(work: Coroutine[Any, Any, T]) -> T:
+    """Continue if the client disconnects, like any write. But not for all of a long ``?wait=``."""
+    task = asyncio.create_task(work)
+    try:
+        return await asyncio.shield(task)
+    except asyncio.CancelledError:
+        asyncio.get_running_loop().call_later(WAIT, task.cancel)
+        raise
+
+
 def _compare_retained(results: dict[str, Any], retained: dict[str, _Retained]) -> None:
     """Add errors to the results of a late retry, if it leaves the datacenters on different events.
 
     Each datacenter orders its own events. One that missed the first request takes the retry as its
     newest event, while the others have long replaced it.
     """
-    is_split = len(set(retained.values()) - {None}) > 1
+    known = {events for events in retained.values() if events is not None}
     has_taker = any(result.get("Retained") for result in results.values())
+    # A newer version that was deployed site by site has another ID at each, and is no split.
+    payloads = {frozenset(payload for _, payload in events) for events in known}
+    is_split = len(known if has_taker else payloads) > 1
     for datacenter, events in retained.items():
         result = results[datacenter]
         if events is None:

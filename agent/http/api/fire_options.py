@@ -204,11 +204,11 @@ def fire_options(call: Call) -> FireOptions:
 def _wait_on_the_way(call: Call) -> float:
     """Return the wait of a request without receipts, as ``?dc=*`` sends it to another datacenter.
 
-    Consul's Go client adds ``?wait`` to every request. So it means nothing without ``?id``, and is
-    never refused.
+    Consul's Go client adds ``?wait`` to every request. So it means nothing in a client's own
+    request or without ``?id``, and is never refused.
     """
     is_for_here = call.get("dc") in {"", call.agent.config.datacenter}
-    if call.has("id") and call.has("wait") and not is_for_here:
+    if call.has("id") and call.has("wait") and not is_for_here and call.caller is None:
         with suppress(HttpError):
             return _wait(call)
     return 0.0

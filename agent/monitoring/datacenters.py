@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from agent.pools.wan import WanPool
     from gossip.events import Member
 
-__all__ = ["Datacenter", "Federation", "federation_of", "namesakes_of", "with_refusal"]
+__all__ = ["Datacenter", "Federation", "federation_of", "namesakes_of", "with_missed_seeds"]
 
 MAX_NAMESAKES = 16
 MAX_NAMESAKE = 200
@@ -112,15 +112,16 @@ def federation_of(wan: Pool, own: str, shows: Callable[[str], bool]) -> Federati
     return Federation(tuple(datacenters), is_cut_off)
 
 
-def with_refusal(federation: Federation, wan: Pool, *, may_name: bool) -> Federation:
-    """Add a refused join that keeps this server from the other datacenters."""
-    refusal = wan.seeds.recent_refusal
+def with_missed_seeds(federation: Federation, wan: WanPool, *, may_name: bool) -> Federation:
+    """Add the silent seed or the refused join that keeps this server from the other datacenters."""
     # The servers of one datacenter meet in the WAN pool too, so none of several is ever alone.
-    is_apart = not federation.datacenters and wan.cluster.joiner.misses_seeds
-    if not (refusal and refusal.dialed and (federation.is_cut_off or is_apart)):
+    if wan.cluster.internals.has_joined and wan.may_miss_datacenters:
+        federation = federation._replace(is_cut_off=True)
+    refusal = wan.seeds.recent_refusal
+    if not (federation.is_cut_off and refusal and refusal.dialed):
         return federation
     story = refused_join("that server", refusal.dialed, refusal.reason, may_name=may_name)
-    return federation._replace(is_cut_off=True, refusal=story)
+    return federation._replace(refusal=story)
 
 
 def namesakes_of(wan: WanPool, shows: Callable[[str], bool]) -> tuple[str, ...]:

@@ -42,7 +42,7 @@ MAX_QUOTED = 120
 _REPORTED = "Members with report_checks also tell of lasting failures."
 _SILENT_SEEDS = Story(
     "Neither its WAN seeds nor the servers that it knew before its start answer.",
-    f"Check the servers of the other datacenters, and the network to them. {IF_RETIRED}.",
+    f"Check the servers of the other datacenters, and their WAN port, 8302 by default. {IF_RETIRED}.",
 )
 _ALL_SERVICES = Need("service", Policy.READ, tree=True)
 _ALL_EVENTS = Need("event", Policy.READ, tree=True)

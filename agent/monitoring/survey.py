@@ -26,7 +26,7 @@ from agent.monitoring.datacenters import (
     Federation,
     federation_of,
     namesakes_of,
-    with_refusal,
+    with_missed_seeds,
 )
 from agent.pools.phrases import shorten
 from agent.secrets.credentials import can_be_sent, digest
@@ -174,7 +174,7 @@ class Survey:
 
         federation = federation_of(self._agent.wan, self._servers.datacenter, shows)
         may_name = not rights or rights.grants(ALL_NODES)
-        return with_refusal(federation, self._agent.wan, may_name=may_name)._replace(
+        return with_missed_seeds(federation, self._agent.wan, may_name=may_name)._replace(
             datacenters=tuple(map(self._with_probe, federation.datacenters)),
             namesakes=namesakes_of(self._agent.wan, shows),
         )

@@ -117,3 +117,15 @@ async def test_a_silent_wan_seed_may_be_retired():
         await eventually(lambda: one.agent.wan.seeds.isolated)
         for query in ("", "?wan=1"):
             assert "retry_join_wan" in (await overview(one, query))["Next"]
+
+
+async def test_several_servers_that_reach_only_each_other_are_not_well():
+    async with (
+        site("one", "dc1", retry_join_wan=("127.0.0.1:1",)) as one,
+        server("two", "dc1", pool=SLOW) as two,
+    ):
+        await join_wan(two, one)
+        await asyncio.sleep(5)
+
+        seen = await overview(one)
+        assert (seen["State"], "8302" in seen["Next"]) == ("datacenter", True)

@@ -155,8 +155,8 @@ async def test_a_lifted_event_takes_nobody_back(gossip_cluster, tmp_path):
     await deploy(fleet, "new", "v2")
     await fleet.start("late", "new", latest=None)
     await asyncio.sleep(3)
-    fleet.handle("late")
     await fleet["late"].fire("deploy", b"v3")
+    fleet.handle("late")  # after the fire, or it would first run the retained v2
     await asyncio.sleep(3)
     await meet(fleet, "new", "a")
     await fleet.stop("late")

@@ -221,7 +221,11 @@ class Intents:
                 # Recently failed members could get every copy, and no push/pull repeats a prune.
                 node.membership.send_to_all(UserMessage(intent.encode()).encode())
             node.broadcast(self._queue, intent.encode(), None, now, on_sent=on_sent)
-        elif on_sent is not None:
+            return True
+        if any(record.status is Status.SUSPECT for record in node.membership.table):
+            # A suspect may well run, but the caller should not wait for it.
+            node.broadcast(self._queue, intent.encode(), None, now)
+        if on_sent is not None:
             on_sent(now)
         return True
 

@@ -69,6 +69,20 @@ def test_a_torn_write_of_the_only_witness_loses_no_failure():
     assert play(history, Setting(QUICK, seed=20261231))[0] == []
 
 
+def test_a_force_leave_is_gossiped_although_the_only_peer_is_suspect():
+    history = ["leave c", "new n", "cut b", "crash a", "heal", "force b a", "crash b"]
+
+    assert play(history, Setting(QUICK, seed=202612312))[0] == []
+
+
+def test_two_newcomers_that_meet_first_may_count_their_join_from_the_pools_answer():
+    history = ["crash a", "leave c", "new n", "cut b", "leave n", "wipe n", "wipe c"]
+
+    violations, excuses = play(history, Setting(QUICK, seed=202612310))
+
+    assert (violations, Excuse.STRANGER in excuses) == ([], True)
+
+
 def test_a_failure_names_its_shortest_history_and_a_command_that_repeats_it(monkeypatch, capsys):
     left_stays_left(monkeypatch)
     history = ("restart c", "leave a", "cut b", "return a", "crash a")

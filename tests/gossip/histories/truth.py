@@ -21,6 +21,7 @@ class Excuse(Enum):
     UNLISTED = "That a member that left is listed"
     NO_HOLDER = "Delivery of an event that no surviving member has"
     BEFORE_JOIN = "That a newcomer always skips the past"
+    STRANGER = "Events between two answers to a join"
 
 
 class Fact(NamedTuple):
@@ -41,6 +42,7 @@ class Truth:
         self.knows = {name: set(self.facts) for name in FOUNDERS}
         self.joined = dict.fromkeys(FOUNDERS, 0)  # the step at which each disk first met another
         self.skips = {}  # for a newcomer: the events that all its first contacts had
+        self.unaware = {}  # for each event: the newcomers that had not yet heard of its sender
         self.blind_ends = set()  # their authors had missed a start of the member
         self.unstored = set()  # force-leaves that may still wait for the verdict on their member
 
@@ -75,7 +77,11 @@ class Truth:
         self._share()
 
     def fire(self, name):
-        return self._tell(name, Fact(self.step, name, "event"))
+        event = self._tell(name, Fact(self.step, name, "event"))
+        self.unaware[event] = {
+            new for new in self.skips if not self.about(name, "start", known_to=new)
+        }
+        return event
 
     def _tell(self, author, fact):
         self.facts.add(fact)
@@ -158,7 +164,9 @@ class Truth:
         if is_held or self.is_owed(name, event):
             if deliveries:
                 return None
-            return f"{name} lost {what}" if is_held and not is_reported else Excuse.NO_HOLDER
+            if is_reported or not is_held:
+                return Excuse.NO_HOLDER
+            return Excuse.STRANGER if name in self.unaware[event] else f"{name} lost {what}"
         if not deliveries and not is_reported:
             return None
         if event in self.skips.get(name, ()):

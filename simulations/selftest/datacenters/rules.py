@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping, Sequence
 
-    from simulations.selftest.incidents.record import Message
+    from simulations.selftest.incidents.record import Message, Record
 
 __all__ = ["Attempt", "Event", "Judge"]
 
@@ -148,11 +148,12 @@ class Judge:
         senders = sorted(sender[0] for sender, _ in alarms)
         self.need(senders == sorted(sites), f"W5 alarms by {senders}, not by {sorted(sites)}")
 
-    def open_alarms(self, messages: Sequence[Message]) -> list[str]:
+    def open_alarms(self, messages: Sequence[Message], record: Record) -> list[str]:
         """Return the alarms about the WAN pool that their senders still have to end."""
         last = {(one.id, one.sender[0]): one for one in messages}.values()
         kept = [one for one in last if self._wiped_at[one.sender] < one.at - 1]
-        return [str(one) for one in kept if one.is_open and "'pool': 'wan'" in one.body]
+        alarms = [one for one in kept if one.is_open and "'pool': 'wan'" in one.body]
+        return [str(one) for one in alarms if not _has_end_expired(one, record)]
 
     def calmed(self) -> None:
         """All agents run, and have had the time to catch up."""
@@ -208,3 +209,12 @@ class Judge:
 
     def _last_wipe(self, site: str) -> float:
         return max(self._wiped_at[site + number] for number in "01")
+
+
+def _has_end_expired(alarm: Message, record: Record) -> bool:
+    """Whether its sender has logged the outbox's stated limit: the end had waited for a day."""
+    words = "state=resolved", *(f"Datacenter {name[0]} " for name in alarm.members)
+    return any(
+        at > alarm.at and sender == alarm.sender and all(word in line for word in words)
+        for at, sender, line in record.expired
+    )

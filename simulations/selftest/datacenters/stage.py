@@ -188,9 +188,9 @@ class Stage:
                 break
         self.wait(NEWS_TIME if judge.events else 5)
         for _ in range(ALARM_END_TIME // 10):
-            if judge.open_alarms(self.fleet.inbox):
+            if judge.open_alarms(self.fleet.inbox, self.fleet.record):
                 self.wait(10)
-        alarms = judge.open_alarms(self.fleet.inbox)
+        alarms = judge.open_alarms(self.fleet.inbox, self.fleet.record)
         judge.need(not alarms, f"W5 no end of {alarms}")
         judge.need(self._is_whole(), "W4 the servers do not all see each other")
         judge.calmed()

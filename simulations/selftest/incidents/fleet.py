@@ -50,15 +50,18 @@ _T = TypeVar("_T")
 
 
 class _Errors(logging.Handler):
-    """Collects logged exceptions."""
+    """Collects logged exceptions, and the messages that an outbox has dropped for their age."""
 
-    def __init__(self, errors: list[str]) -> None:
+    def __init__(self, fleet: Fleet) -> None:
         super().__init__(logging.ERROR)
-        self._errors = errors
+        self._fleet = fleet
 
     def emit(self, record: logging.LogRecord) -> None:
+        fleet = self._fleet
         if record.exc_info:
-            self._errors.append(self.format(record))
+            fleet.record.errors.append(self.format(record))
+        elif "not delivered within 24 hours" in (line := record.getMessage()):
+            fleet.record.expired.append((fleet.now, fleet.loop.here().name, line))
 
 
 class Fleet:
@@ -125,7 +128,7 @@ class Fleet:
             "agent.clock.time": SimpleNamespace(clock_gettime=lambda _: loop.time()),
             "agent.agent.random": SimpleNamespace(Random=lambda: random.Random(random.random())),
             "os.urandom": random.Random(f"urandom {self.record.plan.seed}").randbytes,
-            "logging.root.handlers": [_Errors(self.record.errors)],
+            "logging.root.handlers": [_Errors(self)],
         }
         if self.record.plan.report_delay:
             replacements["agent.check_runners.probes.connect"] = self._probe

@@ -151,3 +151,13 @@ def test_a_dead_server_leaves_time_for_the_next_one_of_its_site(monkeypatch):
         monkeypatch.setattr("random.shuffle", lambda _: None)
 
         assert stage.fire("e1", "job", "wait=5s").status == 200
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("days", "expired"), [(0.5, 0), (2, 1)])
+def test_an_end_waits_for_a_day_while_its_sender_is_off(days, expired):
+    lost = ("down", "w0", "kill"), ("wait", 70), ("retire", "e", "w")
+
+    stage = play(Story([*lost, ("down", "e0", "power"), ("days", days)], "ewn", seed=268))
+
+    assert (stage.judge.violations, len(stage.fleet.record.expired)) == ([], expired)

@@ -253,7 +253,7 @@ async def test_what_apprise_posts_is_within_the_services_limit(monkeypatch, tmp_
     assert 1010 < len(summary) <= 1024
     assert summary.endswith(f" ... Next: {STEP}")
     assert 1975 < len(content) <= 2000
-    assert "` ... Next: Run 'gossip explain `web.0`'." in content
+    assert "` ... Next: Run '`gossip explain web.0`'." in content
     assert "@everyone" in content
 
 

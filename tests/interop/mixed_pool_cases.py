@@ -136,6 +136,10 @@ async def pool(start_serf, start_consul, old_release, ports, tmp_path):
 async def test_ours_get_everything_and_the_others_what_they_always_got(pool):
     one, two, old, consul, serf = pool.all
     await pool.whole()
+    # Consul's election fires an event. A member that joined after it ignores that Lamport time, which
+    # one that has yet to hear of it would use again. So first bring all clocks up to Consul's.
+    await pool.others_have(await pool.fire(consul, 1))
+    await pool.ours_have_all()
     await pool.all_fire()
 
     # Only ours get a large event. The others get the next one, and no push/pull brings it to them.

@@ -33,11 +33,13 @@ class Outcome(Generic[Facts]):
         violations: each begins with the name of its rule.
         actions: what happened, with its virtual time. ``-seed`` prints them.
         facts: what the summary needs.
+        counted: violations that only `Search.judge_together` can hold against a run.
     """
 
     violations: Sequence[str]
     actions: Sequence[tuple[float, str]]
     facts: Facts
+    counted: Sequence[str] = ()
 
     @property
     def rules(self) -> list[str]:
@@ -49,8 +51,9 @@ def new_parser(program: str, description: str | None) -> argparse.ArgumentParser
     """Return a parser with the flags that every search has."""
     parser = argparse.ArgumentParser(prog=program, description=description)
     which = parser.add_mutually_exclusive_group()
-    which.add_argument("-seeds", type=int, default=40, metavar="N", help="run 1 to N (default 40)")
+    which.add_argument("-seeds", type=int, default=40, metavar="N", help="how many (default 40)")
     which.add_argument("-seed", type=int, nargs="+", metavar="N", help="print these seeds' stories")
+    parser.add_argument("-first", type=int, default=1, metavar="N", help="of -seeds (default 1)")
     parser.add_argument("-shrink", action="store_true", help="shrink the first story that fails")
     parser.add_argument("-jobs", type=int, default=1, metavar="N", help="processes (default 1)")
     return parser
@@ -98,24 +101,31 @@ class Search(ABC, Generic[Story, Step, Facts]):
     def summarize(self, facts: Sequence[Facts]) -> None:
         """Print what the stories of ``-seeds`` have exercised."""
 
+    def judge_together(self, _facts: Sequence[Facts], /) -> bool:
+        """Print and return whether the stories keep the rules that are about rates."""
+        return True
+
     def title(self, seed: int) -> str:
         """Return the name of a seed in the output."""
         return f"seed {seed}"
 
     def run(self) -> int:
         """Try every seed, and return the exit status: 1 if a rule was broken."""
-        seeds = self.options.seed or range(1, self.options.seeds + 1)
+        first = self.options.first
+        seeds = self.options.seed or range(first, first + self.options.seeds)
         outcomes: dict[int, Outcome[Facts]] = {}
         for seed, outcome in in_processes(self.try_seed, seeds, self.options.jobs):
             outcomes[seed] = outcome
             self._print_outcome(seed, outcome, progress=f"[{len(outcomes)}/{len(seeds)}]")
+        facts = [outcomes[seed].facts for seed in seeds]
         if not self.options.seed:
-            self.summarize([outcomes[seed].facts for seed in seeds])
+            self.summarize(facts)
+        keeps_rates = self.judge_together(facts)
         wrong = [seed for seed in seeds if outcomes[seed].violations]
         print(f"{len(seeds) - len(wrong)} of {len(seeds)} seeds are right", flush=True)
         if wrong and self.options.shrink:
             self._shrink(self.draw(wrong[0]), outcomes[wrong[0]].rules[0])
-        return 1 if wrong else 0
+        return 1 if wrong or not keeps_rates else 0
 
     def try_seed(self, seed: int) -> Outcome[Facts]:
         """Play the story of a seed. With ``-jobs``, a worker process calls this."""
@@ -133,6 +143,8 @@ class Search(ABC, Generic[Story, Step, Facts]):
         # Later violations mostly follow from the first.
         for violation in outcome.violations[: None if self.options.seed else 1]:
             print(f"WRONG  {title}: {violation}", flush=True)
+        for violation in outcome.counted:
+            print(f"COUNT  {title}: {violation}", flush=True)
 
     def _shrink(self, story: Story, rule: str) -> None:
         """Print the story with only the steps that it takes to break a rule."""

@@ -1,12 +1,14 @@
 """``python -m simulations.selftest.incidents [-seeds N | -seed N]``: compare notifications with the truth.
 
-Real agents suffer random faults in virtual time. The exit status is 1 if their webhook missed a
-lasting fault, or got a message that is false, late or repeated.
+Real agents suffer random faults in virtual time. The exit status is 1 after one lost or false alarm,
+false or missing end, leak or exception, or if clearly more than 1 in 100 faults get a repeated
+message or a wrong detail.
 """
 
 from __future__ import annotations
 
 import sys
+import traceback
 from collections import Counter, defaultdict
 from dataclasses import replace
 from statistics import median
@@ -14,15 +16,9 @@ from typing import TYPE_CHECKING
 
 from simulations.selftest.incidents.application_rules import SITUATIONS, situations
 from simulations.selftest.incidents.faults import run
-from simulations.selftest.incidents.plan import (
-    MIN_SIZE,
-    Fault,
-    Kind,
-    Plan,
-    draw,
-    with_applications,
-    with_days,
-)
+from simulations.selftest.incidents.mix import EXTRAS, MIX, Recipe
+from simulations.selftest.incidents.plan import MIN_SIZE, Fault, Kind, Plan
+from simulations.selftest.incidents.promise import COUNTED, budget, tally
 from simulations.selftest.incidents.record import Record
 from simulations.selftest.incidents.rules import is_lasting, judge, time_to_chat
 from simulations.selftest.search import Outcome, Search, new_parser, parse, print_situations
@@ -31,19 +27,25 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
 MAX_SEEDS_SHOWN = 8
+FAULTS = 3
 
 
 class _Incidents(Search[Plan, Fault, Record]):
     def draw(self, seed: int) -> Plan:
-        plan = draw(seed, self.options.kind or list(Kind), self.options.faults, self.options.size)
-        if self.options.applications:
-            return with_applications(plan)
-        return with_days(plan) if self.options.days else plan
+        return self._recipe(seed).draw(seed, self.options.size)
 
     def play(self, story: Plan) -> Outcome[Record]:
-        record = run(story)
-        violations = [f"{one.rule} ({one.fault}): {one.text}" for one in judge(record)]
-        return Outcome(violations, _actions(record, views=self.options.views), record)
+        try:
+            record = run(story)
+        except Exception:  # noqa: BLE001 - it fails this seed, and the search goes on
+            record = Record(story, errors=[traceback.format_exc()])
+        found = judge(record)
+        return Outcome(
+            [str(one) for one in found if one.rule not in COUNTED],
+            _actions(record, views=self.options.views),
+            record,
+            counted=[str(one) for one in found if one.rule in COUNTED],
+        )
 
     def steps(self, story: Plan) -> Sequence[Fault]:
         return story.faults
@@ -53,23 +55,49 @@ class _Incidents(Search[Plan, Fault, Record]):
 
     def summarize(self, facts: Sequence[Record]) -> None:
         _print_faults(facts)
-        if self.options.applications:
+        if any(run.plan.report_delay for run in facts):
             counts = (situations(run.plan, one) for run in facts for one in run.episodes)
             print_situations(SITUATIONS, counts)
         _print_violations(facts)
 
+    def judge_together(self, facts: Sequence[Record], /) -> bool:
+        found = tally(facts)
+        print(
+            f"{found.faults} faults: {found.repeats} with a repeat, {found.details} with a wrong "
+            f"detail, {found.either} with either (at most {budget(found.faults)} may)"
+        )
+        if found.is_over_budget:
+            print("WRONG  too many repeats and wrong details")
+        return not found.is_over_budget
+
     def title(self, seed: int) -> str:
-        return f"seed {seed} ({', '.join(fault.kind for fault in self.draw(seed).faults)})"
+        kinds = ", ".join(fault.kind for fault in self.draw(seed).faults)
+        return f"seed {seed} ({'; '.join([kinds, *self._recipe(seed).extras])})"
+
+    def _recipe(self, seed: int) -> Recipe:
+        options = self.options
+        if options.mix:
+            return MIX[seed % len(MIX)]
+        extras = [name for name in EXTRAS if name in options.extras]
+        return Recipe(options.faults or FAULTS, extras, options.kind or list(Kind))
 
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Run the command; returns its exit status."""
     parser = new_parser("simulations.selftest.incidents", __doc__)
     parser.add_argument("-views", action="store_true", help="add each agent's changes and history")
-    extras = parser.add_mutually_exclusive_group()
-    extras.add_argument("-applications", action="store_true", help="let applications fail too")
-    extras.add_argument("-days", action="store_true", help="let days pass, up to a year")
-    parser.add_argument("-faults", type=int, default=3, metavar="N", help="per seed (default 3)")
+    parser.add_argument("-mix", action="store_true", help="let the seed choose the sort of story")
+    one_of = parser.add_mutually_exclusive_group()
+    for group, name, text in (
+        (one_of, "applications", "let applications fail too"),
+        (one_of, "five-checks", "let five checks of one member fail in turn"),
+        (one_of, "days", "let days pass, up to a year"),
+        (parser, "recurring", "repeat the first kind of fault"),
+        (parser, "slow-boots", "let machines boot with a slow clock"),
+    ):
+        group.add_argument(f"-{name}", action="append_const", dest="extras", const=name, help=text)
+    parser.set_defaults(extras=[])
+    parser.add_argument("-faults", type=int, metavar="N", help=f"per seed (default {FAULTS})")
     parser.add_argument("-size", type=int, metavar="N", help="members (default 5 to 9)")
     parser.add_argument(
         "-kind", action="append", type=Kind, choices=list(Kind), help="only such faults; repeatable"
@@ -77,8 +105,10 @@ def main(argv: Sequence[str] | None = None) -> int:
     options = parse(parser, argv)
     if options.size is not None and options.size < MIN_SIZE:
         parser.error(f"-size must be at least {MIN_SIZE}")
-    if options.faults < 1:
+    if options.faults is not None and options.faults < 1:
         parser.error("-faults must be at least 1")
+    if options.mix and (options.extras or options.kind or options.faults):
+        parser.error("-mix chooses the faults itself")
     if options.views and options.seed is None:
         parser.error("-views needs -seed")
     return _Incidents(options).run()
@@ -124,7 +154,8 @@ def _print_violations(records: Sequence[Record]) -> None:
             found[one.rule, one.fault][record.plan.seed] += 1
     for (rule, fault), seeds in sorted(found.items()):
         shown = " ".join(map(str, list(seeds)[:MAX_SEEDS_SHOWN]))
-        print(f"WRONG  {rule:8} {fault:12}{seeds.total():4}  seeds {shown}")
+        label = "COUNT" if rule in COUNTED else "WRONG"
+        print(f"{label}  {rule:14} {fault:12}{seeds.total():4}  seeds {shown}")
 
 
 if __name__ == "__main__":

@@ -10,7 +10,7 @@ from collections import Counter
 from typing import TYPE_CHECKING
 
 from simulations.selftest.incidents.plan import CHECKS, CUTS, Care, Ending, Pattern, Twist
-from simulations.selftest.incidents.record import OUTPUT, Span
+from simulations.selftest.incidents.record import OUTPUT, Span, repeated_ends, unended
 from simulations.selftest.incidents.truth import Truth, overlap
 
 if TYPE_CHECKING:
@@ -61,7 +61,8 @@ def judge(plan: Plan, episode: Episode) -> dict[str, Iterator[str]]:
         "app-output": (_cite(one) for one in truth.course.messages if OUTPUT in one.body),
         "app-resolved": _falsely_resolved(truth),
         "app-closed": _falsely_closed(truth),
-        "app-ended": _unended(truth, episode),
+        "app-ended": (f"{_cite(one)} never ends" for one in unended(truth.course.messages)),
+        "app-ended-once": _ended_again(truth),
     }
 
 
@@ -106,7 +107,8 @@ def _named_checks(message: Message, name: str) -> set[str]:
     parts = (
         part for part in (match[1].split(";") if match else ()) if name in _MEMBER.findall(part)
     )
-    return {check for part in parts for check in CHECKS if check in part}
+    # A message names four checks of a member, so "and others" is the fifth.
+    return {check for part in parts for check in CHECKS if check in part or "others" in part}
 
 
 def _called_unhealthy(message: Message) -> list[str]:
@@ -279,14 +281,7 @@ def _falsely_closed(truth: Truth) -> Iterator[str]:
             yield f"{_cite(one)} says {one.ending}, but no member had gone"
 
 
-def _unended(truth: Truth, episode: Episode) -> Iterator[str]:
-    # A known limit: if a clock is set back while its agent is off, that agent misdates what was sent.
-    misled = episode.fault.members if episode.fault.twist in {Twist.CLOCK, Twist.CLOCKS} else ()
-    last: dict[str, Message] = {}
-    for one in truth.course.messages:
-        if not one.is_open and one.id in last and not last[one.id].is_open:
-            is_news = one.ending == Ending.RETURNED and last[one.id].ending != Ending.RETURNED
-            if not (truth.may_both_send(last[one.id], one) or (is_news and one.sender in misled)):
-                yield f"{_cite(one)} ends it again"
-        last[one.id] = one
-    yield from (f"{_cite(one)} never ends" for one in last.values() if one.is_open)
+def _ended_again(truth: Truth) -> Iterator[str]:
+    for first, second in repeated_ends(truth.course.messages):
+        if not truth.may_both_send(first, second):
+            yield f"{_cite(second)} ends it again"

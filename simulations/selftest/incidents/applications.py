@@ -10,7 +10,7 @@ import json
 from random import Random
 from typing import TYPE_CHECKING
 
-from simulations.selftest.incidents.plan import CHECK_INTERVAL, CHECKS, Care, Pattern
+from simulations.selftest.incidents.plan import CHECK_INTERVAL, Care, Pattern
 from simulations.selftest.incidents.record import OUTPUT, Case, Course, Span, Status
 
 if TYPE_CHECKING:
@@ -40,7 +40,7 @@ class Applications:
 
     async def install(self, name: str) -> None:
         """Register the checks of a member. Its data directory keeps them."""
-        for check in CHECKS:
+        for check in self._fleet.record.plan.checks:
             body = {"Name": check, "TCP": _address(name, check), "Interval": f"{CHECK_INTERVAL:g}s"}
             await self._fleet.put(name, "/v1/agent/check/register", json.dumps(body).encode())
 

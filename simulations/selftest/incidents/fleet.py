@@ -19,11 +19,10 @@ from agent.check_runners.periodic import Result
 from agent.config.schema import AgentConfig
 from agent.model.entries import Status as CheckStatus
 from agent.model.receivers import Format, Receiver
-from gossip.swim.evidence import State
 from simulations.selftest.incidents.days import pass_days
 from simulations.selftest.incidents.disks import Disks
 from simulations.selftest.incidents.process import AgentProcess
-from simulations.selftest.incidents.record import Message, Status, Verdict
+from simulations.selftest.incidents.record import Message, Status
 from simulations.virtual.loop import START
 from simulations.virtual.machine import VirtualMachine
 from simulations.world.disk import EPOCH
@@ -265,8 +264,6 @@ class Fleet:
             text = f"{name} sees {one.member}: {one.before.name} > {one.after.name}".lower()
             by = f", declared by {one.declared_by}" if one.declared_by else ""
             self.record.views.append((one.at - START, f"{text} #{one.incarnation}{by}"))
-            if one.after is State.FAILED:
-                self.record.verdicts.append(Verdict(one.at - START, name, one.member))
         await self.loop.machines[name].kill()
 
     def _note_incident(self, name: str, one: Incident) -> None:

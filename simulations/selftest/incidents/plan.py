@@ -23,18 +23,22 @@ __all__ = [
     "Kind",
     "Pattern",
     "Plan",
+    "SlowBoot",
     "Twist",
     "draw",
     "with_applications",
     "with_days",
+    "with_five_checks",
+    "with_recurrence",
+    "with_slow_boots",
 ]
 
 MIN_SIZE = 5
 MAX_SIZE = 9
 _LENGTHS = (1, 12), (12, 40), (45, 90), (45, 90)
 """Ranges of seconds: hardly noticed, over while it is being told, and lasting."""
-CHECKS = "web", "queue"
-"""The applications of each member, by the names of their checks."""
+CHECKS = "web", "queue", "backup", "cache", "disk"
+"""The applications that a member can have, by the names of their checks."""
 CHECK_INTERVAL = 3.0
 DAYS = 1, 2, 4, 4, 10, 40, 365
 """How many days pass at a time. Periods of the agent end after 1, 3, 6 and 30."""
@@ -119,6 +123,20 @@ class Failure:
 
 
 @dataclass(frozen=True, slots=True)
+class SlowBoot:
+    """A member's agent starts before its clock is corrected, the first time that a fault starts it.
+
+    Attributes:
+        behind: in seconds. With `None`, the clock has stood still since the fault began.
+        corrected_after: seconds from the start, but at most until the end of the calm.
+    """
+
+    member: str
+    behind: float | None
+    corrected_after: float
+
+
+@dataclass(frozen=True, slots=True)
 class Fault:
     """One fault.
 
@@ -142,6 +160,7 @@ class Fault:
     days_before: float = 0
     days_off: float = 0
     days_down: float = 0
+    slow_boots: tuple[SlowBoot, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -151,6 +170,7 @@ class Plan:
     Attributes:
         expects_back: every agent has the setting ``expect_back``.
         report_delay: their ``report_checks``. Without it, the members have no applications.
+        checks: the applications of each member.
     """
 
     seed: int
@@ -159,6 +179,7 @@ class Plan:
     server: str | None = None
     expects_back: bool = False
     report_delay: float = 0.0
+    checks: tuple[str, ...] = CHECKS[:2]
 
 
 def draw(seed: int, kinds: Sequence[Kind], count: int, size: int | None = None) -> Plan:
@@ -184,6 +205,59 @@ def with_days(plan: Plan) -> Plan:
     """Return the plan with the same faults, and with days that pass before and during them."""
     rng = Random(f"days {plan.seed}")
     return replace(plan, faults=tuple(_with_days(rng, fault) for fault in plan.faults))
+
+
+def with_five_checks(plan: Plan) -> Plan:
+    """Return the plan with the same faults. Around each, five checks of one member fail in turn."""
+    rng = Random(f"five checks {plan.seed}")
+    plan = replace(plan, report_delay=rng.choice((20.0, 30.0)), checks=CHECKS)
+    faults = (replace(one, failures=_deaths_in_turn(rng, plan, one)) for one in plan.faults)
+    return replace(plan, faults=tuple(faults))
+
+
+def with_recurrence(plan: Plan) -> Plan:
+    """Return the plan with all faults of the kind of its first, so that incident IDs recur."""
+    rng = Random(f"recurrence {plan.seed}")
+    first, *later = plan.faults
+    again = (_recurrence(rng, first, plan.names) for _ in later)
+    return replace(plan, faults=(first, *again))
+
+
+def with_slow_boots(plan: Plan) -> Plan:
+    """Return the plan with the same faults, in which some machines boot with a slow clock."""
+    rng = Random(f"slow boots {plan.seed}")
+    faults = (replace(one, slow_boots=_slow_boots(rng, plan, one)) for one in plan.faults)
+    return replace(plan, faults=tuple(faults))
+
+
+def _recurrence(rng: Random, first: Fault, names: tuple[str, ...]) -> Fault:
+    """All power cuts share an ID, whoever stays off. Other IDs recur only with their members."""
+    fault = _fault(rng, first.kind, names)
+    if first.members and first.kind is not Kind.BLACKOUT:
+        return replace(fault, members=first.members)
+    return fault if fault.members else replace(fault, members=(rng.choice(names),))
+
+
+def _slow_boots(rng: Random, plan: Plan, fault: Fault) -> tuple[SlowBoot, ...]:
+    others = rng.sample(plan.names, rng.choice((1, 1, 2, len(plan.names))))
+    victims = [name for name in fault.members if rng.random() < 0.7]
+    return tuple(
+        SlowBoot(name, rng.choice((None, None, 300, 3600, 3600)), rng.choice((10, 60, 600)))
+        for name in sorted({*others, *victims})
+    )
+
+
+def _deaths_in_turn(rng: Random, plan: Plan, fault: Fault) -> tuple[Failure, ...]:
+    """Most are too far apart to share a message. All are down together, and recover in any order."""
+    member = rng.choice(rng.choice((fault.members or plan.names, plan.names)))
+    starts = [rng.randint(-300, 0)]
+    for _ in CHECKS[1:]:
+        starts.append(starts[-1] + rng.randint(5, 45))
+    last_due = starts[-1] + plan.report_delay
+    return tuple(
+        Failure(Pattern.DEATH, (member,), check, start, last_due + rng.randint(30, 130) - start)
+        for check, start in zip(CHECKS, starts, strict=True)
+    )
 
 
 def _with_days(rng: Random, fault: Fault) -> Fault:

@@ -5,19 +5,19 @@ from importlib import import_module
 
 import pytest
 
+from simulations.selftest.incidents.__main__ import main as incidents
 from tests.support.effort import IS_NIGHTLY
 
 SEARCHES = {
-    "applications": ("simulations.selftest.incidents", "-applications"),
-    "splits": ("simulations.selftest.incidents", "-kind=split", "-faults=1"),
     "deployments": ("simulations.selftest.deployments",),
     "deployments-retry": ("simulations.selftest.deployments", "-with=retry"),
     "deployments-days": ("simulations.selftest.deployments", "-with=days"),
-    "incidents-days": ("simulations.selftest.incidents", "-days", "-faults=2"),
     "datacenters": ("simulations.selftest.datacenters",),
 }
 SEEDS_PER_DAY = 200
 """Of each search."""
+INCIDENT_SEEDS = 600
+"""They are one test, because repeated messages are judged by their rate."""
 
 
 def seed_of(day, number):
@@ -44,9 +44,19 @@ if IS_NIGHTLY:
     def test_no_rule_is_broken_by_a_fresh_seed(name, number):
         search(name, seed_of(datetime.now(UTC).date(), number))
 
+    @pytest.mark.slow
+    def test_fresh_seeds_keep_the_promise_of_notifications():
+        first = seed_of(datetime.now(UTC).date(), 0)
+
+        status = incidents(["-mix", f"-first={first}", f"-seeds={INCIDENT_SEEDS}"])
+
+        assert status == 0, "repeat one with: python -m simulations.selftest.incidents -mix -seed=N"
+
 
 def test_the_seeds_of_a_day_come_after_those_of_the_day_before():
-    assert seed_of(date(2026, 12, 31), SEEDS_PER_DAY - 1) < seed_of(date(2027, 1, 1), 0)
+    last = max(SEEDS_PER_DAY, INCIDENT_SEEDS) - 1
+
+    assert seed_of(date(2026, 12, 31), last) < seed_of(date(2027, 1, 1), 0)
 
 
 @pytest.mark.parametrize("name", SEARCHES)

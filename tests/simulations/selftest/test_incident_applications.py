@@ -107,6 +107,7 @@ FORGERIES = {
         one if one.is_open else replace(one, at=one.at - 600, ending="removed")
     ],
     "app-ended": lambda one: [one] if one.is_open else [],
+    "app-ended-once": lambda one: [one] if one.is_open else [one, one],
 }
 
 
@@ -140,5 +141,6 @@ def test_random_seeds_are_right_and_the_summary_counts_their_messages(capsys):
 
     summary = " ".join(capsys.readouterr().out.split())
     assert status == 0, summary
+    assert "COUNT" not in summary
     assert "unhealthy: resolved" in summary
     assert "unhealthy: resolved never" not in summary

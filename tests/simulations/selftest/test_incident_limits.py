@@ -7,7 +7,7 @@ import pytest
 
 from simulations.selftest.incidents import faults
 from simulations.selftest.incidents.plan import Fault, Kind, Plan, Twist
-from simulations.selftest.incidents.record import Episode, Message, Record, Span, Verdict
+from simulations.selftest.incidents.record import Episode, Message, Record, Span
 from simulations.selftest.incidents.rules import judge
 
 NAMES = tuple(f"m{number}" for number in range(9))
@@ -99,8 +99,6 @@ def test_an_agent_whose_clock_is_an_hour_ahead_notifies_during_a_hold(monkeypatc
 
 # A split that ends before its verdicts are complete
 
-LOST = {"m0": ["m4"], "m1": ["m4", "m5"], "m2": LARGER, "m4": ["m1"], "m5": SMALLER, "m6": SMALLER}
-"""The members that each sender had declared failed."""
 WHOLE = resolved("m5", *SMALLER)
 OWN_SIDE = replace(resolved("m1", *SMALLER, unreachable=LARGER), id="own side")
 
@@ -110,35 +108,30 @@ def split(message, *, seconds=7, kind=Kind.SPLIT):
     ended = BEGAN + seconds
     episode = Episode(Fault(kind, SMALLER, seconds), BEGAN, BEGAN, ended, ended)
     episode.messages = [WHOLE, message]
-    verdicts = [Verdict(BEGAN + 6, one, name) for one, names in LOST.items() for name in names]
-    earlier = Verdict(BEGAN - 70, "m0", "m8")
-    return Record(Plan(1, NAMES, ()), [episode], verdicts=[earlier, *verdicts])
+    return Record(Plan(1, NAMES, ()), [episode])
 
 
 MERGED = {"merged"}
+VIEW = {"view", "merged"}
 BLAME = {"blame", "merged"}
 SPLITS = {
-    "the larger side lost one": (split(resolved("m4", "m1")), set()),
-    "the smaller side lost one": (split(resolved("m0", "m4")), set()),
-    "the smaller side lost two": (split(resolved("m1", "m4", "m5")), set()),
-    "the smaller side counts both": (split(OWN_SIDE), set()),
-    "just short enough": (split(resolved("m4", "m1"), seconds=19.9), set()),
-    "too long": (split(resolved("m4", "m1"), seconds=20), MERGED),
-    "no split": (split(resolved("m4", "m1"), kind=Kind.RACK), MERGED),
-    "the larger side had all verdicts": (split(resolved("m6", "m1")), MERGED),
-    "the smaller side had all verdicts": (split(replace(OWN_SIDE, sender="m2")), MERGED),
-    "the sender had not lost it": (split(resolved("m4", "m2")), MERGED),
-    "an ID is repeated": (split(replace(OWN_SIDE, id=WHOLE.id)), {"merged", "ended"}),
-    "a false count": (split(replace(OWN_SIDE, unreachable=("m4",))), MERGED),
-    "one of two lost members is blamed": (split(resolved("m1", "m4")), BLAME),
-    "a member that was not lost is blamed": (split(resolved("m0", "m5")), BLAME),
+    "the larger side lost one": (split(resolved("m4", "m1")), MERGED),
+    "the smaller side lost one": (split(resolved("m0", "m4")), VIEW),
+    "the smaller side lost two": (split(resolved("m1", "m4", "m5")), VIEW),
+    "the smaller side counts both": (split(OWN_SIDE), MERGED),
+    "just short enough": (split(resolved("m0", "m4"), seconds=19.9), VIEW),
+    "too long": (split(resolved("m0", "m4"), seconds=20), BLAME),
+    "no split": (split(resolved("m0", "m4"), kind=Kind.RACK), BLAME),
+    "an ID is repeated": (split(replace(OWN_SIDE, id=WHOLE.id)), {"merged", "ended-once"}),
+    "an alarm about the larger side": (split(opened("m0", "m4"), seconds=15), {*BLAME, "ended"}),
+    "both sides are blamed": (split(resolved("m0", "m1", "m5")), BLAME),
     "the larger side blames itself": (split(resolved("m4", "m5")), BLAME),
-    "a false length": (split(resolved("m0", "m4", lasted=300)), {"duration"}),
+    "a false length": (split(resolved("m0", "m4", lasted=300)), {*VIEW, "duration"}),
 }
 
 
 @pytest.mark.parametrize(("record", "rules"), SPLITS.values(), ids=SPLITS)
-def test_a_short_split_may_end_again_only_as_a_sender_has_seen_it(record, rules):
+def test_only_the_end_of_a_short_split_may_name_the_larger_side(record, rules):
     assert broken(record) == rules
 
 
@@ -149,7 +142,7 @@ FOUND = {
             NAMES,
             (Fault(Kind.SPLIT, ("m1", "m2", "m3", "m7"), 7, twist=Twist.CLOCK, is_muted=True),),
         ),
-        {"merged"},
+        MERGED,
     ),
     "the smaller side has lost one member": (
         Plan(
@@ -157,7 +150,7 @@ FOUND = {
             NAMES[:7],
             (Fault(Kind.SPLIT, ("m1", "m4", "m5"), 7.6, twist=Twist.RESTART, is_muted=True),),
         ),
-        {"merged", "blame"},
+        VIEW,
     ),
 }
 
@@ -165,7 +158,4 @@ FOUND = {
 @pytest.mark.slow
 @pytest.mark.parametrize(("plan", "rules"), FOUND.values(), ids=FOUND)
 def test_agents_tell_different_parts_of_a_short_split(plan, rules):
-    record = faults.run(plan)
-
-    assert judge(record) == []
-    assert broken(replace(record, verdicts=[])) == rules
+    assert broken(faults.run(plan)) == rules

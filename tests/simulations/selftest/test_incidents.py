@@ -68,7 +68,7 @@ BUGS = {
     "every agent posts its queue": ("merged", SWITCH, DEAF),
     "two kinds share an ID": ("id", KILL, sending(lambda b: [b, b | {"kind": "flapping"}])),
     "the end has another ID": ("ended", KILL, resolving(id="other")),
-    "the end is repeated": ("ended", KILL, sending(lambda b: [b, b] if b["end"] else [b])),
+    "the end is repeated": ("ended-once", KILL, sending(lambda b: [b, b] if b["end"] else [b])),
     "every end is a return": ("ending", REMOVAL, resolving(ending="returned")),
     "the start is from another clock": ("duration", KILL, resolving(start="2001-01-01T00:00:00Z")),
     "the text has another time": ("duration", KILL, resolving(text="m3 is back after 5 m 40 s.")),
@@ -210,7 +210,7 @@ def test_a_seed_gives_the_same_story_in_every_process():
 def test_the_summary_names_the_rule_the_fault_and_the_seed(monkeypatch, capsys):
     DEAF(monkeypatch)
 
-    status = main(["-seeds=1", "-faults=1", "-kind=kill", "-size=5"])
+    status = main(["-seeds=2", "-faults=1", "-kind=kill", "-size=5"])
 
     assert status == 1
-    assert "WRONG once kill 1 seeds 1" in " ".join(capsys.readouterr().out.split())
+    assert "COUNT once kill 2 seeds 1 2" in " ".join(capsys.readouterr().out.split())

@@ -58,6 +58,6 @@ MIX = (
     Recipe(2, ["days"]),
     Recipe(2, ["recurring", "days"]),
     Recipe(2, ["recurring", "slow-boots"]),
-    Recipe(3, ["recurring", "slow-boots"], _SHARING_IDS),
+    Recipe(2, ["recurring", "slow-boots"], _SHARING_IDS),
 )
 """By the last digit of the seed."""

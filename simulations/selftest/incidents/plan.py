@@ -103,6 +103,10 @@ class Care(StrEnum):
 CUTS = frozenset({Kind.CABLE, Kind.FIREWALL, Kind.SPLIT, Kind.SWITCH, Kind.LONE_START})
 _REAPED = frozenset({Kind.KILL, Kind.POWER, Kind.RACK, Kind.BLACKOUT, Kind.CRASH_LOOP})
 _REMOVED = _REAPED | {Kind.STOP, Kind.SHUTDOWN}
+_WITH_GRACE = frozenset(
+    {Kind.STOP, Kind.MAINTENANCE, Kind.BLACKOUT, Kind.SHUTDOWN, Kind.LONE_START}
+)
+"""These are told only after a grace period."""
 _MAY_LAST_DAYS = frozenset({Kind.KILL, Kind.POWER, Kind.RACK, Kind.PAUSE, Kind.FIREWALL})
 
 
@@ -218,9 +222,8 @@ def with_five_checks(plan: Plan) -> Plan:
 def with_recurrence(plan: Plan) -> Plan:
     """Return the plan with all faults of the kind of its first, so that incident IDs recur."""
     rng = Random(f"recurrence {plan.seed}")
-    first, *later = plan.faults
-    again = (_recurrence(rng, first, plan.names) for _ in later)
-    return replace(plan, faults=(first, *again))
+    faults = (_recurrence(rng, plan.faults[0], plan.names) for _ in plan.faults)
+    return replace(plan, faults=tuple(faults))
 
 
 def with_slow_boots(plan: Plan) -> Plan:
@@ -233,6 +236,8 @@ def with_slow_boots(plan: Plan) -> Plan:
 def _recurrence(rng: Random, first: Fault, names: tuple[str, ...]) -> Fault:
     """All power cuts share an ID, whoever stays off. Other IDs recur only with their members."""
     fault = _fault(rng, first.kind, names)
+    if rng.random() < 0.85:  # only a fault that must be told can lose its alarm
+        fault = replace(fault, seconds=max(fault.seconds, 110 if fault.kind in _WITH_GRACE else 50))
     if first.members and first.kind is not Kind.BLACKOUT:
         return replace(fault, members=first.members)
     return fault if fault.members else replace(fault, members=(rng.choice(names),))
@@ -314,8 +319,8 @@ def _fault(rng: Random, kind: Kind, names: tuple[str, ...]) -> Fault:
     ending = rng.choice(endings)
     # An operator removes a member only after the pool has noticed that it is gone.
     seconds = rng.uniform(*rng.choice(_LENGTHS if ending is Ending.RETURNED else _LENGTHS[2:]))
-    if kind in {Kind.STOP, Kind.MAINTENANCE, Kind.BLACKOUT, Kind.SHUTDOWN, Kind.LONE_START}:
-        seconds *= 1.8  # these are told only after a grace period
+    if kind in _WITH_GRACE:
+        seconds *= 1.8
     twists = [Twist.NONE] * 5 + [Twist.CLOCK, Twist.CLOCKS]
     # A leave that nobody hears is a failure, and the observer would no longer be untouched.
     if kind not in {Kind.SWITCH, Kind.LOSS, Kind.ROLLING}:

@@ -10,6 +10,9 @@ two random bytes, and members that fail together choose the same one. So all age
     ID?   the same before the agent's restart. It keeps an incident open, but opens none
     ID+   its checks have recovered. An ID that merely vanishes proves no recovery
 
+A member with more IDs than fit shows them in turns, and ends the tag with the word `more`. An ID
+that is absent then stays open, and `ID-` says that it has ended without a recovery.
+
 The tag names no check, because every member and every reader of the member list can see it.
 """
 
@@ -26,21 +29,23 @@ if TYPE_CHECKING:
 __all__ = [
     "FAIL_TAG",
     "LONGEST_FAIL_TAG",
-    "MAX_KEYS",
+    "MAX_WORDS",
     "KeyState",
     "is_key",
     "keys_in",
     "made_at",
+    "may_omit",
     "new_key",
     "tag_for",
 ]
 
 FAIL_TAG = "gfail"
-MAX_KEYS = 3
-"""Incident IDs of one member that have not recovered. As many recovered ones may follow them."""
+MAX_WORDS = 6
+"""Words in the tag. Earlier releases read no more, and users' tags may fill the other bytes."""
+_MORE = "more"
 _PREFIX = "unhealthy:"
 """Earlier releases left the tag to users, whose value might look like an incident ID."""
-LONGEST_FAIL_TAG = _PREFIX + ",".join(2 * MAX_KEYS * ["0123456789ab+"])
+LONGEST_FAIL_TAG = _PREFIX + ",".join(MAX_WORDS * ["0123456789ab+"])
 """The longest possible value, used to check in advance that all tags fit."""
 
 _KEY = re.compile(r"[0-9a-f]{12}")
@@ -53,6 +58,7 @@ class KeyState(StrEnum):
     FAILING = ""
     RESTORED = "?"
     RECOVERED = "+"
+    REMOVED = "-"  # `keys_in` leaves it out, like an ID that has vanished
 
 
 def new_key(now: float) -> str:
@@ -70,9 +76,16 @@ def made_at(key: str) -> int:
     return int(key[:8], 16)
 
 
-def tag_for(keys: Mapping[str, KeyState]) -> str:
+def tag_for(keys: Mapping[str, KeyState], *, has_more: bool = False) -> str:
     """Return the value of `FAIL_TAG` for one or more incident IDs."""
-    return _PREFIX + ",".join(key + state for key, state in keys.items())
+    words = [key + state for key, state in keys.items()]
+    return _PREFIX + ",".join([*words, _MORE] if has_more else words)
+
+
+def may_omit(tags: Mapping[str, str], key: str) -> bool:
+    """Whether an incident ID that a member's tag lacks may still be open there."""
+    value = tags.get(FAIL_TAG, "")
+    return value.endswith(f",{_MORE}") and key + KeyState.REMOVED not in value
 
 
 def keys_in(tags: Mapping[str, str]) -> dict[str, KeyState]:
@@ -80,5 +93,5 @@ def keys_in(tags: Mapping[str, str]) -> dict[str, KeyState]:
     value = tags.get(FAIL_TAG, "")
     if not value.startswith(_PREFIX):
         return {}
-    words = map(_WORD.fullmatch, value.removeprefix(_PREFIX).split(",")[: 2 * MAX_KEYS])
+    words = map(_WORD.fullmatch, value.removeprefix(_PREFIX).split(",")[:MAX_WORDS])
     return {word[1]: KeyState(word[2]) for word in words if word}

@@ -48,6 +48,8 @@ def add_failing_checks(
         if check.is_failing or check.definition.id in keys
     ]
     failing.sort(key=lambda check: check.definition.id not in keys)
+    if len(keys) > MAX_FAILING:  # the newest incident's message has yet to name its checks
+        failing.sort(key=lambda check: keys.get(check.definition.id, ""), reverse=True)
     listed = (
         _described(check, keys.get(check.definition.id, ""), checks)
         for check in failing[:MAX_FAILING]

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from agent.local.reporting.troubles import Trouble, Troubles
 from agent.logs.lines import Value
-from agent.model.fail_tag import MAX_KEYS, is_key
+from agent.model.fail_tag import is_key
 from gossip.system.files import remove_private, write_private
 from gossip.system.records import from_data, to_data
 
@@ -102,6 +102,6 @@ def _read(path: Path) -> _Content:
         content = from_data(_Content, json.loads(file.read(MAX_BYTES)))
     if content.version != VERSION:
         raise ValueError(f"its version is not {VERSION}")
-    if len(content.keys) > MAX_KEYS or not all(is_key(one.key) for one in content.keys):
+    if not all(is_key(one.key) for one in content.keys):
         raise ValueError("its keys are malformed")
     return content

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from agent.model.fail_tag import KeyState, keys_in
+from agent.model.fail_tag import KeyState, keys_in, may_omit
 from agent.monitoring.conclusions import MAX_NAMED
 from agent.monitoring.incidents.entry import identify
 from agent.monitoring.incidents.incident import Ending, Kind
@@ -100,7 +100,7 @@ class UnhealthyEntries:
         member = self._pool.cluster.member(name)
         if member and member.status is MemberStatus.ALIVE:
             state = keys_in(member.tags).get(key)
-            if state is None:
+            if state is None and not may_omit(member.tags, key):
                 return Ending.REMOVED
             return Ending.RETURNED if state is KeyState.RECOVERED else None
         if name == self._pool.cluster.config.name or name in self._pool.absences.expected():

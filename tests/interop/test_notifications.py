@@ -1,4 +1,7 @@
-"""Serf, Consul and release 0.3.0 only pass on the queries with which agents take election."""
+"""Other software beside the election of a sender. Release 0.9.0 takes part, and the rest passes it on."""
+
+import sys
+from contextlib import AsyncExitStack
 
 import pytest
 
@@ -6,6 +9,7 @@ from agent.monitoring.notifications.election import SenderElection, key_of, tag_
 from simulations.local.agent import LocalAgent
 from simulations.local.wait import eventually
 from tests.support.agents import running
+from tests.support.receivers import hook
 
 pytestmark = pytest.mark.interop
 
@@ -41,3 +45,38 @@ async def test_other_software_runs_no_handler_and_logs_no_warning(
     mentions = [line for line in lines if "_serf_notify" in line]
     assert mentions  # at the level DEBUG, Serf lists every message that it gets
     assert all("[DEBUG]" in line for line in mentions)
+
+
+async def test_an_alarm_gets_its_end_after_an_upgrade_and_a_downgrade(
+    release_0_9_0, ports, tmp_path
+):
+    ours = (sys.executable, "-m", "agent")
+    async with AsyncExitStack() as stack, hook() as chat:
+        places = {name: (ports.take(), ports.take()) for name in ("observer", "db")}
+
+        async def start(name, command, *arguments):
+            http_port, gossip_port = places[name]
+            one = LocalAgent(
+                name, command, http_port=http_port, gossip_port=gossip_port,
+                folder=tmp_path / name, arguments=arguments,
+            )  # fmt: skip
+            stack.push_async_callback(one.process.close)
+            await one.restart(30)
+            return one
+
+        async def is_told(state):
+            await eventually(lambda: chat.told[-1:] == [(state, "failed", "db")], within=60)
+
+        observer = await start("observer", release_0_9_0, f"-notify={chat.url}")
+        db = await start("db", ours)
+        await observer.join([db.gossip])
+        for release in (ours, release_0_9_0):
+            await db.process.kill()
+            await is_told("open")
+            await observer.process.kill()
+            observer = await start("observer", release, f"-notify={chat.url}")
+            await db.restart(30)
+            await db.join([observer.gossip])
+            await is_told("resolved")
+
+    assert set({body["id"]: body["state"] for body in chat.bodies}.values()) == {"resolved"}

@@ -13,7 +13,7 @@ from math import inf
 from typing import TYPE_CHECKING
 
 from agent.monitoring.incidents.entry import Entry, Gap
-from agent.monitoring.incidents.grouping import Grouping
+from agent.monitoring.incidents.grouping import RESUME_TIMEOUT, Grouping
 from agent.monitoring.incidents.incident import Ending, Kind
 from agent.monitoring.incidents.leader import Leaderless
 from agent.monitoring.incidents.ledger import Ledger
@@ -145,8 +145,8 @@ class Tracker:
         names of their checks instead.
         """
         pool = self._pool_of(incident)
-        entries = (e for e in self.ledger.entries.values() if e.id == incident.id and e.end is None)
-        if pool is None or (entry := next(entries, None)) is None or entry.kind is Kind.FLAPPING:
+        entry = self._open_entry(incident)
+        if pool is None or entry is None or entry.kind is Kind.FLAPPING:
             return False
         if entry.kind is Kind.UNHEALTHY:
             await self._unhealthy.name_checks(entry)
@@ -172,6 +172,28 @@ class Tracker:
         self.refresh()
         answers = sum(tcp is None for tcp in results.values())
         return answers > 0 and 2 * answers >= len(results)
+
+    def is_only_remembered(self, incident: Incident) -> bool:
+        """Tell whether nothing confirms an open incident now, of a kind that no ping can check.
+
+        After a restart, such an incident stays open until this agent has watched for long enough.
+        """
+        if (pool := self._pool_of(incident)) is None:
+            return False
+        if incident.kind is Kind.FLAPPING:
+            return pool.history.flapping().keys().isdisjoint(incident.members)
+        if incident.kind is Kind.MISSING:
+            return pool.absences.expected().keys().isdisjoint(incident.members)
+        if incident.kind is Kind.UNHEALTHY and (entry := self._open_entry(incident)):
+            # After a pause, the members' tags are older than their answers.
+            is_denied = all(entry.checks.get(name) == () for name in entry.down)
+            was_paused = self._machine.clock() < self._stalled_at + RESUME_TIMEOUT
+            return (is_denied and was_paused) or entry.subject not in self._agent.unhealthy.groups
+        return False
+
+    def _open_entry(self, incident: Incident) -> Entry | None:
+        entries = self.ledger.entries.values()
+        return next((one for one in entries if one.id == incident.id and one.end is None), None)
 
     def failed_again(self, incident: Incident) -> list[str]:
         """Return the members of an ended outage that are failed by now."""

@@ -11,6 +11,8 @@ own message the asker could include answers with the verb `SHARED`.
 
     payload   verb (1 byte), the receiver's tag (8 bytes), entries
     entry     a message's key (8 bytes), seconds since its delivery (float; 0 in a question)
+
+A value below zero is no age but a number, for `rounds`. Release 0.9.0 ignores it.
 """
 
 from __future__ import annotations
@@ -24,7 +26,7 @@ from enum import Enum, IntEnum, auto
 from functools import lru_cache
 from math import inf, log2
 from struct import Struct
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
 
 from agent.monitoring.notifications.posting import MAX_RETRY_AFTER
 from agent.version import REVISION
@@ -40,12 +42,14 @@ if TYPE_CHECKING:
 
 __all__ = ["MAX_BATCH", "SenderElection", "key_of", "tag_of"]
 
-MAX_BATCH = 16
+MAX_BATCH = 12
 """Messages per turn."""
-MAX_KEYS = 3 * MAX_BATCH + 1
+MAX_KEYS = 4 * MAX_BATCH + 1
 """Keys that a turn can concern. Their entries fit into a query."""
 MAX_DELIVERED = 2048
 """Deliveries that are remembered per receiver. A forgotten one may be repeated."""
+MAX_NUMBER = 1 << 24
+"""An entry's float holds the numbers below this one exactly."""
 MIN_WINDOW = 2.0
 """Seconds to wait for objections at least. Otherwise it is the pool's timeout for queries."""
 SPREAD_ROUNDS = 5
@@ -57,6 +61,7 @@ _RESUMES = b"resumes!"
 """The key of an entry whose time is in the future: the end of a receiver's ``Retry-After``."""
 _OURS = {"build": REVISION}
 """Serf and Consul would log an internal query that they do not know, unless it excludes them."""
+_Value = TypeVar("_Value", int, float)
 
 
 class _Verb(IntEnum):
@@ -84,16 +89,24 @@ def key_of(incident_id: str, state: str) -> bytes:
     return hashlib.blake2b(text, digest_size=8).digest()
 
 
+def _keep_highest(table: dict[bytes, _Value], key: bytes, value: _Value) -> None:
+    table[key] = max(value, table.pop(key, value))
+    if len(table) > MAX_DELIVERED:
+        del table[next(iter(table))]
+
+
 class SenderElection:
     """This agent's part in the agreement about one receiver.
 
     Attributes:
         delivered: the monotonic time at which any agent last delivered a message, by key.
+        numbers: the highest number that any agent has noted, by key.
         sharers: the agents that answered the last question with `SHARED`.
     """
 
     def __init__(self, cluster: Cluster, tag: bytes) -> None:
         self.delivered: dict[bytes, float] = {}
+        self.numbers: dict[bytes, int] = {}
         self.sharers: set[str] = set()
         self._cluster = cluster
         self._tag = tag
@@ -108,9 +121,12 @@ class SenderElection:
 
     def note(self, key: bytes, at: float) -> None:
         """Remember a delivery."""
-        self.delivered[key] = max(at, self.delivered.pop(key, -inf))
-        if len(self.delivered) > MAX_DELIVERED:
-            del self.delivered[next(iter(self.delivered))]
+        _keep_highest(self.delivered, key, at)
+
+    def note_number(self, key: bytes, number: int) -> None:
+        """Remember a number, unless a higher one is known."""
+        if 0 < number < MAX_NUMBER:
+            _keep_highest(self.numbers, key, number)
 
     async def pause(self, since: float) -> None:
         """Wait until no other agent seems to have the turn, or `PATIENCE` after `since`.
@@ -141,6 +157,7 @@ class SenderElection:
             self._state, began_at = _State.POSTING, time.monotonic()
             yield True
             if news := [key for key in keys if self.delivered.get(key, -inf) >= began_at]:
+                news += [key for key in keys if key in self.numbers]
                 await self._announce(self._encode(_Verb.DELIVERED, news))
         finally:
             self._state = _State.IDLE
@@ -171,7 +188,7 @@ class SenderElection:
             return None
         if time.monotonic() < self._resumes_at:
             return self._suspension()
-        known = [key for key, _ in entries if key in self.delivered]
+        known = [key for key, _ in entries if key in self.delivered or key in self.numbers]
         if self._state is _State.POSTING or (self._state is _State.ASKING and own < query.source):
             return self._encode(_Verb.BUSY, known)
         self._give_way()
@@ -207,11 +224,18 @@ class SenderElection:
                 self._resumes_at = max(self._resumes_at, time.monotonic() - age)
             elif 0 <= age < inf:
                 self.note(key, time.monotonic() - age)
+            elif age.is_integer():
+                self.note_number(key, -int(age))
 
     def _encode(self, verb: _Verb, keys: Iterable[bytes]) -> bytes:
         now = time.monotonic()
-        entries = (_ENTRY.pack(key, min(now - self.delivered[key], 1e9)) for key in keys)
-        return _HEAD.pack(verb, self._tag) + b"".join(entries)
+        payload = _HEAD.pack(verb, self._tag)
+        for key in keys:
+            if key in self.delivered:
+                payload += _ENTRY.pack(key, min(now - self.delivered[key], 1e9))
+            else:
+                payload += _ENTRY.pack(key, -self.numbers[key])
+        return payload
 
     def _decode(self, payload: bytes) -> tuple[_Verb | None, list[tuple[bytes, float]]]:
         """Return nothing for a payload that is malformed or about another receiver."""

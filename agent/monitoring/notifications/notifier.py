@@ -82,7 +82,9 @@ class Notifier:
                 for one in list(outbox.queue):
                     outbox.drop(one, "the receiver was removed")
             for name in [name for name in wanted if name not in self._running]:
-                self._running[name] = self._start(*wanted[name], stored.pop(name, Stored([], {})))
+                self._running[name] = self._start(
+                    *wanted[name], stored.pop(name, Stored([], {}, {}))
+                )
             for name, (receiver, _) in wanted.items():
                 self._running[name].outbox.receiver = receiver  # its headers may have changed
             if count := sum(len(one.waiting) for one in stored.values()):
@@ -110,7 +112,10 @@ class Notifier:
         else:
             outbox = WebhookOutbox(self._sender, receiver, SenderElection(self._agent.cluster, tag))
             outbox.election.delivered = stored.delivered
-        outbox.queue = stored.waiting
+            for key, number in stored.numbers.items():
+                outbox.election.note_number(key, number)
+        for message in stored.waiting:
+            outbox.enqueue(message)
 
         async def run() -> None:
             await asyncio.sleep(self._joined_at - time.monotonic())
@@ -141,6 +146,7 @@ class Notifier:
             name: Stored(
                 list(one.queue),
                 dict(one.election.delivered) if isinstance(one, WebhookOutbox) else {},
+                dict(one.election.numbers) if isinstance(one, WebhookOutbox) else {},
             )
             for name, (one, _) in self._running.items()
         }

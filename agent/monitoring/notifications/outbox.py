@@ -18,7 +18,6 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from agent.logs.lines import Value
 from agent.monitoring.notifications.bodies import state_of
-from agent.monitoring.notifications.election import MAX_BATCH
 from agent.monitoring.notifications.errors import PostError
 
 if TYPE_CHECKING:
@@ -44,6 +43,8 @@ MAX_REJECTIONS = 4
 """Attempts after which a rejected message is dropped. Mattermost answers 400 for its own faults too."""
 RECHECK = 10.0
 """Seconds after which a message that was put off is looked at again."""
+MAX_VERIFIED = 16
+"""Messages whose members are pinged before one post."""
 MAX_DOUBT = 90.0
 """Seconds for which an `open` is put off at most, while its members answer but do not rejoin."""
 SLOW_CONNECTION = 0.9
@@ -70,6 +71,7 @@ class Waiting:
         doubted_at: since when its members have answered pings.
         is_held: at the last look, the receiver was not to hear of it.
         rejections: how often the receiver has objected to it.
+        ends_round: for an end, the round of its ID that was open when it was queued.
     """
 
     incident: Incident
@@ -79,6 +81,7 @@ class Waiting:
     doubted_at: float = inf
     is_held: bool = False
     rejections: int = 0
+    ends_round: int | None = None
 
     @property
     def is_open(self) -> bool:
@@ -118,11 +121,15 @@ class Outbox(ABC):
             if opening:
                 message.is_held |= opening.is_held
                 self.queue.remove(opening)
-            self.queue.append(message)
+            self.enqueue(message)
         if len(self.queue) > MAX_WAITING:
             self.drop(self.queue[0], f"more than {MAX_WAITING} are waiting")
         self._sender.on_change()
         self._wake.set()
+
+    def enqueue(self, message: Waiting) -> None:
+        """Append a new message, or one that has waited through a restart."""
+        self.queue.append(message)
 
     def drop(self, message: Waiting, reason: str) -> None:
         """Give up a message, and log it."""
@@ -215,7 +222,7 @@ class Outbox(ABC):
             if now < message.doubted_at + MAX_DOUBT:
                 message.due_at = now + RECHECK
 
-        await asyncio.gather(*(verify(m) for m in messages[:MAX_BATCH] if m.is_open))
+        await asyncio.gather(*(verify(m) for m in messages[:MAX_VERIFIED] if m.is_open))
 
     async def _post(
         self, send: Callable[[Connected], Awaitable[object]], sent: list[Waiting]

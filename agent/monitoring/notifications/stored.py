@@ -1,10 +1,12 @@
 """The file that keeps waiting messages and known deliveries across a restart.
 
-    {"Version": 1, "Outboxes": {"TAG FORMAT": {"Waiting": [[incident, time]], "Delivered": {key: time}}}}
+    {"Version": 1, "Outboxes": {"TAG FORMAT": outbox}}
+    outbox = {"Waiting": [[incident, time]], "Delivered": {key: time}, "Numbers": {key: number}}
 
 Times are Unix times in the file, and monotonic times in memory. The file has no URL.
 Release 0.4.0 neither writes nor reads the fields of an incident from `news` on.
 Release 0.7.0 would drop the whole file for the kind `unhealthy`, so those wait under "Unhealthy".
+Release 0.9.0 neither writes nor reads "Numbers".
 """
 
 from __future__ import annotations
@@ -13,6 +15,7 @@ import json
 import logging
 import time
 from dataclasses import asdict
+from operator import index
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from agent.logs.lines import Value
@@ -38,6 +41,7 @@ class Stored(NamedTuple):
 
     waiting: list[Waiting]
     delivered: dict[bytes, float]
+    numbers: dict[bytes, int]
 
 
 def load(path: Path) -> dict[str, Stored]:
@@ -70,15 +74,19 @@ def save(path: Path, outboxes: Mapping[str, Stored]) -> None:
             "Waiting": rows(one for one in waiting if one.incident.kind is not Kind.UNHEALTHY),
             "Unhealthy": rows(one for one in waiting if one.incident.kind is Kind.UNHEALTHY),
             "Delivered": {key.hex(): at + shift for key, at in delivered.items()},
+            "Numbers": {key.hex(): number for key, number in numbers.items()},
         }
-        for name, (waiting, delivered) in outboxes.items()
+        for name, (waiting, delivered, numbers) in outboxes.items()
     }
     write_private(path, json.dumps({"Version": VERSION, "Outboxes": content}).encode())
 
 
 def _stored(values: Any) -> Stored:
+    now = time.monotonic()
+    wall = time.time()
+
     def monotonic(at: Any) -> float:
-        return time.monotonic() - max(time.time() - _time(at), 0)
+        return now - max(wall - _time(at), 0)
 
     return Stored(
         [
@@ -86,6 +94,7 @@ def _stored(values: Any) -> Stored:
             for one, since in (*values["Waiting"], *values.get("Unhealthy", ()))
         ],
         {bytes.fromhex(key): monotonic(at) for key, at in values["Delivered"].items()},
+        {bytes.fromhex(key): index(one) for key, one in values.get("Numbers", {}).items()},
     )
 
 

@@ -2,9 +2,6 @@
 
 import asyncio
 import json
-import random
-import time
-from contextlib import AsyncExitStack
 from dataclasses import replace
 from datetime import datetime
 from email.utils import formatdate
@@ -15,74 +12,22 @@ import pytest
 from agent.config.parse import parse
 from agent.config.schema import AgentConfigError
 from agent.model.receivers import Format, Receiver
-from agent.monitoring.incidents.incident import Ending, Incident, Kind
 from agent.monitoring.notifications import alert_outbox, election, outbox, stored
 from agent.monitoring.notifications.bodies import chat_text
 from gossip.serf.incoming_queries import NOTIFY_QUERY
 from gossip.system.machine import machine_of
-from tests.support.agents import eventually, running
+from tests.support.agents import eventually
+from tests.support.notifying import OPEN, QUIET, RESOLVED, WATCHFUL, notifying
 from tests.support.pages import ROOT
-from tests.support.receivers import SECRET, hook
-from tests.support.wall_clock import set_wall_clock
+from tests.support.receivers import SECRET
 
-CALM = {"gossip_interval": 0.2, "probe_interval": 30, "query_timeout_mult": 16}
-"""Few probes, so that minutes are cheap. The tests report incidents themselves."""
-WATCHFUL = CALM | {"probe_interval": 1, "probe_timeout": 0.5, "suspicion_mult": 4}
-QUIET = 60
-"""Virtual seconds in which a repeat would come."""
 virtual_time = pytest.mark.virtual_time
-
-
-class Scene:
-    def __init__(self, stack):
-        self.stack, self.agents = stack, {}
-
-    async def hook(self):
-        return await self.stack.enter_async_context(hook())
-
-    async def start(self, names, *hooks, pool=CALM, form=Format.JSON, **settings):
-        notify = tuple(Receiver(one.url, form) for one in hooks)
-        for name in names:
-            started = running(name, pool=pool, notify=notify, **settings)
-            one = await self.stack.enter_async_context(started)
-            await one.monitor.start()
-            if seeds := [other.gossip for other in self.agents.values()]:
-                await one.agent.cluster.join(seeds)
-            self.agents[name] = one
-        await asyncio.sleep(6)
-
-    async def stop(self, name):
-        one = self.agents.pop(name)
-        await one.monitor.close()
-        await one.agent.stop()
-
-    def report(self, incident, names=None):
-        for name in names or self.agents:
-            for listener in self.agents[name].monitor.incidents.listeners:
-                listener(incident)
-        return incident
-
-    def open(self, member="db", names=None):
-        text = f"{member}: its process ended"
-        one = Incident(member, Kind.FAILED, "lan", (member,), time.time(), None, text, "R.", "N.")
-        return self.report(one, names)
-
-    def end(self, incident, names=None):
-        self.report(replace(incident, end=time.time(), ending=Ending.RETURNED, news="Back."), names)
-
-    async def overview(self, name):
-        return (await self.agents[name].get("/v1/agent/overview")).json
 
 
 @pytest.fixture
 async def scene(monkeypatch):
-    set_wall_clock(monkeypatch, asyncio.get_running_loop().here().wall)
-    monkeypatch.setattr(election, "random", random.Random(1))
-    async with AsyncExitStack() as stack:
-        yield Scene(stack)
-
-
-OPEN, RESOLVED = ("open", "failed", "db"), ("resolved", "failed", "db")
+    async with notifying(monkeypatch) as scene:
+        yield scene
 
 
 @pytest.mark.slow

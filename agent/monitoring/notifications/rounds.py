@@ -1,0 +1,71 @@
+"""Numbers the deliveries under an incident ID, which can recur: all power cuts share one.
+
+A *round* lasts until a `resolved` is delivered. An ID's *position* says how far its receiver is:
+
+    0 --open--> 1 --resolved--> 2 --open--> 3 --resolved--> 4 ...
+
+A `resolved` without an `open` is a whole round. Agents keep the highest position that any of them
+knows, so a newcomer catches up with one answer. Dates cannot do this job: an agent that boots with
+a slow clock makes an old delivery look new to all.
+
+Release 0.9.0 knows only whether and when each state was last delivered. That tells the first round,
+so only a later one can be repeated beside it.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from agent.monitoring.notifications.election import key_of
+
+if TYPE_CHECKING:
+    from agent.monitoring.notifications.election import SenderElection
+
+__all__ = ["Rounds", "position_key"]
+
+
+def position_key(incident_id: str) -> bytes:
+    """Return the key under which agents ask for a position."""
+    return key_of(incident_id, "position")
+
+
+def _own_key(incident_id: str) -> bytes:
+    """Return the key of the last round that this agent has seen end. It is never sent."""
+    return key_of(incident_id, "own round")
+
+
+class Rounds:
+    """Reads and advances the positions that an election keeps."""
+
+    def __init__(self, election: SenderElection) -> None:
+        self._election = election
+
+    def ended(self, incident_id: str) -> int:
+        """Return the number of rounds that have ended."""
+        return self._position(incident_id) // 2
+
+    def open_round(self, incident_id: str) -> int | None:
+        """Return the number of the round that awaits its end, if there is one. The first is 1."""
+        ended, is_open = divmod(self._position(incident_id), 2)
+        return ended + 1 if is_open else None
+
+    def note_delivery(self, incident_id: str, *, is_open: bool) -> None:
+        """Count a message that this agent has posted. Call it before its date is noted."""
+        position = 2 * self.ended(incident_id) + (1 if is_open else 2)
+        self._election.note_number(position_key(incident_id), position)
+
+    def note_own_end(self, incident_id: str) -> None:
+        """Remember that an incident of this agent has had its end. Its next one needs another."""
+        self._election.note_number(_own_key(incident_id), self.ended(incident_id))
+
+    def has_new_end(self, incident_id: str) -> bool:
+        """Tell whether a round has ended since `note_own_end`."""
+        return self.ended(incident_id) > self._election.numbers.get(_own_key(incident_id), 0)
+
+    def _position(self, incident_id: str) -> int:
+        position = self._election.numbers.get(position_key(incident_id), 0)
+        if key_of(incident_id, "resolved") in self._election.delivered:
+            return max(position, 2)
+        if key_of(incident_id, "open") in self._election.delivered:
+            return max(position, 1)
+        return position

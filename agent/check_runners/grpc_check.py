@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 from agent.check_runners.periodic import Result
 from agent.logs.lines import Value
 from agent.model.entries import Status
-from agent.net.dial import ClientTls, DialError
+from agent.net.dial import ClientTls, DialError, lookup_remark
 from agent.process.captured import cut
 from gossip.errors import GossipError
 
@@ -74,8 +74,9 @@ class GrpcClient:
                     host, int(port), tls if check.grpc_tls else None
                 )
                 status = await call(*streams, tls_name or host, int(port), service)
-        except TimeoutError:
+        except TimeoutError as error:
             output = str(RpcError("DeadlineExceeded", "context deadline exceeded"))
+            output += lookup_remark(error)
         except DialError as error:
             reason = f'connection error: desc = "transport: Error while dialing {error}"'
             output = str(RpcError("Unavailable", reason))

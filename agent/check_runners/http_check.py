@@ -17,7 +17,7 @@ from agent.check_runners.periodic import Result
 from agent.durations import format_duration
 from agent.model.entries import Status
 from agent.model.registrant import HEADER
-from agent.net.dial import ClientTls, DialError
+from agent.net.dial import ClientTls, DialError, lookup_remark
 from agent.net.http_client import AnswerError, Request, send
 from agent.process.captured import MAX_OUTPUT, Tail, both_ends
 from agent.secrets.in_urls import hide, shown_url, url_secrets
@@ -53,10 +53,10 @@ async def ask(check: CheckDefinition, within: float, dialer: Dialer) -> Result:
                         return found.result()
                     request = target
             reason = f"stopped after {MAX_REDIRECTS} redirects"
-    except TimeoutError:
+    except TimeoutError as error:
         if found.status is not None:  # the status decides, even if the body is slow
             return found.result()
-        reason = f"no answer within {format_duration(within)}"
+        reason = f"no answer within {format_duration(within)}{lookup_remark(error)}"
     except (DialError, AnswerError) as error:
         reason = str(error)
     return Result(Status.CRITICAL, f"{asked}: {reason}")

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from agent.check_runners.periodic import Result
 from agent.durations import format_duration
 from agent.model.entries import Status
-from agent.net.dial import DialError
+from agent.net.dial import DialError, lookup_remark
 
 if TYPE_CHECKING:
     from agent.net.dial import ClientTls, Dialer
@@ -27,10 +27,9 @@ async def connect(
     try:
         async with asyncio.timeout(within):
             _, writer = await dialer.connect(host.strip("[]"), int(port), tls)
-    except TimeoutError:
-        return Result(
-            Status.CRITICAL, f"dial tcp {target}: no connection within {format_duration(within)}"
-        )
+    except TimeoutError as error:
+        reason = f"no connection within {format_duration(within)}{lookup_remark(error)}"
+        return Result(Status.CRITICAL, f"dial tcp {target}: {reason}")
     except DialError as error:
         return Result(Status.CRITICAL, str(error))
     writer.transport.abort()  # nothing was sent, so skip the orderly shutdown

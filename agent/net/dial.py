@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
     from agent.net.names import Names
 
-__all__ = ["ClientTls", "DialError", "Dialer"]
+__all__ = ["ClientTls", "DialError", "Dialer", "lookup_remark"]
 
 BUFFER = 64 * 1024
 """The stream reader's limit in bytes. It buffers up to about twice as much."""
@@ -64,7 +64,7 @@ class Dialer:
         """
         failure = OSError("no address")
         try:
-            found = list(await self._names.resolve(host or "localhost", port))
+            found = await self._resolve(host or "localhost", port)
             context = None if tls is None else await self._context(tls)
         except OSError as error:
             found, failure = [], error
@@ -80,6 +80,13 @@ class Dialer:
         target = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
         raise DialError(f"dial tcp {target}: {why_unreachable(failure)}")
 
+    async def _resolve(self, host: str, port: int) -> list[Any]:
+        try:
+            return list(await self._names.resolve(host, port))
+        except asyncio.CancelledError as error:
+            error.add_note(f"still looking up {host}")  # for `lookup_remark`
+            raise
+
     async def _context(self, tls: ClientTls) -> ssl.SSLContext:
         """Return the TLS context. Loading the system's CAs is slow, so it runs in a thread."""
         key = tls.verify, tls.http2
@@ -88,6 +95,11 @@ class Dialer:
             if tls.http2:
                 self._contexts[key].set_alpn_protocols(["h2"])
         return self._contexts[key]
+
+
+def lookup_remark(error: TimeoutError) -> str:
+    """Return words to append if `asyncio.timeout` has ended `Dialer.connect` in a lookup, or ""."""
+    return "".join(f" ({note})" for note in getattr(error.__context__, "__notes__", ()))
 
 
 async def _take_reachable(found: list[Any]) -> dict[str, Any]:

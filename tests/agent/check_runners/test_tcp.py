@@ -52,10 +52,10 @@ async def test_a_closed_port_is_critical() -> None:
 
 async def test_an_invalid_host_name_is_critical() -> None:
     class Empty(Names):
-        async def resolve(self, host: str, port: int, family: int = 0) -> list[tuple[object, ...]]:
+        async def resolve(self, host: str, port: int) -> list[tuple[object, ...]]:
             if host.endswith(".invalid"):
                 raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
-            return await super().resolve(host, port, family)
+            return await super().resolve(host, port)
 
     names = Empty()
     for host in ("a" * 64, "nonexistent.invalid"):
@@ -67,14 +67,14 @@ async def test_an_invalid_host_name_is_critical() -> None:
 
 async def test_a_stalled_resolver_times_out_without_blocking_ip_addresses() -> None:
     class Silent(Names):
-        async def resolve(self, host: str, port: int, family: int = 0) -> list[tuple[object, ...]]:
+        async def resolve(self, host: str, port: int) -> list[tuple[object, ...]]:
             if host == "silent":
                 await asyncio.Event().wait()
-            return await super().resolve(host, port, family)
+            return await super().resolve(host, port)
 
     names = Silent()
     assert (await connect("silent:1", 0.05, Dialer(names))).output == (
-        "dial tcp silent:1: no connection within 50ms"
+        "dial tcp silent:1: no connection within 50ms (still looking up silent)"
     )
     assert "refused" in (await connect("127.0.0.1:1", 30, Dialer(names))).output
 

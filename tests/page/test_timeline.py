@@ -219,10 +219,10 @@ async def test_a_young_history_fills_the_chart_and_does_not_move_the_page(page, 
         for above in ("#feed", "#map-list"):  # each has its own request, and grows with the answer
             await shows(page, above, "web-4")
         await shows(page, "#timeline-summary", "Loading")
-        before = await page.locator("#members").bounding_box()
+        before = await page.locator("#events").bounding_box()
         released.set()
         await shows(page, "#timeline-summary", "3 incidents since")
-        assert await page.locator("#members").bounding_box() == before
+        assert await page.locator("#events").bounding_box() == before
         assert await place(page, ".failed") == pytest.approx([0.25, 0.5], abs=0.02)
         assert await place(page, ".missing") == pytest.approx([0.75, 1], abs=0.02)
         await page.click('#ranges [value="day"]')

@@ -12,6 +12,9 @@ const RETURNS = { // by the state before `alive`
   alive: "refuted an accusation",
   leaving: "is still running",
 };
+// What an empty list says, by `state.loaded`.
+const NO_CHANGES = { done: "Nothing has changed yet.", failed: "Cannot load earlier changes." };
+const NO_EVENTS = { done: "none yet", failed: "cannot be loaded" };
 
 function describe({ Member, Before, After, Accusers }) {
   const accused = Accusers.length > 0 && `accused by ${some(Accusers)}`;
@@ -50,7 +53,8 @@ function row([item, firedAt]) {
 }
 
 export function renderFeed() {
-  const { changes, events, notices } = state;
+  const { changes, events, notices, loaded } = state;
+  $("feed").dataset.empty = NO_CHANGES[loaded.changes] ?? "Loading";
   const items = [...changes, ...[...notices, ...events].filter((item) => item.Time)];
   items.sort((a, b) => Date.parse(a.Time) - Date.parse(b.Time));
   list($("feed"), items.slice(-SHOWN).reverse().map((item) => [item, clock(item.Time)]), line);
@@ -59,7 +63,7 @@ export function renderFeed() {
   const summary = last && [`${number(events.length)} recent · latest: `, bdi(short(last.Name))];
   const missed = notices.reduce((sum, { Count }) => sum + (Count ?? 0), 0);
   const warning = missed ? [" · ", status("suspect", `${number(missed)} missed`)] : [];
-  fill($("events-summary"), summary ?? "none yet", warning);
+  fill($("events-summary"), summary ?? NO_EVENTS[loaded.events] ?? "loading", warning);
   const rows = [...events, ...notices].map((item) => [item, item.FiredAt && clock(item.FiredAt)]);
   list($("event-list"), rows.reverse(), row);
 }

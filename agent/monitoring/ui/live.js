@@ -56,7 +56,7 @@ async function glance(own) {
 /** Drop all data, because it belongs to another token. */
 export function clear() {
   Object.assign(state, { overview: null, members: null, history: null, outage: null });
-  Object.assign(state, { changes: [], events: [], notices: [] });
+  Object.assign(state, { changes: [], events: [], notices: [], loaded: {} });
   state.coordinates.clear();
   clearReceipts();
   clearRuns();
@@ -137,8 +137,8 @@ function loadPast(rows, own) {
     const current = state[name].filter((item) => listed.has(item[key]) || !before.has(item));
     state[name] = merge(key, past, current);
   };
-  load(`agent/changes?since=${since}`, own, (past) => update("changes", "Index", past));
-  load("event/list?detailed", own, (past) => {
+  load("changes", `agent/changes?since=${since}`, own, (past) => update("changes", "Index", past));
+  load("events", "event/list?detailed", own, (past) => {
     update("events", "ID", past.filter((item) => item.ID));
     update("notices", "Cursor", past.filter((item) => !item.ID));
   });
@@ -146,19 +146,22 @@ function loadPast(rows, own) {
 
 /** Fetch what the stream does not carry. This also detects an agent that hangs. */
 function poll(own) {
-  load("agent/overview?coordinates", own, ({ Coordinates }) => {
+  load("coordinates", "agent/overview?coordinates", own, ({ Coordinates }) => {
     state.coordinates = new Map(Object.entries(Coordinates));
   });
 }
 
-async function load(path, own, use) {
+async function load(name, path, own, use) {
   try {
     const data = await get(path);
     if (own.signal.aborted) return;
     lastHeard = Date.now();
     use(data);
-    changed(PATIENCE.detail);
+    state.loaded[name] = "done";
   } catch (error) {
+    if (own !== connection) return;
+    state.loaded[name] = "failed";
     if (!error.status) own.abort(); // a refusal leaves the rest of the page working
   }
+  changed(PATIENCE.detail);
 }

@@ -128,13 +128,15 @@ function drawLabels(dots) {
   return labels.map(({ text, x, y }) => svg("text", { class: "label", x, y }, text));
 }
 
+const NO_TIMES = { done: "No round trips are known.", failed: "Cannot load the round trips." };
+
 /** Why the map cannot show distances, or "" if it can. */
 function obstacle(rows) {
   const times = rows.filter((row) => state.coordinates.has(row.Name)).map(roundTrip);
   if (rows.length < 2) return "Members appear here as they join.";
   if (isCut()) return "This agent has lost contact with the members in the dashed box.";
   if (secondsSince(state.overview.Started) < SETTLING_SECONDS) return "Measuring round trips.";
-  if (times.every((time) => time == null)) return "No round trips are known.";
+  if (times.every((time) => time == null)) return NO_TIMES[state.loaded.coordinates] ?? "Loading round trips.";
   return times.every((time) => time < NOISE) ? "All round trips are under 2 ms." : "";
 }
 

@@ -5,7 +5,7 @@
 import { get } from "./api.js";
 import { $, bdi, facts, fill, html, muted, nextStep, status, tag } from "./dom.js";
 import { absenceNote, address, clock, milliseconds } from "./format.js";
-import { clearReport, showReport } from "./report.js";
+import { clearReport, note, showReport } from "./report.js";
 import {
   absences, flapCounts, hasData, isUnhealthy, roundTrip, state, statusOf, version, view,
 } from "./state.js";
@@ -16,6 +16,7 @@ const PATHS = {
   tcp: "Answered only over TCP",
   none: "No answer",
 };
+const NO_HISTORY = "The journal has no change of this member.";
 
 const PAUSE = 10_000; // milliseconds between requests without news
 const SPREAD = 3000; // milliseconds in which an event reaches the member, and the agent's cache expires
@@ -44,7 +45,7 @@ function isUnsettled(name, { Checks, LastRuns = [] }) {
 async function load(name, last, causes) {
   const known = { history: last ? [entry(last)] : [], findings: findings({ Notes: [], Next: last?.Next }) };
   if (asked?.name !== name) {
-    fill($("history"), known.history);
+    fill($("history"), last ? known.history : note("Loading"));
     fill($("findings"), known.findings);
     clearReport();
   }
@@ -53,10 +54,10 @@ async function load(name, last, causes) {
   const ask = (path) => get(`agent/members/${encodeURIComponent(name)}/${path}`);
   const show = (id, items) => own === asked && fill($(id), items);
   const showError = (id, { message }) =>
-    show(id, [...known[id], html("li", { class: "muted" }, `Cannot load more: ${message}`)]);
+    show(id, [...known[id], note(`Cannot load more: ${message}`)]);
 
   ask("history").then(
-    (changes) => show("history", changes.map(entry)),
+    (changes) => show("history", changes.length ? changes.map(entry) : note(NO_HISTORY)),
     (error) => showError("history", error),
   );
   let explanation = {};

@@ -13,7 +13,7 @@ const ENDINGS = {
   unknown: ["left", "end unknown"],
 };
 
-const note = (text) => html("li", { class: "muted" }, text);
+export const note = (text) => html("li", { class: "muted" }, text);
 
 function statusOfCheck({ Critical, HasResult, Removed }) {
   if (Removed) return status("failed", "critical, so deregistered");

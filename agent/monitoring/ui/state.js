@@ -17,6 +17,7 @@ export const state = {
   changes: [], // oldest first
   events: [], // oldest first; those that arrived while we watched have a Time
   notices: [], // of missed events and gaps, likewise
+  loaded: {}, // "changes", "events" or "coordinates" -> "done" or "failed"; absent until then
   history: null, // see `parse` in history.js; or {range, error}
   runsAlarm: null, // {text, name, at} if the answer in "Last runs" belongs in the headline
   outage: null, // {since, retryAt, status, message} while there is no stream

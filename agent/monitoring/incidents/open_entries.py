@@ -151,7 +151,7 @@ class OpenEntries:
 
     def release(self, entry: Entry, name: str, at: float, ending: Ending) -> None:
         """Note that the incident is over for one member. It ends with the last one."""
-        if entry.end is not None:
+        if entry.end is not None or (ending is not Ending.RETURNED and self._had_left(at)):
             return
         entry.down.discard(name)
         if ending is not Ending.RETURNED:
@@ -160,6 +160,15 @@ class OpenEntries:
             self.changed(entry)
         else:
             self.end(entry, at)
+
+    def _had_left(self, at: float) -> bool:
+        """Tell whether this agent had left the pool, so that it cannot know who is gone for good.
+
+        It may then hear a member's farewell, and miss the promise to return before it. Its next
+        start judges instead.
+        """
+        own = self._cluster.last_changes().get(self._cluster.config.name)
+        return own is not None and own.after is State.LEFT and own.at <= at
 
     def end(self, entry: Entry, at: float) -> None:
         """End an incident. The caller finds another entry for those that are still down."""

@@ -60,6 +60,11 @@ class Story(NamedTuple):
 class _Cause(Enum):
     """A reason for a failure, with the next step while it lasts and after the member is back."""
 
+    PLANNED = (
+        "it had announced a restart",
+        "Wait for its return. If it is late, check whether its machine and its agent have started.",
+        "",
+    )
     ENDED = (
         "its process ended while its machine still answered (TCP was refused)",
         "Start it again. If it is gone for good: gossip force-leave {argument}",
@@ -108,7 +113,7 @@ class _Cause(Enum):
     )
 
 
-_NOT_FROM_SUCCESSOR = frozenset({_Cause.ENDED, _Cause.ENDED_EARLY, _Cause.GONE})
+_NOT_FROM_SUCCESSOR = frozenset({_Cause.PLANNED, _Cause.ENDED, _Cause.ENDED_EARLY, _Cause.GONE})
 """Causes that stay true when another member has the address. The others may describe that one."""
 
 
@@ -134,7 +139,10 @@ def tell(change: Change, *, wan: bool = False, successor: str = "") -> Story:
 def _failed(change: Change, *, wan: bool, successor: str) -> Story:
     """Explain a failure, or the return from one."""
     name = change.member
-    if change.is_old_failure:
+    if change.is_old_failure and change.planned:
+        cause, step, _ = _Cause.PLANNED.value
+        text = f"{name} failed earlier: {cause}."
+    elif change.is_old_failure:
         step = _Cause.GONE.value[1]
         witness = "its snapshot" if change.way is Way.SNAPSHOT else change.source or "a peer"
         text = (
@@ -287,6 +295,8 @@ def listing(names: Sequence[str]) -> str:
 
 
 def _cause(change: Change) -> _Cause:
+    if change.planned:
+        return _Cause.PLANNED
     probe = change.probe
     tcp = probe.tcp if probe else Tcp.UNTRIED
     plain = {Tcp.REFUSED: _Cause.ENDED, Tcp.FILTERED: _Cause.FILTERED, Tcp.CLOSED: _Cause.REJECTED}

@@ -17,23 +17,15 @@ from math import inf
 from typing import TYPE_CHECKING, NamedTuple
 
 from agent.events.absence import AWAY, known_members
-from gossip.events import MemberFailed, MemberStatus
-from gossip.serf.tags import BACK_TAG, HOLD_TAG, tags_of
+from gossip.events import MemberStatus
+from gossip.serf.tags import BACK_TAG, HOLD_TAG, promise_in, tags_of
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from gossip.aio import Cluster
 
-__all__ = [
-    "BACK_TAG",
-    "HOLD_INTERVAL",
-    "HOLD_TAG",
-    "Absences",
-    "AnnouncedFailures",
-    "Expected",
-    "promises_return",
-]
+__all__ = ["BACK_TAG", "HOLD_INTERVAL", "HOLD_TAG", "Absences", "Expected"]
 
 HOLD_INTERVAL = 60.0
 """Seconds between a member's updates of the time that is left in `HOLD_TAG`."""
@@ -43,10 +35,7 @@ MAX_SKEW = 1800.0
 """Seconds by which a hold may outlast its date, because one of the two clocks may be wrong."""
 RESCAN_INTERVAL = 60.0
 """Seconds for which a result is reused in a quiet pool. Unlisted members age out without a change."""
-MAX_FAILURES = 1024
-"""Failures that `AnnouncedFailures` keeps between two readings. Only `Absences` knows the rest."""
 
-_BACK = re.compile(r"(\d{1,6})\.(\w{1,16})", re.ASCII)
 _HOLD = re.compile(r"(\d{1,7})\.(\d{1,11})", re.ASCII)
 
 
@@ -87,8 +76,9 @@ class Absences:
             known = self._expected.get(name)
             if known and known.left_at == left_at:  # decoding the tags is the expensive part
                 found[name] = known
-            elif tag := _BACK.fullmatch(tags_of(meta).get(BACK_TAG, "")):
-                found[name] = Expected(name, left_at, left_at + int(tag[1]), tag[2])
+            elif promise := promise_in(tags_of(meta)):
+                seconds, key = promise
+                found[name] = Expected(name, left_at, left_at + seconds, key)
         return found
 
     def returning(self) -> list[str]:
@@ -97,7 +87,7 @@ class Absences:
         for member in known_members(self._cluster):
             if member.status in AWAY and not self.is_removed(member.name):
                 is_held = self.held_until(member.name) > time.monotonic()
-                if is_held or promises_return(member.tags):  # it may still be leaving
+                if is_held or promise_in(member.tags):  # it may still be leaving
                     names.add(member.name)
         return sorted(names)
 
@@ -135,32 +125,6 @@ class Absences:
     def is_removed(self, name: str) -> bool:
         """Whether a member that is neither expected nor back was forced to leave, or just aged out."""
         return self._cluster.internals.was_removed(name)
-
-
-class AnnouncedFailures:
-    """The failures of members that had promised to return.
-
-    `Absences` knows a promise only until the member is back. A member that waits at a new address is
-    back within milliseconds of the verdict, so a reader may never find it there.
-    """
-
-    def __init__(self, cluster: Cluster) -> None:
-        self._events = cluster.subscribe(kinds=(MemberFailed,), limit=MAX_FAILURES)
-
-    def take(self) -> set[int]:
-        """Return the numbers of their changes since the last call."""
-        return {
-            event.change.number
-            for event in self._events.take_queued(MAX_FAILURES)
-            if isinstance(event, MemberFailed)
-            and event.change
-            and promises_return(event.member.tags)
-        }
-
-
-def promises_return(tags: Mapping[str, str]) -> bool:
-    """Whether a member with these tags was stopped by a signal, and wants to be expected back."""
-    return _BACK.fullmatch(tags.get(BACK_TAG, "")) is not None
 
 
 def _end_of_hold(tags: Mapping[str, str], seen_at: float, now: float) -> float:

@@ -56,7 +56,9 @@ class Flaps:
         self._episodes: dict[str, Episode] = {}  # by `last_at`, oldest first
 
     def add(self, change: Change) -> None:
-        """Count a failure or a return from one. Other changes are ignored."""
+        """Count a failure or a return from one. Announced restarts and other changes are ignored."""
+        if change.planned:
+            return
         episodes, name, at = self._episodes, change.member, change.at
         self._expire(at)
         returned = change.before is State.FAILED and change.after in {State.ALIVE, State.SUSPECT}

@@ -29,7 +29,7 @@ from gossip.events import (
     OldFailure,
 )
 from gossip.serf.short_timeouts import LONG_ABSENCE, listed_for
-from gossip.serf.tags import tags_of
+from gossip.serf.tags import announces_restart, tags_of
 from gossip.swim.evidence import Change, State
 from gossip.swim.members import NodeInfo, Record, Status
 from gossip.swim.runtime.sliced_jobs import CHANGES
@@ -200,7 +200,8 @@ class MemberRegistry:
         self._set(member, MemberStatus.FAILED)
         change = None
         if self._membership is not None:
-            change = self._membership.journal.old_failure(info.name, age, now)
+            planned = announces_restart(self.view(member).tags)
+            change = self._membership.journal.old_failure(info.name, age, now, planned=planned)
         self._emit(OldFailure(self.view(member), change=change), now)
 
     # Intents. The caller has checked that they are newer than the member's status.
@@ -280,7 +281,8 @@ class MemberRegistry:
         if self._membership is None:
             return None
         state = state or _STATES[member.status]
-        return self._membership.journal.record(member.info.name, state, now)
+        planned = state is State.FAILED and announces_restart(self.view(member).tags)
+        return self._membership.journal.record(member.info.name, state, now, planned=planned)
 
     def _count(self, counter: str) -> None:
         if self._membership is not None:

@@ -12,6 +12,7 @@ Decoders ignore both, and they are left out if the tags fill the meta.
 
 from __future__ import annotations
 
+import re
 from functools import lru_cache
 from typing import TYPE_CHECKING
 
@@ -26,10 +27,13 @@ if TYPE_CHECKING:
 __all__ = [
     "BACK_TAG",
     "HOLD_TAG",
+    "UNHEARD",
+    "announces_restart",
     "encode_own_tags",
     "is_capable",
     "is_our_kind",
     "is_worker",
+    "promise_in",
     "tags_of",
 ]
 
@@ -41,6 +45,10 @@ BACK_TAG = "gback"
 """``SECONDS`` on a member that returns after a shutdown, and ``SECONDS.KEY`` once it shuts down."""
 HOLD_TAG = "ghold"
 """``SECONDS.END`` on a member in maintenance: the time that is left, and its end as a Unix time."""
+UNHEARD = "unheard"
+"""The key of a promise to return that a node has stored on a peer's behalf."""
+
+_PROMISE = re.compile(r"(\d{1,6})\.(\w{1,16})", re.ASCII)
 
 
 def encode_own_tags(tags: Mapping[str, str], *, marked: bool = True, worker: bool = False) -> bytes:
@@ -64,6 +72,18 @@ def tags_of(meta: bytes) -> dict[str, str]:
         return decode_tags(meta)
     except WireError:
         return {}
+
+
+def promise_in(tags: Mapping[str, str]) -> tuple[int, str] | None:
+    """Return the seconds and the key of a member's promise to return, if it has shut down."""
+    found = _PROMISE.fullmatch(tags.get(BACK_TAG, ""))
+    return (int(found[1]), found[2]) if found else None
+
+
+def announces_restart(tags: Mapping[str, str]) -> bool:
+    """Whether a member with these tags has itself promised to return."""
+    promise = promise_in(tags)
+    return promise is not None and promise[1] != UNHEARD
 
 
 def is_our_kind(meta: bytes) -> bool:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass, fields
 from enum import StrEnum, auto
-from itertools import zip_longest
 
 from gossip.wire.address import Address  # noqa: TC001 - serializers resolve the annotations
 
@@ -91,6 +90,7 @@ class Change:
         early: an accuser declared it dead sooner than a suspicion can end, as after an examination.
         announced, sent_from: set if a *stray ping* arrived while it was suspect, and it still failed.
             Such a ping names the member's listed address, but comes from another. Only texts use this.
+        planned: it failed after it had announced a restart, or it returns from such a failure.
     """
 
     number: int
@@ -113,6 +113,7 @@ class Change:
     early: bool = False
     announced: Address | None = None
     sent_from: Address | None = None
+    planned: bool = False
 
     @property
     def is_old_failure(self) -> bool:
@@ -121,10 +122,10 @@ class Change:
 
 
 def _restore_change(change: Change, state: list[object]) -> None:
-    """Set the fields of an unpickled change. Releases up to 0.7.0 lack the last two."""
-    names = [one.name for one in fields(change)]
-    for name, value in zip_longest(names, state[: len(names)]):
-        object.__setattr__(change, name, value)
+    """Set the fields of an unpickled change. Earlier releases lack the last ones."""
+    for index, field in enumerate(fields(change)):
+        value = state[index] if index < len(state) else field.default
+        object.__setattr__(change, field.name, value)
 
 
 # Not in the class, where `dataclass` would replace it before Python 3.11.4.

@@ -216,14 +216,23 @@ class Journal:
             self._add_accuser(name, accuser, now)
             self.record(name, State.ALIVE, now)
 
-    def old_failure(self, name: str, age: float, now: float) -> Change | None:
+    def old_failure(
+        self, name: str, age: float, now: float, *, planned: bool = False
+    ) -> Change | None:
         """Record a failure that this process did not witness. It replaces what we knew."""
         self.latest.pop(name, None)
         self.cases.pop(name, None)
-        return self.record(name, State.FAILED, now, age=age)
+        return self.record(name, State.FAILED, now, age=age, planned=planned)
 
     def record(
-        self, name: str, after: State, now: float, *, mistakes: int = 0, age: float = 0.0
+        self,
+        name: str,
+        after: State,
+        now: float,
+        *,
+        mistakes: int = 0,
+        age: float = 0.0,
+        planned: bool = False,
     ) -> Change | None:
         """Append a change and return it, or None if the journal is off."""
         if not self._ring.maxlen:
@@ -237,6 +246,8 @@ class Journal:
             if after is State.ALIVE and record.status is Status.SUSPECT:
                 after = State.SUSPECT  # a leave was withdrawn during a suspicion
         is_about_failure = State.FAILED in {before, after}
+        if last and before is State.FAILED and after in {State.ALIVE, State.SUSPECT}:
+            planned = last.planned  # the tags of its new start no longer tell
         self.number += 1
         change = self.latest[name] = Change(
             self.number,
@@ -259,6 +270,7 @@ class Journal:
             early=case.early,
             announced=case.announced if is_about_failure else None,
             sent_from=case.sent_from if is_about_failure else None,
+            planned=planned,
         )
         self._ring.append(change)
         if before is State.FAILED and after is State.ALIVE and change.lasted < FLAP_TIMEOUT:

@@ -44,7 +44,6 @@ from agent.monitoring.incidents.missing import end_missing, newly_late, open_mis
 from agent.monitoring.incidents.open_entries import RUNNING, groups, is_presumed
 from agent.monitoring.incidents.partitions import Partitions, Phase
 from agent.monitoring.incidents.routine import Routine
-from agent.pools.absences import AnnouncedFailures
 from gossip.swim.evidence import State
 
 if TYPE_CHECKING:
@@ -117,7 +116,6 @@ class Grouping:
         self._read = 0  # the number of the last change that was taken
         self._lasting: dict[str, _Failure] = {}
         self._recovered: list[_Failure] = []
-        self._announced = AnnouncedFailures(pool.cluster)
         self._routine = Routine(pool.name, entries.ledger)
         self._partitions = Partitions(pool, entries, roll_call.with_evidence)
         self._flapping = Flapping(pool, entries, now)
@@ -160,12 +158,8 @@ class Grouping:
         changes = self._new_changes(schedule.now)
         self._updated_at = schedule.now
         open_by_member = self.entries.by_failed_member() if changes else {}
-        announced = self._announced.take()
         for change in changes:
             self._take(change, open_by_member, schedule)
-            # Now, because its return may be among these changes.
-            if change.number in announced and (failure := self._lasting.get(change.member)):
-                self._mark_planned(failure)
         self._end_lone_start(schedule)
         if self._resumed and self.knows_pool(schedule):
             self._release_unlisted(schedule.now)
@@ -224,6 +218,8 @@ class Grouping:
             self._lasting[name] = _Failure(
                 change, schedule.now if change.is_old_failure else change.at
             )
+            if change.planned:  # it may be back already, and `Absences` then knows nothing
+                self._mark_planned(self._lasting[name])
 
     def _end_failure(self, change: Change, entries: list[Entry]) -> None:
         name = change.member

@@ -9,6 +9,7 @@ Arguments named `at` are monotonic; entries have Unix times.
 
 from __future__ import annotations
 
+from dataclasses import replace
 from math import inf
 from typing import TYPE_CHECKING, TypeVar
 
@@ -135,7 +136,8 @@ class OpenEntries:
         for change in changes:
             self.add_member(entry, change.member, change.at)
             if entry.kind is Kind.FAILED and len(entry.evidence) < MAX_EVIDENCE:
-                entry.evidence.append(change)
+                # It is late by now. Release 0.9.0 would also take the stored mark for damage.
+                entry.evidence.append(replace(change, planned=False))
 
     def add_member(self, entry: Entry, name: str, at: float) -> None:
         """Count one member as down."""

@@ -116,13 +116,14 @@ def test_other_pings_do_not_blame_the_address(play):
     assert "-advertise" not in tell(change).next
 
 
-def test_a_checkpoint_without_the_addresses_is_restored():
+@pytest.mark.parametrize("fields", [("announced", "sent_from", "planned"), ("planned",)])
+def test_a_checkpoint_without_newer_fields_is_restored(fields):
     scene = Scene()
     scene.suspect()
     shapes, rows = capture([scene.node])
     for number, (_, names) in enumerate(shapes):
         if "sent_from" in names:
-            for field in ("announced", "sent_from"):
+            for field in [one for one in fields if one in names]:
                 column = names.index(field)
                 del names[column]
                 for row in rows:

@@ -21,6 +21,11 @@ class Pool:
         status, text = await self.fleet.request(name, "PUT", f"/v1/agent/{path}", data)
         assert status == 200, text
 
+    async def get(self, name, path):
+        status, text = await self.fleet.request(name, "GET", f"/v1/agent/{path}")
+        assert status == 200, text
+        return json.loads(text)
+
     async def add(self, name, check="web", status="passing"):
         await self.put(name, "check/register", {"Name": check, "TTL": "10h", "Status": status})
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import logging
 from dataclasses import replace
 
 import pytest
@@ -77,5 +78,51 @@ def test_a_server_that_stays_off_is_still_missing(play):
         await asyncio.sleep(EXPECT_BACK + TOLD)
 
         assert messages(fleet) == [("leaderless", "open"), ("missing", "open")]
+
+    play(story, server="a")
+
+
+async def restart_server(fleet, *, is_planned):
+    await stop_server(fleet, is_planned=is_planned)
+    await asyncio.sleep(8)
+    assert fleet.monitor("b").agent.cluster.state_of("a") == "failed"
+    await fleet.start("a")
+    await asyncio.sleep(8)
+
+
+@pytest.mark.slow
+def test_all_views_know_an_announced_restart_from_the_crashes_after_it(play, caplog):
+    async def story(pool, fleet):
+        caplog.set_level(logging.INFO)
+        logging.root.addHandler(caplog.handler)  # the fleet has replaced the handlers
+        for is_planned in (True, False):
+            caplog.clear()
+            for _ in range(3):
+                await restart_server(fleet, is_planned=is_planned)
+
+            explained = await pool.get("b", "members/a/explain")
+            texts = [change["Text"] for change in explained["Changes"][-2:]]
+            lines = [line for line in caplog.messages if line.startswith("MemberFailed")]
+            assert lines
+            assert {"announced a restart" in text for text in texts + lines} == {is_planned}
+            assert explained["Flaps"] == (0 if is_planned else 3)
+            assert bool((await pool.get("b", "overview"))["Flapping"]) != is_planned
+            kinds = await history_of_server(fleet, "b")
+            assert (kinds.count("restarted"), "flapping" in kinds) == (3, not is_planned)
+
+    play(story, server="a")
+
+
+@pytest.mark.slow
+def test_an_observer_that_restarts_meanwhile_still_knows_of_the_announcement(play):
+    async def story(pool, fleet):
+        await stop_server(fleet)
+        await asyncio.sleep(10)
+        await fleet.kill("b")
+        await fleet.start("b")
+        await asyncio.sleep(5)
+
+        explained = await pool.get("b", "members/a/explain")
+        assert "announced a restart" in explained["Changes"][-1]["Text"]
 
     play(story, server="a")

@@ -11,6 +11,15 @@ groups:
           summary: "Failed members in the {{ $labels.pool }} pool: {{ $value }}."
           description: Run `gossip members -status failed`, then `gossip explain NODE`.
 
+      # A client that hangs in its reboot has the status "left", like a retired one.
+      - alert: GossipMemberMissing
+        expr: max by (job, pool) (gossip_missing_members) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Members of the {{ $labels.pool }} pool that are late after a shutdown: {{ $value }}."
+          description: Run `gossip top` for their names, and check whether their machines have started.
+
       # The member has already waited for its report_checks delay.
       - alert: GossipMemberUnhealthy
         expr: max by (job, member) (gossip_unhealthy_members) > 0

@@ -22,6 +22,7 @@ pytestmark = pytest.mark.system
 VARIABLES = {"job": "gossip", "pool": "lan", "instance": ".*", "__rate_interval": "1m"}
 TROUBLE = [
     ("GossipMemberFailed", "gossip_members", 'status="failed"', "1x20"),
+    ("GossipMemberMissing", "gossip_missing_members", 'pool="lan"', "0x15 1x5"),
     ("GossipMemberUnhealthy", "gossip_unhealthy_members", 'member="web-1"', "0x15 1x5"),
     ("GossipAgentIsolated", "gossip_isolated", 'trouble="yes"', "1x20"),
     ("GossipViewsDiffer", "gossip_members", 'status="alive"', "2x20"),
@@ -40,6 +41,7 @@ TROUBLE = [
     ("GossipNotificationDropped", "gossip_notifications_total", 'outcome="dropped"', "0x15 1x5"),
 ]
 CALM = [
+    {"series": 'gossip_missing_members{instance="b",pool="lan"}', "values": "0x19 1"},
     {"series": 'gossip_unhealthy_members{instance="b"}', "values": "0x20"},
     {"series": 'gossip_handler_oldest_event_age_seconds{instance="b"}', "values": "45x20"},
     {"series": 'gossip_handler_runs_total{instance="b",outcome="handled"}', "values": "0+9x20"},

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import time
+from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from agent.monitoring.conclusions import refused_join
@@ -38,6 +40,8 @@ class Datacenter(NamedTuple):
         flaps: the highest count of a flapping server among those.
         port: with `error`, where and why requests fail although gossip arrives. It is 0 if the
             server does not show its WAN pool, so that an unreachable datacenter may be lost.
+        expected: with `due` in RFC 3339, the absent server that has announced the earliest return.
+        planned: a server is `expected`, and every failed one has announced a time that is not up.
     """
 
     name: str
@@ -47,6 +51,9 @@ class Datacenter(NamedTuple):
     flaps: int = 0
     port: int = 0
     error: str = ""
+    expected: str = ""
+    due: str = ""
+    planned: bool = False
 
     def render(self) -> dict[str, Any]:
         """Return the JSON."""
@@ -87,6 +94,9 @@ class Federation(NamedTuple):
                 one.unsigned("Flaps"),
                 one.unsigned("Port"),
                 shorten(one.text("Error"), MAX_TEXT),
+                shorten(one.text("Expected"), MAX_TEXT),
+                shorten(one.text("Due"), MAX_TEXT),
+                one.truth("Planned"),
             )
             for one in body.objects("Datacenters")
         )
@@ -97,6 +107,9 @@ class Federation(NamedTuple):
 def federation_of(wan: Pool, own: str, shows: Callable[[str], bool]) -> Federation:
     """Describe all datacenters but `own`. Their states are public, as in ``/v1/status/leader``."""
     members, flapping = wan.cluster.members(), wan.history.flapping()
+    # A server that left before this agent started is not listed, but may be expected.
+    departed = (departure.member for departure in wan.cluster.internals.departures())
+    members = [*members, *(one for one in departed if _time_left(wan, one) > 0)]
     by_name: dict[str, list[Member]] = {}
     for member in members:
         by_name.setdefault(member.tags.get("dc", ""), []).append(member)
@@ -106,10 +119,30 @@ def federation_of(wan: Pool, own: str, shows: Callable[[str], bool]) -> Federati
         shown = [one for one in servers if shows(one.name)]
         alive, failed = _count(shown, MemberStatus.ALIVE), _count(shown, MemberStatus.FAILED)
         flaps = max((flapping[one.name].count for one in shown if one.name in flapping), default=0)
-        datacenters.append(Datacenter(name, _state(servers), alive, failed, flaps))
+        datacenter = Datacenter(name, _state(servers), alive, failed, flaps)
+        datacenters.append(_with_expected(datacenter, wan, servers, shown))
     # After a restart, the pool has no record of the servers that failed before.
     is_cut_off = wan.seeds.isolated and not _count(members, MemberStatus.FAILED)
     return Federation(tuple(datacenters), is_cut_off)
+
+
+def _with_expected(
+    datacenter: Datacenter, wan: Pool, servers: list[Member], shown: list[Member]
+) -> Datacenter:
+    returns = [(left, one.name) for one in shown if (left := _time_left(wan, one)) > 0]
+    if not returns:
+        return datacenter
+    seconds, name = min(returns)
+    due = datetime.fromtimestamp(round(time.time() + seconds), UTC)
+    planned = all(_time_left(wan, one) > 0 for one in servers if one.status is MemberStatus.FAILED)
+    return datacenter._replace(expected=name, due=f"{due:%Y-%m-%dT%H:%M:%SZ}", planned=planned)
+
+
+def _time_left(wan: Pool, server: Member) -> float:
+    """Return the seconds until a server is due back. They are positive only if it is expected."""
+    if server.status is MemberStatus.ALIVE:
+        return 0.0
+    return wan.absences.announced_until(server.name) - time.monotonic()
 
 
 def with_missed_seeds(federation: Federation, wan: WanPool, *, may_name: bool) -> Federation:

@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from agent.agent import Agent
     from agent.model.entries import CheckEntry
     from agent.monitoring.critical import Critical
+    from agent.monitoring.datacenters import Datacenter
     from agent.monitoring.incidents.incident import Incident
     from agent.monitoring.survey import Report
     from agent.pools.pool import Pool
@@ -166,6 +167,11 @@ class Outages:
         )
         return [Finding("datacenter", f"{subject} unreachable on port {ports}", reason, step)]
 
+    def expected(self) -> list[Finding]:
+        """Return the findings about datacenters whose servers have left, but not for good."""
+        left = (one for one in self._report.federation.datacenters if one.state == "left")
+        return [_planned_outage("expected", one) for one in left if one.expected]
+
     def deliberate(self) -> list[Finding]:
         """Return the finding about maintenance mode, which ranks last."""
         listed = [check for check in self.checks.listed if is_maintenance(check)]
@@ -212,13 +218,19 @@ class Outages:
     def _datacenters(self) -> Iterator[Finding]:
         federation = self._report.federation
         datacenters = [one for one in federation.datacenters if not one.port]  # see `unreachable`
+        planned = [one for one in datacenters if one.state == "lost" and one.planned]
         for state in DATACENTER_PROBLEMS:
-            if names := [one.name for one in datacenters if one.state == state]:
+            if found := [one for one in datacenters if one.state == state and one not in planned]:
+                names = [one.name for one in found]
                 headline, reason, step = datacenter_texts(state, names)
+                reason += "".join(
+                    f" {_return_of(one)}." for one in found[:MAX_NAMED] if one.expected
+                )
                 if state == "lost" and (cause := self._stray_ping_from(names)):
                     reason += f" {cause.text}"
                     step = f"{cause.next} {step}"
                 yield Finding("datacenter", headline, reason, step)
+        yield from (_planned_outage("datacenter", one) for one in planned)
         if federation.is_cut_off and not self._pool.history.wan:
             story = federation.refusal if federation.refusal.text else _SILENT_SEEDS
             yield Finding(
@@ -345,6 +357,20 @@ class Outages:
         elif report.federation_error and not self._is_leaderless:
             reason = f"A server was asked in vain ({report.federation_error})."
             yield Finding("unknown", "The state of the other datacenters is unknown", reason, step)
+
+
+def _planned_outage(state: str, datacenter: Datacenter) -> Finding:
+    return Finding(
+        state,
+        f"Datacenter {datacenter.name} is down: {_return_of(datacenter)}",
+        f"That server has announced a restart or maintenance. No request gets to {datacenter.name}.",
+        "Wait for its return. If it should be running, check it and the network to it.",
+    )
+
+
+def _return_of(datacenter: Datacenter) -> str:
+    time_of_day = datacenter.due.partition("T")[2][: len("HH:MM")]
+    return f"{datacenter.expected} is expected back by {time_of_day} UTC"
 
 
 def as_argument(name: str) -> str:

@@ -142,7 +142,7 @@ class Overview:
         # An incident usually has a finding of its own, but can outlast it, as after a restart.
         problems = [self._with_address(one) for one in findings if one]
         problems = problems or self._outages.incidents(self._shows)
-        planned = self._absentees.expected(), *self._outages.deliberate()
+        planned = *self._outages.expected(), self._absentees.expected(), *self._outages.deliberate()
         return [*problems, *self._outages.unreachable(), *filter(None, planned)]
 
     def _rollouts(self) -> list[dict[str, Any]]:

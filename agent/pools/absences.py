@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from agent.events.absence import AWAY, known_members
 from gossip.events import MemberStatus
-from gossip.serf.tags import BACK_TAG, HOLD_TAG, promise_in, tags_of
+from gossip.serf.tags import BACK_TAG, HOLD_TAG, UNHEARD, promise_in, tags_of
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -102,6 +102,14 @@ class Absences:
         if member:  # forced to leave, or this agent after its own leave
             return _end_of_hold(member.tags, now - self._cluster.gone_for(name), now)
         return -inf
+
+    def announced_until(self, name: str) -> float:
+        """Return until when an absent member has itself said to be away, by its stop or its hold."""
+        if self.is_retired(name):
+            return -inf
+        expected = self.expected().get(name)
+        due_at = expected.due_at if expected and expected.key != UNHEARD else -inf
+        return max(due_at, self.held_until(name))
 
     def is_overdue(self, name: str) -> bool:
         """Whether a member is expected back, and is late even if its ``maint -for`` is allowed for."""

@@ -134,11 +134,17 @@ def _beyond(model: Model, limit: int) -> list[Line]:
     if len(notes) > limit:
         lines.append(Line(f"  and {len(notes) - limit} more"))
     if datacenters := sorted(view.get("Datacenters", []), key=lambda dc: dc["State"] == "alive"):
-        states = ", ".join(f"{one['Name']} {one['State']}" for one in datacenters)
+        states = ", ".join(map(_datacenter, datacenters))
         lines.append(Line(f"Other datacenters: {states}"))
     if model.error:
         lines = [Line(line.text, DIM) for line in lines]
     return [*lines, Line()] if lines else []
+
+
+def _datacenter(datacenter: Json) -> str:
+    text = f"{datacenter['Name']} {datacenter['State']}"
+    expected = datacenter.get("Expected")  # older agents lack it
+    return f"{text} ({expected} is expected back)" if expected else text
 
 
 def _with_output(what: str, check: Json) -> str:

@@ -185,11 +185,17 @@ class Tracker:
         return [name for name in incident.members if name in names]
 
     def is_held(self, incident: Incident) -> bool:
-        """Tell whether announced maintenance covers all members of an incident."""
-        if (pool := self._pool_of(incident)) is None or not incident.members:
+        """Tell whether announced maintenance covers all members of an incident.
+
+        Those of a missing leader are the listed servers.
+        """
+        names = list(incident.members)
+        if incident.kind is Kind.LEADERLESS:
+            names = [server.name for server in self._agent.servers.lan_members()]
+        if (pool := self._pool_of(incident)) is None or not names:
             return False
         now = self._machine.clock()
-        return all(pool.absences.held_until(name) > now for name in incident.members)
+        return all(pool.absences.held_until(name) > now for name in names)
 
     def _pool_of(self, incident: Incident) -> Pool | None:
         return next((pool for pool in self._agent.pools if pool.name == incident.pool), None)

@@ -19,6 +19,7 @@ from agent.commands.top.frames import screen
 from agent.commands.top.model import Model
 from agent.commands.top.source import Source
 from agent.commands.top.terminal import LEAVE
+from agent.monitoring.datacenters import Datacenter, Federation
 from tests.support.agents import eventually
 from tests.support.invented import invented
 
@@ -36,6 +37,16 @@ async def test_without_a_terminal_it_prints_one_plain_frame(capsys):
     lines = capsys.readouterr().out.split("\n")
     assert lines[1] == "✕ 1 of 5 members has failed"
     assert all(line.isprintable() and width_of(line) <= 80 for line in lines)
+
+
+async def test_another_datacenter_is_listed_with_its_expected_server(capsys):
+    async with invented(server=True, bootstrap=True) as (agent, _):
+        west = Datacenter("west", "lost", expected="w1", due="2026-01-02T03:04:05Z", planned=True)
+        agent.monitor.survey.federation = lambda _rights: Federation((west,))
+        await asyncio.to_thread(main, ["top", f"-http-addr=127.0.0.1:{agent.port}"])
+    printed = capsys.readouterr().out
+    assert "Datacenter west is down: w1 is expected back by 03:04 UTC" in printed
+    assert "Other datacenters: west lost (w1 is expected back)" in printed
 
 
 async def test_every_screen_fits_every_size():

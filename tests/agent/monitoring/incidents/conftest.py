@@ -11,12 +11,23 @@ from tests.agent.monitoring.incidents.checked_pool import DELAY, Pool
 
 @pytest.fixture
 def play(tmp_path):
-    def run(story, *, names="abc", server=None, expects_back=True, limit=3600.0, **settings):
+    def run(
+        story,
+        *,
+        names="abc",
+        server=None,
+        expects_back=True,
+        limit=3600.0,
+        prepare=None,
+        **settings,
+    ):
         plan = Plan(1, tuple(names), (), server, expects_back=expects_back, report_delay=DELAY)
         record = Record(plan)
         loop = VirtualLoop(1, limit=limit)
         fleet = Fleet(loop, record, tmp_path)
         fleet.settings |= settings
+        if prepare:
+            prepare(fleet)
 
         async def main():
             pool = Pool(fleet)

@@ -9,6 +9,7 @@ Arguments named `at` are monotonic; entries have Unix times.
 
 from __future__ import annotations
 
+from dataclasses import replace
 from math import inf
 from typing import TYPE_CHECKING, TypeVar
 
@@ -135,7 +136,8 @@ class OpenEntries:
         for change in changes:
             self.add_member(entry, change.member, change.at)
             if entry.kind is Kind.FAILED and len(entry.evidence) < MAX_EVIDENCE:
-                entry.evidence.append(change)
+                # It is late by now. Release 0.9.0 would also take the stored mark for damage.
+                entry.evidence.append(replace(change, planned=False))
 
     def add_member(self, entry: Entry, name: str, at: float) -> None:
         """Count one member as down."""
@@ -151,7 +153,7 @@ class OpenEntries:
 
     def release(self, entry: Entry, name: str, at: float, ending: Ending) -> None:
         """Note that the incident is over for one member. It ends with the last one."""
-        if entry.end is not None:
+        if entry.end is not None or (ending is not Ending.RETURNED and self._had_left(at)):
             return
         entry.down.discard(name)
         if ending is not Ending.RETURNED:
@@ -160,6 +162,15 @@ class OpenEntries:
             self.changed(entry)
         else:
             self.end(entry, at)
+
+    def _had_left(self, at: float) -> bool:
+        """Tell whether this agent had left the pool, so that it cannot know who is gone for good.
+
+        It may then hear a member's farewell, and miss the promise to return before it. Its next
+        start judges instead.
+        """
+        own = self._cluster.last_changes().get(self._cluster.config.name)
+        return own is not None and own.after is State.LEFT and own.at <= at
 
     def end(self, entry: Entry, at: float) -> None:
         """End an incident. The caller finds another entry for those that are still down."""

@@ -19,12 +19,13 @@ function buildCheck({ Node, Name, ServiceName, Output, Notes, Maintenance }) {
   return html("li", {}, html("p", {}, title), text && output(text));
 }
 
-function buildDatacenter({ Name, State, Alive, Failed, Flaps, Port }) {
+function buildDatacenter({ Name, State, Alive, Failed, Flaps, Port, Expected }) {
   const details = [
     Port && `requests to port ${Port} fail`,
     Alive && `${plural(Alive, "server")} alive`,
     Failed && `${plural(Failed, "server")} failed`,
     Flaps && `flapping, ${Flaps} times`,
+    Expected && "a server is expected back",
   ];
   const word = status(TONES[State] ?? "failed", State === "leaderless" ? "no leader" : State);
   const name = html("b", {}, bdi(short(Name)));

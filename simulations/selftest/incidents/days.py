@@ -55,6 +55,6 @@ def _no_stalls() -> Iterator[None]:
     with (
         patch.object(LocalClock, "enter", lambda clock, now, _due: enter(clock, now, None)),
         patch("gossip.driver.stalls.MIN_LATE", inf),
-        patch("agent.monitoring.incidents.tracker.MIN_GAP", inf),
+        patch("agent.monitoring.incidents.tracker.Tracker._add_stall", lambda *_: None),
     ):
         yield

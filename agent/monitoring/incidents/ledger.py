@@ -190,6 +190,7 @@ class Ledger:
             self.gap(stored.ending, min(stored.seen, now), now)
             if stored.seen > now:
                 self.gap(Gap.CLOCK_BACK, now, now)
+                self.follow_clock(now - stored.seen)  # it was set back by at least that
 
     def _end_impaired(self, at: float) -> None:
         """End the entries whose evidence was only in the memory of the previous start."""

@@ -196,3 +196,18 @@ def waiting_kinds(pool, name):
     stored = json.loads((pool.fleet.disks.folder(name) / "notifications.json").read_text())
     (outbox,) = stored["Outboxes"].values()
     return [incident["kind"] for incident, _ in outbox["Waiting"]]
+
+
+@pytest.mark.slow
+def test_an_open_incident_does_not_begin_in_the_future_of_a_slow_clock(pool):
+    pool.cut_power("m1")
+    pool.wait(100)
+    pool.stop("m0")
+    pool.fleet.clock_errors["m0"] = -3600
+    pool.start("m0")
+    pool.fleet.clock_errors["m0"] = 0
+    pool.wait(31)
+
+    slow, right = (pool.fleet.monitor(name).open_incidents()[0] for name in ("m0", "m2"))
+
+    assert slow.start == pytest.approx(right.start, abs=15)

@@ -2,7 +2,7 @@
 
 The system resolver blocks its thread while name servers do not answer. Checks have their own thread
 pool, so that a dead name server cannot starve the rest of the agent. A lookup keeps its thread after
-its check has timed out, so the checks of one name share it, and `localhost` has a thread reserved.
+its check has timed out, so one name has at most two, and `localhost` has a thread reserved.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import socket
+from functools import partial
 from typing import Any, TypeAlias
 
 from gossip.system.threads import DaemonThreads
@@ -17,7 +18,7 @@ from gossip.system.threads import DaemonThreads
 __all__ = ["Names"]
 
 THREADS = 32
-"""Names that are looked up at once, besides `localhost`. Further ones wait and may time out."""
+"""Lookups at once, besides that of `localhost`. Further ones wait and may time out."""
 LOCALHOST_TIMEOUT = 0.25
 """Seconds after which `localhost` means the loopback addresses. Some systems ask DNS even for it."""
 _LOCALHOST = "localhost"
@@ -32,6 +33,7 @@ class Names:
         self._threads = DaemonThreads(THREADS + 1, "check-names")
         self._slots = asyncio.Semaphore(THREADS)
         self._running: dict[str, asyncio.Future[_Found]] = {}
+        self._stalled: dict[str, asyncio.Future[_Found]] = {}  # no further check waits for these
 
     async def resolve(self, host: str, port: int) -> _Found:
         """Return `socket.getaddrinfo` results for TCP. Raise `OSError` if the lookup fails."""
@@ -59,18 +61,27 @@ class Names:
                     self._start(host).add_done_callback(lambda _: self._slots.release())
                     slot.pop_all()
         lookup = self._running[host]
-        await asyncio.wait([lookup])  # a timeout must not cancel it for the other checks
         try:
+            await asyncio.wait([lookup])  # a timeout must not cancel it for the other checks
             return lookup.result()
+        except asyncio.CancelledError:
+            # One lost packet stalls a lookup for seconds, and must not fail the next runs too.
+            if host not in self._stalled and self._running.get(host) is lookup:
+                self._stalled[host] = self._running.pop(host)
+            raise
         except UnicodeError:
             raise OSError(None, "not a host name") from None
 
     def _start(self, host: str) -> asyncio.Future[_Found]:
         lookup = asyncio.get_running_loop().run_in_executor(self._threads, _look_up, host, 0)
         self._running[host] = lookup
-        # Its checks may all have timed out, and asyncio logs an error that nobody has fetched.
-        lookup.add_done_callback(lambda _: self._running.pop(host).exception())
+        lookup.add_done_callback(partial(self._forget, host))
         return lookup
+
+    def _forget(self, host: str, lookup: asyncio.Future[_Found]) -> None:
+        table = self._stalled if self._stalled.get(host) is lookup else self._running
+        del table[host]
+        lookup.exception()  # its checks may have timed out, and asyncio logs an unfetched error
 
 
 def _look_up(host: str | None, port: int, flags: int = 0) -> _Found:

@@ -74,11 +74,11 @@ async def test_localhost_passes_if_the_system_asks_the_name_server_even_for_that
     assert (await run("TCP", "LocalHost.")).status == "passing"
 
 
-async def test_the_checks_of_one_name_share_a_lookup_and_keep_no_result(resolver, run):
+async def test_the_checks_of_one_name_share_two_lookups_and_keep_no_result(resolver, run):
     for port in range(1, 2 * THREADS):
         await run("TCP", "db.test", 0.001, port)
     assert (await run("TCP", "own")).status == "passing"
-    await eventually(lambda: resolver.asked == ["db.test"])
+    await eventually(lambda: resolver.asked == ["db.test", "db.test"])
 
     resolver.gives_up.set()
     assert "Temporary failure" in (await run("TCP", "db.test")).output
@@ -92,3 +92,11 @@ async def test_a_timeout_during_the_lookup_says_so(run, kind):
     if kind == "GRPC":
         pytest.importorskip("grpclib")
     assert (await run(kind, "db.test", 0.01)).output.endswith(" (still looking up db.test)")
+
+
+async def test_one_stalled_lookup_fails_only_one_run(resolver, run):
+    assert (await run("TCP", "db.test", 0.01)).status == "critical"
+    await eventually(lambda: resolver.asked)
+    resolver.hosts.add("db.test")
+
+    assert (await run("TCP", "db.test")).status == "passing"

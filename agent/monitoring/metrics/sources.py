@@ -110,8 +110,7 @@ def _own_series(pool: Pool, telemetry: Telemetry) -> Iterator[Series]:
             yield counter(name, count, pool=pool.name, **{label: value})
     for status, count in telemetry.members.items():
         yield gauge("gossip.members", count, pool=pool.name, status=status)
-    now = time.monotonic()
-    missing = sum(absent.due_at <= now for absent in pool.absences.expected().values())
+    missing = sum(map(pool.absences.is_overdue, pool.absences.expected()))
     yield gauge("gossip.missing_members", missing, pool=pool.name)
     yield counter("gossip.packets_sent_total", telemetry.samples["udp_sent"].count, pool=pool.name)
     stalls = telemetry.samples["stall"]

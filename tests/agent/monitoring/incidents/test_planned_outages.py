@@ -35,6 +35,19 @@ def test_the_gauge_counts_a_hanging_reboot_and_no_retired_member(play, returns):
     play(story)
 
 
+def test_the_gauge_waits_for_the_end_of_a_hold(play):
+    async def story(pool, fleet):
+        await fleet.announce_maintenance("a", HOLD)
+        await fleet.stop("a")
+        await asyncio.sleep(HOLD - 20)
+        assert await missing_members(pool) == [0]
+
+        await asyncio.sleep(40)
+        assert await missing_members(pool) == [1]
+
+    play(story)
+
+
 @pytest.mark.parametrize("leaves", [False, True])
 def test_the_only_server_reboots_silently_during_its_hold(play, leaves):
     async def story(_pool, fleet):

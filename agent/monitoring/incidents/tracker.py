@@ -23,6 +23,7 @@ from agent.monitoring.incidents.roll_call import MAX_FAILED, TIMEOUT, RollCall
 from agent.monitoring.incidents.schedule import Schedule
 from agent.monitoring.incidents.unhealthy import UnhealthyEntries
 from agent.monitoring.incidents.wording import describe
+from agent.pools.flaps import STEADY
 from gossip.errors import GossipError
 from gossip.swim.detection.stall_clock import WAKE_GRACE
 from gossip.swim.evidence import Probe, State
@@ -181,7 +182,8 @@ class Tracker:
         if (pool := self._pool_of(incident)) is None:
             return False
         if incident.kind is Kind.FLAPPING:
-            return pool.history.flapping().keys().isdisjoint(incident.members)
+            seen = {*pool.history.flapping(), *self._crashed_lately(pool)}
+            return seen.isdisjoint(incident.members)
         if incident.kind is Kind.MISSING:
             return pool.absences.expected().keys().isdisjoint(incident.members)
         if incident.kind is Kind.UNHEALTHY and (entry := self._open_entry(incident)):
@@ -190,6 +192,12 @@ class Tracker:
             was_paused = self._machine.clock() < self._stalled_at + RESUME_TIMEOUT
             return (is_denied and was_paused) or entry.subject not in self._agent.unhealthy.groups
         return False
+
+    def _crashed_lately(self, pool: Pool) -> set[str]:
+        """Return the members whose flapping would go on. That takes only one further crash."""
+        since = self._machine.clock() - STEADY
+        failures = (c for c in pool.cluster.changes() if c.after is State.FAILED and c.at > since)
+        return {one.member for one in failures if not (one.is_old_failure or one.planned)}
 
     def _open_entry(self, incident: Incident) -> Entry | None:
         entries = self.ledger.entries.values()

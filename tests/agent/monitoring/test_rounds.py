@@ -177,11 +177,7 @@ def test_a_second_power_cut_is_told_and_ended_after_a_boot_with_a_slow_clock(poo
 
 @pytest.mark.slow
 def test_a_flapping_that_ended_while_an_agent_was_off_does_not_open_again(pool):
-    for seconds in (6, 6, 2):
-        pool.run(pool.fleet.kill("m1"))
-        pool.wait(12)
-        pool.run(pool.fleet.start("m1"))
-        pool.wait(seconds)
+    crash(pool, runs_for=(6, 6, 2))
     pool.cut_power("m2")
     assert "flapping" in waiting_kinds(pool, "m2")
     pool.wait(230)
@@ -190,6 +186,28 @@ def test_a_flapping_that_ended_while_an_agent_was_off_does_not_open_again(pool):
     pool.start("m2")
 
     assert pool.told() == ["failed m2 returned"]
+
+
+@pytest.mark.slow
+def test_one_crash_confirms_a_second_flapping_that_has_waited_through_a_restart(pool):
+    crash(pool, runs_for=(6, 6, 250))
+    assert "flapping m1 returned" in pool.told()
+    pool.fleet.loop.network.partition("chat", [["chat"]])
+    crash(pool, runs_for=(6, 6, 6))
+    pool.restart("m0", "m2", "m3")
+    pool.fleet.loop.network.mend("chat")
+
+    crash(pool, runs_for=[6])
+
+    assert "flapping m1 open" in pool.told()
+
+
+def crash(pool, runs_for):
+    for seconds in runs_for:
+        pool.run(pool.fleet.kill("m1"))
+        pool.wait(12)
+        pool.run(pool.fleet.start("m1"))
+        pool.wait(seconds)
 
 
 def waiting_kinds(pool, name):

@@ -22,7 +22,7 @@ __all__ = ["Turns"]
 TURN = 20.0
 """Seconds for which the tag shows news at least. An incident opens within that time."""
 RECOVERY_SHOWN = 60.0
-"""Seconds for which the tag shows a recovery, if it has room."""
+"""Seconds for which the tag shows a recovery."""
 RETURN_TIME = 10.0
 """Seconds for which an ID that returns to the tag is shown as restored.
 
@@ -118,8 +118,7 @@ class Turns:
 
     def _forget_ends(self) -> None:
         for key, word in list(self._words.items()):
-            long_enough = TURN if len(self._words) > MAX_WORDS else RECOVERY_SHOWN
-            if not word.is_open and word.shown_for >= long_enough:
+            if not word.is_open and word.shown_for >= RECOVERY_SHOWN:
                 del self._words[key]
         rest = {key: one for key, one in self._words.items() if one.state is not KeyState.REMOVED}
         if len(rest) <= MAX_WORDS:  # a tag that omits nothing shows a removal by the ID's absence
@@ -130,7 +129,10 @@ class Turns:
 
         def urgency(key: str) -> tuple[bool, ...]:
             word = self._words[key]
-            return key in oldest, word.has_news, word.is_shown, word.is_open
+            if word.has_news:
+                return key in oldest, True, word.is_shown, word.is_open
+            # A sender that misses an end keeps the alarm open for as long as the tag omits any ID.
+            return key in oldest, False, not word.is_open, word.is_shown
 
         room = MAX_WORDS if len(self._words) <= MAX_WORDS else MAX_WORDS - 1
         chosen = sorted(self._words, key=urgency)[-room:]

@@ -6,6 +6,7 @@ import pytest
 
 from agent.model.fail_tag import LONGEST_FAIL_TAG
 from agent.monitoring.incidents import unhealthy
+from tests.agent.monitoring.incidents.checked_pool import DELAY
 
 pytestmark = pytest.mark.slow
 
@@ -112,5 +113,16 @@ def test_a_sender_that_ignores_the_word_more_tells_each_check_and_reopens_what_i
         await pool.repair("a", check="check06")
         await pool.told(120)
         assert {one.id for one in pool.last if one.is_open} == closed
+
+    play(story, names="ab")
+
+
+def test_a_full_tag_shows_a_recovery_for_a_minute_too(play):
+    async def story(pool, _):
+        await fail_in_turn(pool, 8)
+        await pool.repair("a", check="check00")
+        await asyncio.sleep(DELAY + 55)
+
+        assert "+" in pool.tag("a")
 
     play(story, names="ab")

@@ -34,6 +34,11 @@ def _own_key(incident_id: str) -> bytes:
     return key_of(incident_id, "own round")
 
 
+def _posted_key(incident_id: str) -> bytes:
+    """Return the key of the last round whose `open` this agent has posted. It is never sent."""
+    return key_of(incident_id, "posted round")
+
+
 class Rounds:
     """Reads and advances the positions that an election keeps."""
 
@@ -53,6 +58,18 @@ class Rounds:
         """Count a message that this agent has posted. Call it before its date is noted."""
         position = 2 * self.ended(incident_id) + (1 if is_open else 2)
         self._election.note_number(position_key(incident_id), position)
+        if open_round := self.open_round(incident_id):
+            self._election.note_number(_posted_key(incident_id), open_round)
+
+    def is_over(self, incident_id: str, number: int) -> bool:
+        """Tell whether the numbers alone prove that a round needs no further end.
+
+        An agent that posts while it is cut off may open a round that the others have long ended.
+        """
+        is_ours = self._election.numbers.get(_posted_key(incident_id)) == number
+        if is_ours and not self.open_round(incident_id):
+            return False
+        return self.ended(incident_id) >= number
 
     def note_own_end(self, incident_id: str) -> None:
         """Remember that an incident of this agent has had its end. Its next one needs another."""

@@ -132,6 +132,35 @@ async def test_an_end_that_has_waited_through_a_restart_closes_no_newer_alarm(sc
     assert chat.told == [OPEN, RESOLVED, OPEN]
 
 
+@virtual_time
+async def test_a_misdated_alarm_is_not_ended_again(scene):
+    chat = await scene.hook()
+    await scene.start("a", chat)
+    await claim(scene, chat, "open")
+
+    scene.end(scene.open())
+    await claim(scene, chat, "resolved", 60.0)
+    await asyncio.sleep(QUIET)
+
+    assert chat.told == []
+
+
+@virtual_time
+async def test_an_alarm_that_was_posted_without_knowing_the_past_gets_its_end(scene):
+    chat = await scene.hook()
+    await scene.start("a", chat)
+    await scene.start("z")
+    incident = scene.open()
+    await chat.has(1)
+    await asyncio.sleep(1)
+
+    scene.end(incident)
+    await claim(scene, chat, "resolved", 60.0)
+    await asyncio.sleep(QUIET)
+
+    assert chat.told == [OPEN, RESOLVED]
+
+
 @pytest.mark.parametrize("value", ["-inf", "inf", "nan", "-1.5", "-3e38", "-16777215"])
 @virtual_time
 async def test_an_absurd_position_loses_no_message(scene, value):

@@ -10,6 +10,7 @@ from agent.monitoring.conclusions import refused_join
 from agent.pools.phrases import shorten
 from agent.pools.servers import leader_of, raft_may_lead, server_of
 from gossip.events import MemberStatus
+from gossip.serf.tags import promise_in
 from gossip.stories import Story
 from gossip.wire.address import join_host_port
 
@@ -140,8 +141,9 @@ def _with_expected(
 
 def _time_left(wan: Pool, server: Member) -> float:
     """Return the seconds until a server is due back. They are positive only if it is expected."""
-    if server.status is MemberStatus.ALIVE:
-        return 0.0
+    if server.status is MemberStatus.ALIVE:  # the verdict comes seconds after an announced stop
+        promise = promise_in(server.tags)
+        return promise[0] if promise else 0.0
     return wan.absences.announced_until(server.name) - time.monotonic()
 
 

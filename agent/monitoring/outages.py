@@ -165,6 +165,8 @@ class Outages:
             f"Check that the servers of {first.name} run, and that those of {self._own} can reach "
             f"their TCP port {first.port}. Behind NAT, set advertise_addr_wan."
         )
+        if first.expected:
+            step = f"{_return_of(first)}, which may be the cause. If not: {step}"
         return [Finding("datacenter", f"{subject} unreachable on port {ports}", reason, step)]
 
     def expected(self) -> list[Finding]:

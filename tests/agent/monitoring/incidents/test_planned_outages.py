@@ -148,6 +148,16 @@ def test_the_other_site_expects_the_server_until_it_is_late(play, hold, is_annou
     play(story, prepare=two_sites)
 
 
+def test_the_other_site_expects_the_server_before_the_verdict(play):
+    async def story(pool, fleet):
+        await stop_server(fleet)
+        assert fleet.monitor("b").agent.wan.cluster.state_of("a.west") != "failed"
+
+        assert (await pool.get("b", "overview"))["Datacenters"][0]["Expected"] == "a.west"
+
+    play(story, prepare=two_sites)
+
+
 @pytest.mark.parametrize("for_good", [False, True])
 def test_a_server_that_leaves_is_expected_unless_it_is_retired(play, for_good):
     async def story(pool, fleet):

@@ -33,6 +33,11 @@ SPREAD_ROUNDS = 5
 """Gossip rounds between the tag and the stop. A member that hears of the leave first ignores the tag."""
 MAX_SPREAD = 3.0
 """Seconds that those rounds may delay the stop."""
+FIRST_UPDATE = 1.1
+"""Seconds until a hold is announced again, with a second less.
+
+Gossip now and then skips a member, and the machine may be off before a state exchange repairs that.
+"""
 
 
 class OwnAbsence:
@@ -130,8 +135,9 @@ class OwnAbsence:
 
     async def _count_down(self, end: float) -> None:
         left = end - time.monotonic()
+        first_intervals = iter((FIRST_UPDATE, HOLD_INTERVAL - FIRST_UPDATE))
         while HOLD_TAG in self.tags:
-            await asyncio.sleep(min(left, HOLD_INTERVAL))
+            await asyncio.sleep(min(left, next(first_intervals, HOLD_INTERVAL)))
             left = end - time.monotonic() if self._in_maintenance() else 0.0
             await self._publish_hold(left)
 

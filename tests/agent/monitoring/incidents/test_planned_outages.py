@@ -48,6 +48,21 @@ def test_the_gauge_waits_for_the_end_of_a_hold(play):
     play(story)
 
 
+def test_a_hold_reaches_an_agent_that_missed_its_first_gossip(play):
+    async def story(_pool, fleet):
+        fleet.loop.network.partition("deaf", [["c"]])
+        await fleet.announce_maintenance("a", HOLD)
+        await asyncio.sleep(1)
+        fleet.loop.network.mend("deaf")
+        await asyncio.sleep(0.5)
+        await fleet.kill("a", power=True)
+        await asyncio.sleep(60)
+
+        assert messages(fleet) == []
+
+    play(story)
+
+
 @pytest.mark.parametrize("leaves", [False, True])
 def test_the_only_server_reboots_silently_during_its_hold(play, leaves):
     async def story(_pool, fleet):

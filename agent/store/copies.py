@@ -22,6 +22,7 @@ from gossip.system.machine import machine_of
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
+    from pathlib import Path
 
     from agent.store.catalog_file import CatalogFile
 
@@ -84,7 +85,7 @@ class Copies:
         self._file = file
         self._index = index
         self._checkpoint = checkpoint
-        self._is_failing = False
+        self._problem = ""
         self._worker = machine_of().worker("catalog-copies")
         self._worker.submit(self._inspect_existing, lambda _: None)
         self._task = asyncio.create_task(self._run())
@@ -139,15 +140,27 @@ class Copies:
             copied = copy_catalog(self._file, index)
         except Exception as error:  # noqa: BLE001 - the thread has to go on
             self.failed += 1
-            if not self._is_failing:
-                log.error(
-                    "the catalog cannot be copied, the last copy is kept path=%s error=%s",
-                    Value(self._file.copy),
-                    Value(error),
-                )
-            self._is_failing = True
+            problem = self._describe_failure()
+            if problem != self._problem:
+                log.error("%s path=%s error=%s", problem, Value(self._file.copy), Value(error))
+            self._problem = problem
             return
-        if self._is_failing:
+        if self._problem:
             log.info("the catalog is copied again path=%s", Value(self._file.copy))
-        self._is_failing = False
+        self._problem = ""
         self.copied = copied
+
+    def _describe_failure(self) -> str:
+        copy = "there is no copy" if _is_gone(self._file.copy) else "the last copy is kept"
+        if _is_gone(self._file.path):
+            return f"the catalog's file is gone, so writes will be lost at the next start; {copy}"
+        return f"the catalog cannot be copied, {copy}"
+
+
+def _is_gone(path: Path) -> bool:
+    """Whether a file is known to be missing. A failing disk does not prove that."""
+    try:
+        path.stat()
+    except OSError as error:
+        return isinstance(error, FileNotFoundError)
+    return False

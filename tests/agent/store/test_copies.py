@@ -240,3 +240,17 @@ async def test_a_kill_during_a_copy_leaves_the_old_copy_and_no_temporary_files(
     await store.close()
     assert names(tmp_path / "catalog.copy.db") == ["b"]
     assert files(tmp_path) == {"catalog.db", "catalog.copy.db"}
+
+
+@pytest.mark.usefixtures("often")
+async def test_a_deleted_catalog_is_reported_without_promising_a_copy(
+    store: Store, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    await copied(store)
+
+    for name in sorted(files(tmp_path), reverse=True):  # the copy last, or it is made again
+        (tmp_path / name).unlink()
+
+    said = "writes will be lost at the next start; there is no copy"
+    await eventually(lambda: said in caplog.text, within=20, what="the error")
+    assert "the last copy is kept" not in caplog.text

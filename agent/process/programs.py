@@ -60,7 +60,16 @@ _OWN_SECRET = re.compile(
 def child_environment(added: Mapping[str, str] | None = None) -> dict[str, str]:
     """Return our environment without the agent's secrets, plus all of `added`."""
     kept = {name: value for name, value in os.environ.items() if not _OWN_SECRET.fullmatch(name)}
-    return kept | dict(added or {})
+    return kept | {name: _encodable(value) for name, value in (added or {}).items()}
+
+
+def _encodable(value: str) -> str:
+    """Have a value reach the child as UTF-8 if the locale's encoding lacks one of its characters."""
+    try:
+        os.fsencode(value)
+    except UnicodeEncodeError:
+        return os.fsdecode(value.encode(errors="surrogateescape"))
+    return value
 
 
 class Leftovers:

@@ -238,3 +238,19 @@ async def test_what_outlives_a_run(tmp_path: Path, case: str) -> None:
 
     assert is_alive(child)
     os.kill(child, signal.SIGKILL)
+
+
+@pytest.mark.parametrize(("name", "encoding"), [("café", "latin-1"), ("配備", "utf-8")])
+async def test_a_variable_is_utf8_only_if_the_locale_cannot_express_it(
+    name: str, encoding: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def encode(text: Any) -> bytes:
+        return text if isinstance(text, bytes) else str(text).encode("latin-1")
+
+    with monkeypatch.context() as patch:  # few machines have a Latin-1 locale
+        patch.setattr(os, "environ", {"PATH": os.defpath})
+        patch.setattr(os, "fsencode", encode)
+        patch.setattr(os, "fsdecode", lambda data: encode(data).decode("latin-1"))
+        _, output = await shell('printf %s "$NAME" | od -An -tx1', NAME=name)
+
+    assert bytes.fromhex(output) == name.encode(encoding)

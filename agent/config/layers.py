@@ -27,7 +27,7 @@ from gossip.errors import GossipError
 from gossip.system.discovery.forms import Source, discover_problem
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Mapping, Sequence
     from pathlib import Path
 
     from agent.config.declaration import Setting
@@ -298,11 +298,18 @@ def _definitions(read: Callable[[Body], T], values: list[Any]) -> tuple[T, ...]:
             found.append(read(body))
         except GossipError as error:
             typos = error.unknown if isinstance(error, DefinitionError) else ()
-            cause = f"; {_UNKNOWN_KEYS}: {', '.join(typos)}" if typos else ""
+            cause = f"; {_unknown_keys(typos, read)}" if typos else ""
             raise ValueError(f"{where}{error}{cause}") from None
         if unknown := body.unknown():
-            raise ValueError(f"{where}{_UNKNOWN_KEYS}: {', '.join(unknown)}")
+            raise ValueError(f"{where}{_unknown_keys(unknown, read)}")
     return tuple(found)
+
+
+def _unknown_keys(keys: Sequence[str], read: Callable[[Body], object]) -> str:
+    """List a definition's unknown keys. Hint at the one key of a check that Consul's manual lacks."""
+    of_checks = (key for key in keys if read is check_definition or key.lower().startswith("check"))
+    hints = (suggest(key.rpartition(".")[2], ["alert_only"], cutoff=_NEAR) for key in of_checks)
+    return f"{_UNKNOWN_KEYS}: {', '.join(keys)}{next(filter(None, hints), '')}"
 
 
 def _watch(body: Body) -> object:

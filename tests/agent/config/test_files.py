@@ -203,6 +203,17 @@ def test_duplicate_definitions_cause_a_warning(tmp_path: Path) -> None:
         ({"port": {}}, 'unknown key port (value {}); did you mean "ports"?'),
         ({"ports": {"htp": 1}}, 'unknown key ports.htp (value 1); did you mean "http"?'),
         ({"ports.http": 1}, 'unknown key ports.http (value 1); did you mean "'),
+        (
+            {"check": {"name": "a", "ttl": "1s", "alert-only": True}},
+            'key check: unknown or unsupported keys: alert-only; did you mean "alert_only"?',
+        ),
+        (
+            {"service": {"name": "a", "checks": [{"ttl": "1s", "alerts_only": True}]}},
+            (
+                "key service: unknown or unsupported keys: Checks[0].alerts_only; "
+                'did you mean "alert_only"?'
+            ),
+        ),
         ({"dev": True}, "unknown key dev (value true)"),
         ({"gossip_lan": {"probe_intervall": "1s"}}, "unknown key gossip_lan.probe_intervall"),
         ({"ports": 5}, "key ports: expects an object"),

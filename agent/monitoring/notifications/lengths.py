@@ -18,8 +18,9 @@ if TYPE_CHECKING:
 __all__ = ["body_for"]
 
 MAX_PAGERDUTY = 1024
+MAX_PUSHOVER = 1024
 MAX_DISCORD = 2000
-"""Characters of an alert's summary, and of a message's content. Neither service counts bytes."""
+"""Characters of an alert's summary, and of a message's content. None of them counts bytes."""
 _OMITTED = "..."
 """Not the ellipsis as one character, which `chat_text` would set as code."""
 _BEFORE_PINGS = "👉 "
@@ -56,6 +57,8 @@ def _limit_of(receiver: Receiver) -> int | None:
         return None
     if receiver.scheme == "pagerduty":
         return MAX_PAGERDUTY
+    if receiver.scheme == "pover":
+        return MAX_PUSHOVER
     if receiver.scheme != "discord":
         return None
     if options.get("format") == "markdown" or "template" in options:  # an embed takes more

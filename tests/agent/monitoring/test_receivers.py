@@ -274,10 +274,11 @@ def test_a_service_that_takes_a_long_message_gets_it_as_it_is(url):
 
 
 @pytest.mark.parametrize(("extra", "is_cut"), [(0, False), (1, True)])
-def test_only_a_message_beyond_the_limit_is_cut(extra, is_cut):
+@pytest.mark.parametrize("url", ["pagerduty://a@b", "pover://a@b"])
+def test_only_a_message_beyond_the_limit_is_cut(url, extra, is_cut):
     note = outage("é" * (1024 + extra - len(outage("", 1).text)), 1)
 
-    body = body_for(Receiver("pagerduty://a@b", Format.APPRISE), note, plain_text)
+    body = body_for(Receiver(url, Format.APPRISE), note, plain_text)
 
     assert body == (f"Open in dc1: ... Next: {STEP}" if is_cut else note.text)
 

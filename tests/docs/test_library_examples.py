@@ -98,11 +98,12 @@ def test_the_library_example_runs_and_prints_what_it_says() -> None:
     assert blocks("text", guide) == [f"{fired}\n{members}\n"]
 
 
-def test_the_example_with_a_key_joins_its_seed(monkeypatch) -> None:
+def test_the_example_with_a_key_joins_its_seed_and_ends_in_order_after_sigterm(monkeypatch) -> None:
     (program,) = blocks("python", section("guide/library", "Join from several machines"))
     monkeypatch.setenv("GOSSIP_KEY", base64.b64encode(bytes(range(32))).decode())
     program = program.replace("keys=", 'bind="127.0.0.1", port=17946, keys=')
     program = re.sub(r"10\.0\.0\.\d", "127.0.0.1:17946", program)
+    program = program.replace("await stop", "signal.raise_signal(signal.SIGTERM); await stop")
 
     assert output_of(program) == [str([socket.gethostname()])]
 

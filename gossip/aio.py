@@ -317,8 +317,7 @@ class Cluster(PoolInsight):
         self.joiner.start(self._node, self._history, machine)
         self._start_calls()
         self._driver.run(self._node)
-        if not self.config.advertise:
-            self._own_address.follow(self._node)
+        self._own_address.follow(self._node, has_advertise=bool(self.config.advertise))
 
     async def close(self) -> None:
         """Stop; every task has ended when this returns. Idempotent.
@@ -1083,7 +1082,14 @@ class Cluster(PoolInsight):
         return Reports(asking, answering, is_leaving=lambda: self._left is not None)
 
     def _new_internals(self, files: Files) -> Internals:
-        return Internals(self, self._new_reports(), files, self._stats, lambda: self._machine)
+        return Internals(
+            self,
+            self._new_reports(),
+            files,
+            self._stats,
+            lambda: self._machine,
+            lost_address=lambda: self._own_address.lost,
+        )
 
     def _start_calls(self) -> None:
         codec, nonce = self.node.membership.stream_codec, self._machine.nonce

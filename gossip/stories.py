@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from gossip.wire.address import Address
 
 __all__ = [
+    "IF_FAMILIES_DIFFER",
     "NOTABLE_STALL",
     "TCP",
     "Story",
@@ -29,6 +30,8 @@ __all__ = [
     "duration",
     "flapping",
     "listing",
+    "lost_address",
+    "other_family",
     "packet_loss",
     "redact",
     "repeated",
@@ -38,6 +41,8 @@ __all__ = [
 ]
 
 HIDDEN = "(hidden)"
+IF_FAMILIES_DIFFER = "If one member announces IPv4 and the other IPv6, both need -bind=:: first."
+"""For texts that do not know how the members are bound."""
 NOTABLE_STALL = 0.5
 """Seconds of stalls that are worth a mention."""
 TCP = {
@@ -191,9 +196,12 @@ def stray_ping(change: Change, *, wan: bool) -> Story:
         setting = f"{address_flag} to an address"
     else:
         setting = f"{address_flag} and {port_flag} to an address and a port"
+    families = ""
+    if (":" in announced[0]) != (":" in sent_from[0]):
+        families = "One address is IPv4 and the other IPv6: a member needs -bind=:: to use both. "
     return Story(
         f"{change.member} failed because {_both_addresses(change)}.",
-        f"On {change.member}, set {setting} that the others can reach. "
+        f"{families}On {change.member}, set {setting} that the others can reach. "
         f"If {join_host_port(*announced)} is right, let UDP and TCP reach it (firewall, route).",
     )
 
@@ -206,6 +214,24 @@ def unanswered_address(announced: Address, *, wan: bool) -> Story:
         f"This agent announces {where}, and is missing the UDP answers that go there.",
         f"If the others cannot reach {where}, set {address_flag} or {port_flag} on this agent. "
         "If that address is right, let UDP reach it (firewall, a container's published ports).",
+    )
+
+
+def lost_address(ip: str) -> Story:
+    """Explain that a configured address has left this machine."""
+    return Story(
+        f"The configured address {ip} is gone from this machine.",
+        "If the machine has a new address, restart this member. "
+        "If its settings name the old address, change them first.",
+    )
+
+
+def other_family(bind: str) -> Story:
+    """Explain that this agent's socket cannot send to members of the other IP family."""
+    own, other = ("IPv6", "IPv4") if ":" in bind else ("IPv4", "IPv6")
+    return Story(
+        f"This agent is bound to {own}, so it cannot send UDP to a member that announces {other}.",
+        "Restart both with -bind=:: to use IPv4 and IPv6, or bind all members to one of the two.",
     )
 
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from agent.monitoring.absentees import Absentees
 from agent.monitoring.incidents.listing import render, timestamp
-from agent.monitoring.own_address import doubt_own_address
+from agent.monitoring.own_address import doubt_own_address, family_behind, family_gap, family_hint
 from agent.monitoring.reach import Reach
 from agent.pools import witnesses
 from agent.pools.beginnings import is_refutation
@@ -86,7 +86,8 @@ async def explain(
         notes.append(story)
         step = story.next
         shown[-1]["Next"] = step
-    if doubt := _own_address(pool, last.member, visible):
+    doubt = _own_address(pool, last.member, visible) or family_behind(pool, last)
+    if doubt and doubt not in notes:
         notes.append(doubt)
         step = f"{doubt.next} {step}".rstrip()
     if absence := _absence(pool, last.member):
@@ -250,8 +251,10 @@ def _present(pool: Pool, last: Change, visible: Callable[[str], bool] | None) ->
             yield Story(
                 f"It is well, but answered this agent's last probe only {_PATHS[path]}.",
                 f"If this lasts, allow UDP both ways between this agent and port {member.port} "
-                f"of {name}.",
+                f"of {name}.{family_hint(pool, member.addr)}",
             )
+            if gap := family_gap(pool, name):
+                yield gap  # the last step replaces the earlier ones
 
 
 async def _inquire(

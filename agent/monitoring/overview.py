@@ -12,11 +12,11 @@ from agent.monitoring.conclusions import unseen_since_restart
 from agent.monitoring.critical import render_check
 from agent.monitoring.duplicates import copied_ids, second_site
 from agent.monitoring.outages import MAX_NAMED, Finding, Outages
-from agent.monitoring.own_address import doubt_own_address
+from agent.monitoring.own_address import doubt_own_address, family_behind, family_gap, family_hint
 from agent.monitoring.reach import Reach, with_callers, with_cause
 from agent.pools.phrases import counted, members_that, roughly, some_names
 from gossip.serf.coordinates import distance
-from gossip.stories import blame, packet_loss, stray_ping
+from gossip.stories import blame, lost_address, packet_loss, stray_ping
 from gossip.swim.evidence import Path, State
 from gossip.wire.address import join_host_port
 
@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from agent.monitoring.survey import Report
     from agent.pools.pool import Pool
     from gossip.aio import Cluster
+    from gossip.stories import Story
     from gossip.swim.evidence import Change
 
 __all__ = ["Overview", "Shows", "round_trip"]
@@ -52,6 +53,15 @@ def round_trip(cluster: Cluster, name: str) -> float | None:
     if cluster.state_of(name) in {State.FAILED, State.LEFT}:
         return None
     return round(seconds, 6) if isfinite(seconds := distance(own, other)) else None
+
+
+def _with_story(finding: Finding, story: Story | None) -> Finding:
+    """Add a possible cause, once. Its step comes first."""
+    if story is None or story.text in finding.reason:
+        return finding
+    return finding._replace(
+        reason=f"{finding.reason} {story.text}", next=f"{story.next} {finding.next}".rstrip()
+    )
 
 
 class Overview:
@@ -119,6 +129,7 @@ class Overview:
         is_isolated = cut is not None and cut.state == "isolated"
         findings = (
             self._with_cause(cut) if cut and is_isolated else cut,
+            self._lost_address(),
             *self._reach.credible(self._outages.severe()),
             None if cut else self._failed(),
             None
@@ -168,6 +179,12 @@ class Overview:
 
     # Findings
 
+    def _lost_address(self) -> Finding | None:
+        for pool in self._agent.pools:
+            if ip := pool.cluster.internals.lost_address():
+                return Finding("address", f"This agent has lost {ip}", *lost_address(ip))
+        return None
+
     def _failed(self) -> Finding | None:
         changes = self._reach.failures
         if not changes:
@@ -201,7 +218,8 @@ class Overview:
         headline = f"{len(changes)} of {counted(self._size, 'member')} {predicate}"
         reason = f"{text} {addition}".rstrip()
         names = some_names([change.member for change in reversed(changes)], MAX_NAMED)
-        return Finding(newest["After"], headline, reason, newest["Next"], names)
+        finding = Finding(newest["After"], headline, reason, newest["Next"], names)
+        return _with_story(finding, family_behind(self._pool, change))
 
     def _flapping(self) -> Finding | None:
         if not self._flaps:
@@ -249,13 +267,16 @@ class Overview:
             if self._loss:
                 names = list(filter(self._pool.history.has_lasting_detour, names))
             if names and (member := self._cluster.member(names[0])):
-                return Finding(
-                    "path",
-                    f"{members_that(len(names), 'answers', 'answer')} only {how}",
-                    f"The last UDP ping from {self._own} to {some_names(names)} had no answer. "
-                    "If that lasts, the path is blocked. Otherwise, packets were lost.",
-                    f"Let UDP {member.port} through between them, in both directions.",
-                )
+                headline = f"{members_that(len(names), 'answers', 'answer')} only {how}"
+                text = f"The last UDP ping from {self._own} to {some_names(names)} had no answer."
+                gaps = [gap for name in names if (gap := family_gap(self._pool, name))]
+                step = ""
+                if len(gaps) < len(names):
+                    text += " If that lasts, the path is blocked. Otherwise, packets were lost."
+                    step = f"Let UDP {member.port} through between them, in both directions."
+                if not gaps:
+                    step += family_hint(self._pool, member.addr)
+                return _with_story(Finding("path", headline, text, step), gaps[0] if gaps else None)
         return None
 
     def _differ(self) -> Finding | None:
@@ -290,11 +311,9 @@ class Overview:
         if story is None and finding.state != "path":
             stray = next((one for one in reversed(self._reach.failures) if one.sent_from), None)
             story = stray_ping(stray, wan=self._pool.history.wan) if stray else None
-        if story is None:
-            return finding
-        return finding._replace(
-            reason=f"{finding.reason} {story.text}", next=f"{story.next} {finding.next}"
-        )
+            gaps = (family_behind(self._pool, one) for one in self._reach.failures)
+            story = story or next(filter(None, gaps), None)
+        return _with_story(finding, story)
 
     def _with_cause(self, finding: Finding) -> Finding:
         finding = with_cause(finding, self._pool, may_name=self._shows is None)

@@ -56,6 +56,7 @@ class Internals:
         keeper: keeps the retained events.
         directory: knows whose the files are. The agent adds its own before the start.
         detours: counts the probes that were answered only through a relay or over TCP.
+        lost_address: returns a configured address that the machine no longer has, or "".
     """
 
     def __init__(
@@ -65,11 +66,14 @@ class Internals:
         files: Files,
         stats: Counter[str],
         machine: Callable[[], Machine],
+        *,
+        lost_address: Callable[[], str],
     ) -> None:
         self._pool = pool
         self._stats = stats
         self._machine = machine
         self.reports = reports
+        self.lost_address = lost_address
         retained = files.event_log and Path(f"{files.event_log}.retained")
         self.keeper = Keeper(pool, reports, retained, stats)
         self.directory = Directory(pool, self.keeper, files)

@@ -3,6 +3,8 @@
 A node that starts before the network is up advertises loopback. Until there is a default route, it
 takes a better address, but only while it is alone. Later it keeps its address for as long as the
 machine has it. An address that stays away for `MOVE_AFTER` is replaced.
+
+A configured address is never replaced, and may return. So its loss is only reported.
 """
 
 from __future__ import annotations
@@ -14,8 +16,9 @@ from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
 from gossip.errors import ConfigError
+from gossip.stories import lost_address
 from gossip.system.interfaces import is_on_an_interface
-from gossip.wire.address import parse_ip
+from gossip.wire.address import parse_ip, plain_ip
 
 if TYPE_CHECKING:
     import socket
@@ -42,6 +45,9 @@ class OwnAddress:
         bind: the bind address.
         wake: called after the node's address has changed.
         give_up: called with the reason when the address is gone and the user has to choose another.
+
+    Attributes:
+        lost: a configured address that the machine had at the start and lacks now, or "".
     """
 
     def __init__(
@@ -51,6 +57,8 @@ class OwnAddress:
         wake: Callable[[], None],
         give_up: Callable[[str], None] | None = None,
     ) -> None:
+        self.lost = ""
+        self._configured: list[str] = []
         self._machine = machine
         self._bind = bind
         self._wake = wake
@@ -70,15 +78,13 @@ class OwnAddress:
         """
         return self._machine.own_ip(self._bind)
 
-    def follow(self, node: Node) -> None:
-        """Have a running node announce another address when it needs one."""
-        if not ip_address(self._bind).is_unspecified:
-            return
-        try:
-            self._changes = self._machine.watch_network()
-        except OSError as error:  # a sandbox may forbid it
-            logger.debug("cannot watch for network changes: %s", error)
+    def follow(self, node: Node, *, has_advertise: bool) -> None:
+        """Have a running node announce another address when it needs one, unless it is configured."""
         announced, _ = node.membership.own.info.address
+        if has_advertise or not ip_address(self._bind).is_unspecified:
+            self._watch_configured(node, announced)
+            return
+        self._watch(node)
         if announced == "127.0.0.1" and self._has_ipv6():
             logger.warning(
                 "this machine has only IPv6 addresses: announcing %s, which other machines cannot"
@@ -92,7 +98,6 @@ class OwnAddress:
                 announced,
             )
         if self._changes is not None:
-            asyncio.get_running_loop().add_reader(self._changes, self._look_again, node)
             self._look_again(node)  # catch changes from before the watch began
 
     def close(self) -> None:
@@ -103,6 +108,44 @@ class OwnAddress:
             asyncio.get_running_loop().remove_reader(self._changes)
             self._changes.close()
             self._changes = None
+
+    def _watch(self, node: Node) -> None:
+        try:
+            self._changes = self._machine.watch_network()
+        except OSError as error:  # a sandbox may forbid it
+            logger.debug("cannot watch for network changes: %s", error)
+        if self._changes is not None:
+            asyncio.get_running_loop().add_reader(self._changes, self._look_again, node)
+
+    def _watch_configured(self, node: Node, announced: str) -> None:
+        both = map(ip_address, (announced, plain_ip(self._bind)))
+        losable = [ip for ip in both if not (ip.is_loopback or ip.is_unspecified)]
+        if losable:
+            self._watch(node)
+        if self._changes is not None:
+            # The address of a NAT is on no interface, and is not lost.
+            self._configured = [str(ip) for ip in losable if is_on_an_interface(ip)]
+        if not self._configured:
+            self.close()
+
+    def _check_configured(self, node: Node) -> None:
+        gone = [ip for ip in self._configured if not is_on_an_interface(ip_address(ip))]
+        if not gone:
+            if self.lost:
+                logger.info("the address %s is back", self.lost)
+            self.lost, self._missing_since, self._problem = "", None, ""
+        elif (missing := self._missing_for()) < MOVE_AFTER:
+            self._look_in(MOVE_AFTER - missing, node)
+        else:
+            self.lost = gone[0]
+            self._warn(" ".join(lost_address(self.lost)))
+
+    def _missing_for(self) -> float:
+        """Note that the address is missing, and return for how many seconds it has been."""
+        now = self._machine.clock()
+        if self._missing_since is None:
+            self._missing_since = now
+        return now - self._missing_since
 
     def _has_ipv6(self) -> bool:
         try:
@@ -116,6 +159,12 @@ class OwnAddress:
         with contextlib.suppress(OSError):  # drained, or the buffer overflowed
             while self._changes.recv(65536):
                 pass
+        if self._configured:
+            self._check_configured(node)
+        else:
+            self._check_chosen(node)
+
+    def _check_chosen(self, node: Node) -> None:
         announced, _ = node.membership.own.info.address
         found, choice = "", ""
         try:
@@ -153,10 +202,7 @@ class OwnAddress:
 
     def _handle_loss(self, node: Node, announced: str, found: str, choice: str) -> None:
         """Replace a missing address once it has been missing for long enough."""
-        now = self._machine.clock()
-        if self._missing_since is None:
-            self._missing_since = now
-        missing = now - self._missing_since
+        missing = self._missing_for()
         gone = f"the announced address {announced} is gone"
         if missing < MOVE_AFTER:
             self._look_in(MOVE_AFTER - missing, node)

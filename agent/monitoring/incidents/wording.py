@@ -18,7 +18,15 @@ from agent.monitoring.incidents.incident import Ending, Incident, Kind
 from agent.pools.flaps import STEADY
 from agent.pools.phrases import MAX_NAMES, counted, some_names
 from gossip.serf.awaited import UNHEARD
-from gossip.stories import brief_cause, duration, flapping, listing, stray_ping, tell
+from gossip.stories import (
+    IF_FAMILIES_DIFFER,
+    brief_cause,
+    duration,
+    flapping,
+    listing,
+    stray_ping,
+    tell,
+)
 
 if TYPE_CHECKING:
     from agent.monitoring.incidents.entry import Entry
@@ -65,7 +73,8 @@ _SYMPTOMS = {
         "UDP pings from {own} to {name} had no answer. The cause may be at either end.",
         (
             "Let UDP through between their gossip ports, in both directions. "
-            "If no member answers over UDP, check -advertise and -advertise-port on {own}."
+            "If no member answers over UDP, check -advertise and -advertise-port on {own}. "
+            + IF_FAMILIES_DIFFER
         ),
     ),
     Symptom.SUSPECT: (

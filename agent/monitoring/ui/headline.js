@@ -12,6 +12,7 @@ const LOOKS = { // state -> [tone, mark]; all others are warnings
   failed: ["failed", "✕"],
   partition: ["failed", "✕"],
   isolated: ["failed", "✕"],
+  address: ["failed", "✕"],
   leaderless: ["failed", "✕"],
   disk: ["failed", "✕"],
   datacenter: ["failed", "✕"],

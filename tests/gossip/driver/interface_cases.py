@@ -14,7 +14,7 @@ from gossip.driver import own_address
 from gossip.system.interfaces import is_own
 from gossip.wire.address import join_host_port
 from tests.support import internals
-from tests.support.agents import eventually, running
+from tests.support.agents import HASTY, eventually, running
 from tests.support.driver import address, until_alive
 from tests.support.forwarding import server
 from tests.support.own_network import ip
@@ -247,3 +247,59 @@ async def _put(source: str, target: str, port: int) -> int:
         status = (await reader.readline()).split()[1]
         writer.close()
         return int(status)
+
+
+async def _overview(agent) -> dict:
+    return (await agent.get("/v1/agent/overview")).json
+
+
+async def _until_state(agent, state: str) -> None:
+    async def has_state() -> bool:
+        return (await _overview(agent))["State"] == state
+
+    await eventually(has_state)
+
+
+@pytest.mark.usefixtures("_short_grace")
+@pytest.mark.parametrize(
+    ("bind", "advertise"), [("172.18.0.5", ""), (ALL, "172.18.0.5"), ("172.18.0.5", "192.0.2.1")]
+)
+async def test_a_configured_address_is_reported_as_gone_until_it_returns(
+    bind: str, advertise: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    ip(f"addr add {LAN}")
+    async with running("web", bind_addr=bind, advertise_addr=advertise) as web:
+        for losses in (1, 2):
+            ip("addr flush dev eth0", "addr add 172.18.0.6/16 dev eth0")
+
+            await _until_state(web, "address")
+            assert "restart" in (await _overview(web))["Next"]
+            assert caplog.text.count("172.18.0.5 is gone") == losses
+
+            ip(f"addr add {LAN}")
+
+            await _until_state(web, "alone")
+
+
+async def test_members_of_different_families_advise_a_bind_to_both() -> None:
+    async with running("four") as four, running("six", bind_addr="::1") as six:
+        await four.agent.join(join_host_port(*six.agent.cluster.local_address))
+
+        for agent, family in ((four, "IPv4"), (six, "IPv6")):
+            await _until_state(agent, "path")
+            found = await _overview(agent)
+            assert found["Reason"].count(f"is bound to {family}") == 1
+            assert found["Next"].count("-bind=::") == 1
+            assert not any(word in found["Next"] for word in ("firewall", "-advertise", "Let UDP"))
+
+
+async def test_a_member_of_the_other_family_that_tcp_cannot_reach_either() -> None:
+    async with (
+        running("four", pool=HASTY) as four,
+        Cluster(Config.lan("six", bind="::1", advertise="fd00::9", port=0)) as six,
+    ):
+        await six.join([address(four.agent.cluster)])
+
+        await _until_state(four, "isolated")
+
+        assert (await _overview(four))["Next"].startswith("Restart both with -bind=::")

@@ -4,7 +4,7 @@ import pytest
 
 from gossip.recording.checkpoint import capture, restore
 from gossip.stories import brief_cause, tell
-from gossip.swim.evidence import State
+from gossip.swim.evidence import Change, State
 from gossip.wire.address import join_host_port
 from gossip.wire.messages import Dead, IndirectPing, Ping, Suspect
 from tests.support.rigs import PORT, NodeRig, address_of, alive, ip_of
@@ -134,3 +134,11 @@ def test_a_checkpoint_without_newer_fields_is_restored(fields):
 
     assert node.journal.latest["ann"] == scene.node.journal.latest["ann"]
     assert node.journal.cases == scene.node.journal.cases
+
+
+@pytest.mark.parametrize(("ip", "differs"), [("fd00::1", True), ("10.0.0.1", False)])
+def test_a_ping_from_the_other_family_advises_a_bind_to_both(ip, differs):
+    addresses = {"announced": (ip, PORT), "sent_from": ("10.0.0.2", PORT)}
+    change = Change(2, 0.0, "ann", State.SUSPECT, State.FAILED, **addresses)
+
+    assert ("-bind=::" in tell(change).next) is differs

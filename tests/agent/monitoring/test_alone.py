@@ -10,9 +10,9 @@ from agent.monitoring.incidents.listing import listed
 from agent.pools.seeds import SeedSettings
 from tests.agent.http.api.test_operator import cli
 from tests.agent.monitoring.test_headline import KEY, OTHER_KEY, seen_by_token, try_seed
-from tests.agent.monitoring.test_notifications import CALM
 from tests.agent.monitoring.test_overview import overview
 from tests.support.agents import running
+from tests.support.notifying import CALM
 from tests.support.receivers import hook
 
 NEVER_MET = "has never met another member"

@@ -2,13 +2,14 @@
 # Makes the files of a stand-in for python:3.11-slim, because the tests use no container registry.
 # Usage: base.sh FOLDER
 #
-# The stand-in is Debian 12 with Debian's Python. Like the real image, it has neither iproute2 nor
-# apt's lists, so the Dockerfile must fetch both. Its only source for apt is the folder /packages.
+# The stand-in is Debian 12 with Debian's Python. Like the real image, it lacks iproute2, apt's lists
+# and bytecode, so the Dockerfile must provide them. Its only source for apt is the folder /packages.
 set -eu
 base=$1
 
 debootstrap --variant=minbase --include=python3-venv bookworm "$base" ${MIRROR:+"$MIRROR"}
 ln -s /usr/bin/python3 "$base/usr/local/bin/python"
+find "$base/usr" -name '*.pyc' -delete
 
 # debootstrap leaves the mirror's list, so the host's apt can choose what the stand-in lacks.
 rm "$base"/var/cache/apt/archives/*.deb

@@ -73,6 +73,15 @@ async def test_the_image_runs_a_healthy_agent_by_default():
     assert inspect("plain", "{{.State.ExitCode}}") == "0"
 
 
+def test_a_process_in_the_image_compiles_nothing():
+    def compiled(image, module):
+        log = shell(f"docker run --rm --entrypoint=python {image} -vc 'import {module}' 2>&1")
+        return re.findall(r"code object from (\S+\.py)$", log, re.MULTILINE)
+
+    assert compiled("python:3.11-slim", "http.client")
+    assert compiled("gossip-agent", "agent.daemon.run") == []
+
+
 def test_the_image_has_the_examples(tmp_path):
     shell(EXAMPLES, tmp_path)
 

@@ -20,6 +20,7 @@ spec:
   replicas: 3
   strategy:
     # One new pod at a time. Two with the same wrong key would make each other ready.
+    # Only the rollout that adds the agent to running pods needs 2, since the old ones have none.
     rollingUpdate: {maxSurge: 1, maxUnavailable: 0}
   selector:
     matchLabels:

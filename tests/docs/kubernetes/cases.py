@@ -12,6 +12,7 @@ from collections import Counter
 from functools import partial
 
 import pytest
+import yaml
 
 from tests import ROOT
 from tests.docs.kubernetes.cluster import new_namespace, repeating, until
@@ -145,6 +146,30 @@ def test_the_guide_s_deployment(space):
     assert (space.folder / "key").read_text() != old_key
     space.shell("kubectl scale deploy/web --replicas=5")
     assert_no_failure(space, one_pool(space, 5))
+
+
+def test_the_sidecar_is_added_to_a_running_deployment(space):
+    manifest = space.folder / "docs/examples/kubernetes-deployment.yaml"
+    edit(manifest, "replicas: 3", "replicas: 2")
+    _service, plain = yaml.safe_load_all(manifest.read_text())
+    pod = plain["spec"]["template"]["spec"]
+    (app,) = pod["containers"]
+    del pod["initContainers"], pod["volumes"], app["volumeMounts"]
+    app["command"] = ["sh", "-c", "trap exit TERM; sleep infinity & wait"]
+    space.apply(json.dumps(plain))
+    space.shell("kubectl rollout status deploy/web")
+    (surge,) = re.findall(r"`(maxSurge: \d)`", page(GUIDE))
+    edit(manifest, "maxSurge: 1", surge)
+
+    # The last command could pick an old pod that is still ending.
+    space.shell(DEPLOY.partition("kubectl exec")[0])
+
+    until(lambda: space.pods().keys() == space.agents().keys())
+    pods = one_pool(space, 2)
+    edit(manifest, surge, "maxSurge: 1")
+    space.shell(f"kubectl apply -f {manifest}; kubectl rollout status deploy/web")
+    assert one_pool(space, 2) == pods
+    assert_no_failure(space, pods)
 
 
 def test_an_application_that_restarts_repeats_no_event(space):

@@ -1,8 +1,9 @@
 """Do runs on the workers of a Dask scheduler. Only this module uses Dask, from the extra ``dask``.
 
 Each request starts `simulations.sweep.worker` on a worker. If that worker dies, Dask repeats the
-request on another. The functions that travel are nested, so they are sent as code: the scheduler
-then needs no copy of this package, and a worker without one can say so.
+request on another. Functions travel as code: the scheduler then needs no copy of this package, and a
+worker without one can say so. Nested functions travel as bytecode, which crashes another version of
+Python, so only workers that were checked get those.
 """
 
 from __future__ import annotations
@@ -12,12 +13,12 @@ import json
 import logging
 import os
 import re
-import socket
-import subprocess
 from collections import Counter
 from concurrent.futures import CancelledError
 from contextlib import contextmanager, suppress
 from dataclasses import asdict
+from functools import partial
+from importlib.resources import files
 from queue import Empty, SimpleQueue
 from time import monotonic, sleep
 from typing import TYPE_CHECKING, Any
@@ -87,12 +88,15 @@ class Workers:
         self._mark = f"sweep-{os.urandom(8).hex()}"
         self._threads: dict[str, int] = {}
         """By the address of each worker, at the last look."""
+        self._with_our_python: set[str] = set()
+        """The addresses of the workers to which we may send code."""
         self._is_waiting = False
 
     def check(self, combinations: Sequence[Combination]) -> None:
         """Wait for a worker. Raise PlanError if any has other code, or cannot run a combination.
 
-        Such a worker would fail at once, and so take nearly all runs.
+        Such a worker would fail at once, and so take nearly all runs. A worker or scheduler with
+        another Python is refused before it gets any code.
         """
         real = [asdict(one) for one in combinations if one.on == PROCESSES]
         request = json.dumps({"build": build(), "check": real})
@@ -100,13 +104,16 @@ class Workers:
         while not answers:
             while not self._look():
                 sleep(TICK)
-            # A worker may die meanwhile, and is then missing from the answers.
             try:
-                answers = self._client.run(_in_a_thread(), self._mark, request, on_error="ignore")
+                answers = self._call_on_each(_in_a_thread(_asking(self._mark, request)))
             except KeyboardInterrupt:
                 self._stop_programs()
                 raise
+            if not answers:
+                sleep(TICK)
         for worker, answer in answers.items():
+            if isinstance(answer, BaseException):
+                raise PlanError(f"the worker {worker} cannot take part: {answer!r}")
             if why := answer.get("refusal") or answer.get("error"):
                 raise PlanError(f"the worker {worker} cannot take part: {why}")
 
@@ -124,7 +131,7 @@ class Workers:
         """Do runs of one driver, and yield them as they end. Closing the generator stops them.
 
         Raises:
-            OSError: the scheduler is lost, or a worker with other code has joined.
+            OSError: the scheduler is lost, or a worker with other code or Python has joined.
         """
         waiting = batches_of(tasks, sum(self._threads.values()))[::-1]
         running: dict[Any, list[Task]] = {}
@@ -148,6 +155,8 @@ class Workers:
                 if monotonic() - looked > LOOK_INTERVAL:
                     self._look()
                     looked = monotonic()
+        except PlanError as refusal:  # too late for the status that says that nothing has run
+            raise OSError(str(refusal)) from None
         finally:
             if running and self._client.status == "running":
                 with suppress(OSError):
@@ -157,17 +166,41 @@ class Workers:
     def _submit(self, batch: Sequence[Task]) -> Any:
         request = {"build": build(), "run": [asdict(task) for task in batch]}
         key = f"{self._mark}-{batch[0].digest}"
-        return self._client.submit(_ask(), self._mark, json.dumps(request), key=key)
+        return self._client.submit(_asking(self._mark, json.dumps(request)), key=key)
 
     def _look(self) -> bool:
         """Return whether the scheduler has workers. Say so once when it has none."""
         if self._client.status != "running":
             raise OSError(_LOST)
         self._threads = self._client.nthreads()
-        if not self._threads and not self._is_waiting:
+        begins_to_wait = not self._threads and not self._is_waiting
+        if begins_to_wait or self._threads.keys() - self._with_our_python:
+            self._check_pythons()
+        if begins_to_wait:
             self._say("The scheduler has no workers. Waiting for one.")
         self._is_waiting = not self._threads
         return bool(self._threads)
+
+    def _check_pythons(self) -> None:
+        """Raise PlanError if the scheduler or a worker has another Python. This sends no code."""
+        versions = self._client.get_versions()
+        ours = _python_of(versions["client"])
+        workers = {address: _python_of(one) for address, one in versions["workers"].items()}
+        self._with_our_python |= {address for address in workers if workers[address] == ours}
+        pythons = {"the scheduler": _python_of(versions["scheduler"])}
+        pythons |= {f"the worker {address}": python for address, python in workers.items()}
+        for who, python in pythons.items():
+            if python != ours:
+                raise PlanError(
+                    f"{who} has Python {python}, but the sweep has {ours}: "
+                    "use the same version on all machines"
+                )
+
+    def _call_on_each(self, function: Callable[..., object], *arguments: str) -> dict[str, Any]:
+        """Return each worker's result or exception. One that has died meanwhile is left out."""
+        workers = sorted(self._with_our_python.intersection(self._client.nthreads()))
+        answers = self._client.run(function, *arguments, workers=workers, on_error="return")
+        return {worker: one for worker, one in answers.items() if not isinstance(one, OSError)}
 
     def _stop_programs(self) -> None:
         """End the runs that have begun. Dask cancels only those that have not."""
@@ -180,7 +213,11 @@ class Workers:
                     if mark in child.cmdline():
                         child.terminate()
 
-        self._client.run(stop, self._mark, on_error="ignore")
+        self._call_on_each(stop, self._mark)
+
+
+def _python_of(versions: dict[str, Any]) -> str:
+    return ".".join(versions["host"]["python"].split(".")[:2])
 
 
 def batches_of(tasks: Sequence[Task], threads: int) -> list[list[Task]]:
@@ -216,29 +253,23 @@ def _outcomes_of(future: Any, count: int) -> list[Outcome]:
     return [Outcome(**outcome) for outcome in answer["outcomes"]]
 
 
-def _ask() -> Callable[[str, str], dict[str, Any]]:
-    def ask(mark: str, request: str) -> dict[str, Any]:
-        host = {"host": socket.gethostname()}
+def _asking(mark: str, request: str) -> Callable[[], dict[str, Any]]:
+    """Return a call of `ask` that is pickled without bytecode and without names of this package.
+
+    Dask may give it to a worker that has just joined, before we know that worker's Python.
+    """
+    source = files("simulations.sweep").joinpath("request.py").read_text(encoding="utf-8")
+    names = {"source": source, "mark": mark, "request": request}
+    return partial(eval, "exec(source) or ask(mark, request)", names)
+
+
+def _in_a_thread(ask: Callable[[], dict[str, Any]]) -> Callable[[], Any]:
+    """Return `ask` for ``Client.run``, which would otherwise block the worker's event loop."""
+
+    async def ask_in_a_thread() -> dict[str, Any]:
         try:
-            from gossip.system.simulator import simulator_command  # noqa: PLC0415 - the worker's
-
-            command = [*simulator_command("simulations.sweep.worker"), mark]
-        except (ImportError, OSError):
-            return {**host, "refusal": "it has no gossip-agent that can sweep"}
-        done = subprocess.run(command, input=request, capture_output=True, text=True, check=False)
-        if done.returncode:
-            said = done.stderr.strip().rpartition("\n")[2]
-            return {"error": f"its program on {host['host']} ended with {done.returncode}: {said}"}
-        return {**host, **json.loads(done.stdout)}
-
-    return ask
-
-
-def _in_a_thread() -> Callable[[str, str], Any]:
-    """Return `_ask` for ``Client.run``, which would otherwise block the worker's event loop."""
-    ask = _ask()
-
-    async def ask_in_a_thread(mark: str, request: str) -> dict[str, Any]:
-        return await asyncio.to_thread(ask, mark, request)
+            return await asyncio.to_thread(ask)
+        except OSError as error:  # if raised, it would look like the death of the worker
+            return {"error": str(error) or repr(error)}
 
     return ask_in_a_thread

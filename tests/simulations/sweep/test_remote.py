@@ -1,17 +1,22 @@
 """A sweep on a real scheduler of Dask and its workers, started by the manual's commands."""
 
+import asyncio
 import os
+import pickle
 import signal
 import subprocess
 import sys
 from contextlib import ExitStack, contextmanager, suppress
 from importlib.util import find_spec
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from simulations.local.ports import Ports
-from simulations.sweep.remote import batches_of
+from simulations.plans.plan import PlanError
+from simulations.sweep import remote
+from simulations.sweep.remote import Workers, batches_of
 from simulations.sweep.worker import answer
 from tests.support.agents import eventually
 from tests.support.pages import commands, page
@@ -163,3 +168,60 @@ def test_only_small_virtual_runs_share_a_batch(tmp_path):
     assert sizes() == {20}
     assert sizes(threads=10) == {2}
     assert sizes("nodes=100", "seconds=600") == sizes(on=["processes"]) == {1}
+
+
+@pytest.fixture
+def client(monkeypatch):
+    """A stand-in for Dask's client, with one fit worker."""
+    monkeypatch.setattr(remote, "TICK", 0)
+    monkeypatch.setattr(remote, "LOOK_INTERVAL", -1)
+    client = Mock(status="running")
+    client.run.return_value = {"one": {}}
+    set_pythons(client, one="3.11.9")
+    return client
+
+
+def set_pythons(client, scheduler="3.11.0", **workers):
+    client.nthreads.return_value = dict.fromkeys(workers, 1)
+    client.get_versions.return_value = {
+        "client": {"host": {"python": "3.11.2"}},
+        "scheduler": {"host": {"python": scheduler}},
+        "workers": {name: {"host": {"python": python}} for name, python in workers.items()},
+    }
+
+
+@pytest.mark.parametrize("who", ["scheduler", "one"])
+def test_another_python_is_refused_before_any_code_is_sent(client, who):
+    set_pythons(client, **{who: "3.14.0"})
+
+    with pytest.raises(PlanError, match=f"{who} has Python 3.14, but the sweep has 3.11"):
+        Workers(client, None, print).check([])
+
+    client.run.assert_not_called()
+
+
+def test_a_late_worker_with_another_python_ends_the_sweep(client, tmp_path):
+    workers = Workers(client, None, print)
+    workers.check([])
+    set_pythons(client, one="3.11.9", late="3.14.0")
+
+    with pytest.raises(OSError, match="late has Python"):
+        list(workers.outcomes(grid_of(tmp_path).tasks(), lambda: None))
+
+    assert client.run.call_args.kwargs["workers"] == ["one"]
+    assert pickle.dumps(client.submit.call_args.args)  # a run has no bytecode, which pickle refuses
+
+
+def test_the_check_is_repeated_after_a_death_but_not_after_an_exception(client):
+    client.run.side_effect = [{"one": ConnectionResetError()}, {"one": TypeError("bad code")}]
+
+    with pytest.raises(PlanError, match="bad code"):
+        Workers(client, None, print).check([])
+
+
+def test_a_worker_that_cannot_start_a_program_is_not_taken_for_dead(client, monkeypatch):
+    monkeypatch.setattr(sys, "executable", "/no/python")
+    client.run.side_effect = lambda ask, *arguments, **_: {"one": asyncio.run(ask(*arguments))}
+
+    with pytest.raises(PlanError, match="/no/python"):
+        Workers(client, None, print).check([])

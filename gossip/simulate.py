@@ -20,10 +20,11 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Iterable, Mapping
+from itertools import islice
 from typing import IO, Any
 
 from gossip.errors import ConfigError, GossipError
-from gossip.system.simulator import simulator_command, toml_text
+from gossip.system.simulator import MAX_RUNS, simulator_command, toml_text
 
 __all__ = ["SweepError", "sweep"]
 
@@ -87,12 +88,12 @@ def sweep(
         "scheduler": scheduler,
     }
     arguments = [f"--{name}={value}" for name, value in options.items() if value is not None]
-    arguments += [_vary_argument(key, values) for key, values in (vary or {}).items()]
+    varied = [_vary_option(key, values) for key, values in (vary or {}).items()]
     if out is not None:
-        return _rows_of(arguments, os.fspath(out))
+        return _rows_of(arguments, varied, os.fspath(out))
     folder = tempfile.mkdtemp(prefix="gossip-sweep-")
     try:
-        rows = _rows_of([*arguments, "--no-plots"], folder)
+        rows = _rows_of([*arguments, "--no-plots"], varied, folder)
     except ConfigError:
         shutil.rmtree(folder)
         raise
@@ -100,18 +101,26 @@ def sweep(
     return rows
 
 
-def _vary_argument(key: str, values: object) -> str:
+def _vary_option(key: str, values: object) -> str:
     if isinstance(values, str | bytes | Mapping) or not isinstance(values, Iterable):
         raise TypeError(f"vary[{key!r}] is {values!r}, not a list of values")
-    return f"--vary={key}={','.join(map(toml_text, values))}"
+    texts = [toml_text(value) for value in islice(values, MAX_RUNS + 1)]
+    if len(texts) > MAX_RUNS:
+        raise ConfigError(
+            f"vary[{key!r}] has too many values, as the limit is {MAX_RUNS:,} runs: "
+            "use fewer, or split them into several sweeps"
+        )
+    return f"{key}={','.join(texts)}"
 
 
-def _rows_of(arguments: list[str], folder: str) -> list[dict[str, Any]]:
+def _rows_of(arguments: list[str], varied: list[str], folder: str) -> list[dict[str, Any]]:
     resume = f"Finished runs are kept. To resume, repeat the call with out={folder!r}."
     command = [*simulator_command("simulations"), "sweep", "--json", f"--out={folder}", *arguments]
-    with tempfile.TemporaryFile() as output:
+    with tempfile.TemporaryFile() as source, tempfile.TemporaryFile() as output:
+        source.write(json.dumps(varied).encode())  # they may be too long for a command line
+        source.seek(0)
         try:
-            status, said = _run(command, output)
+            status, said = _run([*command, "--read-vary"], source, output)
         except KeyboardInterrupt as interrupt:
             interrupt.add_note(resume)
             raise
@@ -127,12 +136,12 @@ def _rows_of(arguments: list[str], folder: str) -> list[dict[str, Any]]:
     return rows
 
 
-def _run(command: list[str], output: IO[bytes]) -> tuple[int, str]:
+def _run(command: list[str], source: IO[bytes], output: IO[bytes]) -> tuple[int, str]:
     """Run the command to its end. Return its status, and its error message if it has one."""
     error: list[str] = []
     with subprocess.Popen(
         command,
-        stdin=subprocess.DEVNULL,
+        stdin=source,
         stdout=output,
         stderr=subprocess.PIPE,
         text=True,

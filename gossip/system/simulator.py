@@ -11,8 +11,10 @@ import sys
 from collections.abc import Mapping
 from pathlib import Path
 
-__all__ = ["simulator_command", "toml_text"]
+__all__ = ["MAX_RUNS", "simulator_command", "toml_text"]
 
+MAX_RUNS = 10_000
+"""A sweep keeps its runs in memory, and a typo should not occupy a machine for weeks."""
 _SITE = Path(__file__).resolve().parents[2]
 _LAUNCHERS = ("gossip_agent_main", "simulations/toplevel/gossip_agent_main")
 """Where the launcher is, in a wheel and in a checkout."""

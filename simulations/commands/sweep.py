@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import argparse
 import errno
+import json
 import shlex
 import sys
 from contextlib import closing, contextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from gossip.system.simulator import MAX_RUNS
 from simulations.commands.cluster import plan_arguments
 from simulations.commands.terminal import (
     Progress,
@@ -23,7 +25,7 @@ from simulations.commands.terminal import (
 from simulations.plans.plan import PlanError
 from simulations.reports.text import printable
 from simulations.sweep.files import REPORT, RUNS, SUMMARY, Files
-from simulations.sweep.grid import MAX_RUNS, Grid, Source
+from simulations.sweep.grid import Grid, Source
 from simulations.sweep.local import ThisMachine
 from simulations.sweep.remote import connected
 from simulations.sweep.results import counted
@@ -79,6 +81,8 @@ def add_to(commands: Subparsers) -> None:
     plan_arguments(command)
     add = command.add_argument
     add("--vary", action="append", default=[], metavar="KEY=A,B", help="a key and its values")
+    # For gossip.simulate: all --vary as a JSON list on stdin. An argument holds only 128 KiB.
+    add("--read-vary", action="store_true", help=argparse.SUPPRESS)
     add("--seeds", type=positive, default=10, help="runs of each combination (10)")
     add("--seed", type=int, default=1, help="the first seed (1)")
     add("--on", type=_drivers, default=VIRTUAL, help="virtual, processes, or both with a comma")
@@ -111,6 +115,8 @@ def _named(text: str) -> str:
 def sweep(options: argparse.Namespace) -> int:
     """Check everything, do the runs that the folder lacks, and report all of them."""
     name = options.plan_argument if options.plan is None else options.plan
+    if options.read_vary:
+        options.vary = json.load(sys.stdin)
     signals = Signals()
     try:
         with signals.handled():

@@ -48,7 +48,7 @@ class Chaos:
         table = as_table(data, "chaos")
         check_keys(table, _KEYS, "chaos", "chaos")
         faults = table.get("faults", list(DEFAULT_KINDS))
-        check_type(faults, list, "chaos.faults")
+        check_type(faults, list, "chaos.faults", 'a list such as ["kill", "pause"]')
         for number, kind in enumerate(faults):
             check_type(kind, str, f"chaos.faults[{number}]")
         check_type(table.get("program", ""), str, "chaos.program")

@@ -15,6 +15,7 @@ from simulations.plans.steps import (
     check_type,
     datacenter_of,
     datacenters_in,
+    key_hint,
     names_in,
     suggestion,
 )
@@ -54,7 +55,7 @@ def check_table(datacenters: object) -> None:
                 f"datacenters: {name!r} must be 1 to {MAX_NAME} letters, digits, - or _, "
                 "and begin with a letter or digit"
             )
-        check_type(size, int, f"datacenters.{name}")
+        check_type(size, int, f"datacenters.{name}", f"a size such as 3{key_hint(name, ())}")
         if size < 1:
             raise PlanError(f"datacenters.{name} is {size}, but a datacenter needs at least 1 node")
 

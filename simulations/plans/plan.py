@@ -57,6 +57,7 @@ from simulations.plans.protocols import OURS, check_protocol
 from simulations.plans.steps import (
     ACTIONS,
     MAX_SECONDS,
+    PLAN_TYPES,
     SELECTORS,
     NoEffectError,
     PlanError,
@@ -69,6 +70,7 @@ from simulations.plans.steps import (
     check_step,
     check_type,
     datacenters_in,
+    key_hint,
     names_in,
     parse_command,
     parse_seconds,
@@ -84,14 +86,24 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
 __all__ = [
-    "ACTIONS", "INCLUDED_PLANS", "NoEffectError", "Plan", "PlanError", "PlannedProgram", "Step",
-    "select",
+    "ACTIONS", "INCLUDED_PLANS", "SETTING_DEFAULTS", "NoEffectError", "Plan", "PlanError",
+    "PlannedProgram", "Step", "select",
 ]  # fmt: skip
 
 MAX_NODES = 100_000
 NETWORKS: Final = ("auto", "isolated")
 INCLUDED_PLANS: Final = Path(__file__).parent
 """The folder of the plans that `Plan.find` knows by name."""
+SETTING_DEFAULTS: Final = {
+    f.name: f.default for f in fields(Config) if f.name not in {"name", "keys"}
+}
+_WANTED: Final = {
+    "protocol": 'a name such as "swim"',
+    "network": '"auto" or "isolated"',
+    "steps": "a list; begin each step with [[steps]]",
+    "programs": "a list; begin each program with [[programs]]",
+}
+"""For the keys whose type alone would give a poor example."""
 _TIMED_SETTINGS: Final = frozenset(f.name for f in fields(Config) if f.type in {"float", float})
 _PROGRAM_NAME: Final = re.compile(r"(?!earlier$)[A-Za-z0-9_-]{1,64}")
 """It becomes part of the name of a log, whose older half ends in ``.earlier.log``."""
@@ -446,23 +458,13 @@ class Plan:
         table = dict(as_table(data, "the plan"))
         if not table:
             raise PlanError("the plan is empty")
-        known = {f.name for f in fields(cls)}
-        for key in table:
-            if key not in known:
-                hint = suggestion(key, known, f"a plan has {', '.join(sorted(known))}")
-                raise PlanError(f"{key} is unknown{hint}")
+        _check_plan_keys(table)
         if "seconds" in table:
             table["seconds"] = parse_seconds(table["seconds"], "seconds")
-        kinds: dict[str, type | tuple[type, ...]] = {
-            "name": str, "nodes": int, "seconds": (int, float), "settings": dict,
-            "encrypted": bool, "plain": int, "servers": int, "programs": list, "steps": list,
-            "allow_no_effect": bool, "chaos": dict, "folder": str, "network": str, "workload": dict,
-            "datacenters": dict, "protocol": str, "joined": bool, "staged": bool,
-        }  # fmt: skip
         if "datacenters" in table:
             _check_datacenters_key(table)
         for key, value in table.items():
-            check_type(value, kinds[key], key)
+            check_type(value, PLAN_TYPES[key], key, _WANTED.get(key, ""))
         table["settings"] = {
             key: parse_seconds(value, f"settings.{key}") if key in _TIMED_SETTINGS else value
             for key, value in table.get("settings", {}).items()
@@ -518,6 +520,15 @@ class Plan:
         return json.dumps(self.to_dict(), indent=2) + "\n"
 
 
+def _check_plan_keys(table: Mapping[str, Any]) -> None:
+    for key in table:
+        if key in SETTING_DEFAULTS:
+            raise PlanError(f"{key} is unknown; did you mean 'settings.{key}'?")
+        if key not in PLAN_TYPES:
+            hint = suggestion(key, PLAN_TYPES, f"a plan has {', '.join(sorted(PLAN_TYPES))}")
+            raise PlanError(f"{key} is unknown{hint}")
+
+
 def _check_datacenters_key(table: Mapping[str, Any]) -> None:
     """Reject what only a file can say: an empty table, or ``nodes`` beside it."""
     if "nodes" in table:
@@ -553,23 +564,32 @@ def _check_env(env: Mapping[str, object], where: str) -> None:
         if _GIVEN_VARIABLE.fullmatch(name):
             raise PlanError(f"{where}.{name} cannot be changed: it is set for each node")
         if not isinstance(value, str):
-            raise PlanError(f"{where}.{name} is {type(value).__name__}, not str; put it in quotes")
+            raise PlanError(f"{where}.{name} is not text; put it in quotes")
         if re.search("[\0\ud800-\udfff]", value):
             raise PlanError(f"{where}.{name} contains NUL or invalid Unicode")
 
 
 def _checked_config(settings: Mapping[str, Any]) -> Config:
     """Build the node configuration. Raise PlanError for an invalid setting."""
-    defaults = {f.name: f.default for f in fields(Config) if f.name not in {"name", "keys"}}
     for key, value in settings.items():
-        if key not in defaults:
-            hint = suggestion(key, defaults, "a setting is a field of gossip.Config")
+        if key not in SETTING_DEFAULTS:
+            hint = key_hint(key, SETTING_DEFAULTS, "a setting is a field of gossip.Config")
             raise PlanError(f"settings.{key} is unknown{hint}")
-        if isinstance(default := defaults[key], bool | int | float):
+        if isinstance(default := SETTING_DEFAULTS[key], bool | int | float):
             check_type(
                 value, (int, float) if type(default) is float else type(default), f"settings.{key}"
             )
     try:
         return Config.lan("node", **settings)
     except (ConfigError, TypeError, AttributeError) as error:
+        _check_text_settings(settings)
         raise PlanError(f"settings: {error}") from None
+
+
+def _check_text_settings(settings: Mapping[str, Any]) -> None:
+    """Explain the refusals for which `Config` would name Python's types."""
+    for key in ("bind", "advertise", "label"):
+        check_type(settings.get(key) or "", str, f"settings.{key}")
+    check_type(settings.get("advertise_port") or 0, int, "settings.advertise_port")
+    for tag, value in as_table(settings.get("tags", {}), "settings.tags").items():
+        check_type(value, str, f"settings.tags.{tag}")

@@ -12,7 +12,7 @@ from gossip.errors import GossipError
 from gossip.wire.user_event import LARGE_MAX
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
+    from collections.abc import Collection, Iterable, Mapping, Sequence
     from random import Random
 
 MAX_SECONDS = 30 * 24 * 3600.0
@@ -215,11 +215,11 @@ ACTIONS: Final[dict[str, tuple[tuple[str, ...], tuple[str, ...]]]] = {
 ``reuse_address`` kills a node and gives its address to a node of another pool, until it restarts.
 """
 
-_DURATIONS = ("at", "seconds", "delay", "jitter", "within", "throughout", "timeout")
+DURATIONS = ("at", "seconds", "delay", "jitter", "within", "throughout", "timeout")
 _ALWAYS = ("at", "do")
 SELECTORS = ("nodes", "to", "alive", "failed", "left", "run_on")
 _CLAIMS = ("alive", "failed", "left", "event")
-_TYPES: Final[dict[str, type | tuple[type, ...]]] = {
+STEP_TYPES: Final[dict[str, type | tuple[type, ...]]] = {
     "at": (int, float), "do": str, "nodes": str, "to": str, "seconds": (int, float),
     "rate": (int, float), "delay": (int, float), "jitter": (int, float), "name": str,
     "payload": str, "count": int, "tags": dict, "with_memory": bool, "new_address": bool,
@@ -229,6 +229,21 @@ _TYPES: Final[dict[str, type | tuple[type, ...]]] = {
     "timeout": (int, float), "nodes_from": list, "run_on": str, "power": bool,
     "datacenter": str, "pool": str,
 }  # fmt: skip
+PLAN_TYPES: Final[dict[str, type | tuple[type, ...]]] = {
+    "name": str, "nodes": int, "seconds": (int, float), "settings": dict,
+    "encrypted": bool, "plain": int, "servers": int, "programs": list, "steps": list,
+    "allow_no_effect": bool, "chaos": dict, "folder": str, "network": str, "workload": dict,
+    "datacenters": dict, "protocol": str, "joined": bool, "staged": bool,
+}  # fmt: skip
+"""The keys at the top of a plan."""
+_WANTED: Final[dict[type | tuple[type, ...], str]] = {
+    int: "a whole number such as 3",
+    (int, float): "a number such as 0.1",
+    bool: "true or false",
+    str: 'text in quotes, such as "1"',
+    list: "a list such as [A, B]",
+    dict: "a table such as {NAME = VALUE}",
+}
 _DEFAULTS: Final = {f.name: f.default for f in fields(Step)}
 
 
@@ -272,23 +287,23 @@ def _default(key: str, action: str) -> object:
 def as_table(data: object, where: str) -> Mapping[str, Any]:
     """Return `data`, which must be a table."""
     if not isinstance(data, dict):
-        raise PlanError(f"{where} is {type(data).__name__}, not a table")
+        raise PlanError(f"{where} is not {_WANTED[dict]}")
     return data
 
 
-def check_type(value: object, kind: type | tuple[type, ...], where: str) -> None:
-    """Reject a value of another type. A bool is not a number."""
+def check_type(value: object, kind: type | tuple[type, ...], where: str, wanted: str = "") -> None:
+    """Reject a value of another type, with `wanted` or a general example. A bool is not a number."""
     wrong_bool = isinstance(value, bool) and kind is not bool
     if wrong_bool or not isinstance(value, kind):
-        wanted = kind.__name__ if isinstance(kind, type) else "number"
-        raise PlanError(f"{where} {value!r} is {type(value).__name__}, not {wanted}")
+        shown = str(value).lower() if isinstance(value, bool) else repr(value)
+        raise PlanError(f"{where} {shown} is not {wanted or _WANTED[kind]}")
 
 
 def check_keys(table: Mapping[str, object], known: Sequence[str], where: str, what: str) -> None:
     """Reject an unknown key of the table at `where`, which is `what`."""
     for key in table:
         if key not in known:
-            hint = suggestion(key, known, f"{what} has {', '.join(known)}")
+            hint = key_hint(key, known, f"{what} has {', '.join(known)}")
             raise PlanError(f"{where}.{key} is unknown{hint}")
 
 
@@ -303,6 +318,13 @@ def suggestion(word: str, known: Iterable[str], otherwise: str = "") -> str:
     if near := get_close_matches(word.lower(), list(known), n=1):
         return f"; did you mean {near[0]!r}?"
     return otherwise and f"; {otherwise}"
+
+
+def key_hint(key: str, known: Collection[str], otherwise: str = "") -> str:
+    """Like `suggestion`, for a key in a table. TOML puts all lines below a header into its table."""
+    if key in PLAN_TYPES and key.removesuffix("s") not in known:
+        return f"; {key} is a key of the plan itself, so move it above the first [table]"
+    return suggestion(key, known, otherwise)
 
 
 def parse_seconds(value: object, where: str) -> float:
@@ -327,18 +349,18 @@ def parse_step(data: object, where: str) -> Step:
     table = as_table(data, where)
     given = dict(table)
     for key, value in table.items():
-        if key not in _TYPES:
+        if key not in STEP_TYPES:
             own = _fields_of(str(table.get("do")))
-            hint = suggestion(key, own, f"this step takes {', '.join(own)}")
+            hint = key_hint(key, own, f"this step takes {', '.join(own)}")
             raise PlanError(f"{where}.{key} is unknown{hint}")
         if key in SELECTORS:
             given[key] = parse_selector(value, f"{where}.{key}")
-        elif key in _DURATIONS:
+        elif key in DURATIONS:
             given[key] = parse_seconds(value, f"{where}.{key}")
         elif key in {"command", "nodes_from"}:
             given[key] = parse_command(value, f"{where}.{key}")
         else:
-            check_type(value, _TYPES[key], f"{where}.{key}")
+            check_type(value, STEP_TYPES[key], f"{where}.{key}")
     for key in _ALWAYS:
         if key not in table:
             raise PlanError(f"{where} has no {key}")
@@ -358,10 +380,10 @@ def _check_texts(table: Mapping[str, Any], where: str) -> None:
 def parse_selector(value: object, where: str) -> str:
     """Return a selector as text. A list of names is joined with commas."""
     if not isinstance(value, list):
-        check_type(value, str, where)
+        check_type(value, str, where, 'a selector such as "random:2" or "node-001"')
         return str(value)
     for number, name in enumerate(value):
-        check_type(name, str, f"{where}[{number}]")
+        check_type(name, str, f"{where}[{number}]", 'a name such as "node-001"')
     return ",".join(value)
 
 
@@ -369,7 +391,7 @@ def parse_command(value: object, where: str) -> tuple[str, ...]:
     """Return a list of strings as a command."""
     if not isinstance(value, list):
         raise PlanError(
-            f'{where} {value!r} is {type(value).__name__}, not a list such as ["python", "app.py"]; '
+            f'{where} {value!r} is not a list such as ["python", "app.py"]; '
             'for a shell, write ["sh", "-c", "..."]'
         )
     for number, argument in enumerate(value):

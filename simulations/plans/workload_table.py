@@ -117,8 +117,10 @@ class Workload:
             if key not in table:
                 raise PlanError(f"workload has no {key}")
         check_type(rate := table.get("rate", cls.rate), (int, float), "workload.rate")
-        check_type(forbid := table.get("forbid", []), list, "workload.forbid")
-        check_type(not_written := table.get("not_written", []), list, "workload.not_written")
+        forbid = table.get("forbid", [])
+        check_type(forbid, list, "workload.forbid", 'a list such as ["stale"]')
+        not_written = table.get("not_written", [])
+        check_type(not_written, list, "workload.not_written", "a list such as [7]")
         check_type(program := table.get("program", ""), str, "workload.program")
         agree_within = table.get("agree_within", cls.agree_within)
         stable_for = table.get("stable_for", cls.stable_for)

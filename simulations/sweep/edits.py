@@ -12,7 +12,7 @@ from copy import deepcopy
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from simulations.plans.plan import ACTIONS, PlanError
-from simulations.plans.steps import parse_step, step_place, suggestion
+from simulations.plans.steps import PLAN_TYPES, parse_step, step_place, suggestion
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Mapping
@@ -54,6 +54,8 @@ def place_of(key: str, table: Mapping[str, Any]) -> Place:
         return (top,)
     if top not in _TABLES or not name:
         raise PlanError(f"{key} cannot be varied{suggestion(top, (*_TABLES, 'steps'), _KEYS)}")
+    if top == "settings" and name in PLAN_TYPES:
+        raise PlanError(f"{name} is a key of the plan itself: write it without 'settings.'")
     return top, name
 
 

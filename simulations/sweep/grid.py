@@ -9,22 +9,22 @@ from itertools import product
 from math import prod
 from typing import TYPE_CHECKING, Any
 
+from gossip.system.simulator import MAX_RUNS
 from gossip.system.texts import decode_text
 from simulations.campaign.faults import refuse_commands
 from simulations.plans.doubts import doubts_about, size_doubt
 from simulations.plans.effects import check_effects
 from simulations.plans.plan import ACTIONS, Plan, PlanError
 from simulations.sweep.edits import edited, place_of
+from simulations.sweep.spellings import meant, unit_doubts
 from simulations.sweep.task import VIRTUAL, Combination, Task
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
     from pathlib import Path
 
-__all__ = ["MAX_RUNS", "MAX_UNJOINED", "Grid", "Source", "refusal"]
+__all__ = ["MAX_UNJOINED", "Grid", "Source", "refusal"]
 
-MAX_RUNS = 10_000
-"""Every run is kept in memory, and a mistyped number should not occupy a machine for weeks."""
 MAX_UNJOINED = 512
 """The most virtual nodes that join one by one. In a larger pool, push/pulls would wrongly time out:
 see `simulations.world.world.World.dials_large_states`."""
@@ -72,7 +72,6 @@ class Grid:
         self, source: Source, vary: Mapping[str, list[Any]], drivers: Sequence[str], seeds: range
     ) -> None:
         self.source = source
-        self.vary = vary
         self.drivers = drivers
         self.seeds = seeds
         count = len(drivers) * prod(map(len, vary.values()))
@@ -83,11 +82,14 @@ class Grid:
                 "use fewer values or seeds, or split it into several sweeps"
             )
         self.places = {key: place_of(key, source.table) for key in vary}
+        self.vary = {key: meant(key, place, vary[key]) for key, place in self.places.items()}
         self.doubts = list(self._endless_faults())
         self.combinations = [
             self._checked(on, dict(zip(vary, values, strict=True)))
-            for on, *values in product(drivers, *vary.values())
+            for on, *values in product(drivers, *self.vary.values())
         ]
+        for key, place in self.places.items():
+            self.doubts += unit_doubts(key, place, vary[key])
         self.doubts = list(dict.fromkeys(self.doubts))
 
     def tasks(self) -> list[Task]:

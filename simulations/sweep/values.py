@@ -13,10 +13,12 @@ from simulations.plans.plan import PlanError
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-__all__ = ["parse_vary", "text_of", "where_of"]
+__all__ = ["check_distinct", "parse_vary", "text_of", "where_of"]
 
 _STEP_KEY = re.compile(r"(steps\..+?\.\w+)=(.*)", re.DOTALL)
 """A step's label may contain an equals sign, so its key ends only after the field."""
+_SPACED_STEP_KEY = re.compile(r"(steps\..+?\.[a-z_]+)\s+=(.*)", re.DOTALL)
+"""The second choice, because a label may also contain `` = ``."""
 
 
 def parse_vary(options: Iterable[str]) -> dict[str, list[Any]]:
@@ -27,8 +29,9 @@ def parse_vary(options: Iterable[str]) -> dict[str, list[Any]]:
     """
     vary: dict[str, list[Any]] = {}
     for option in options:
-        step = _STEP_KEY.fullmatch(option)
+        step = _STEP_KEY.fullmatch(option.lstrip()) or _SPACED_STEP_KEY.fullmatch(option.lstrip())
         key, text = step.groups() if step else option.partition("=")[::2]
+        key = key.strip()
         if not key or not text.strip():
             raise PlanError(f"--vary {option!r} is not KEY=A,B, such as nodes=10,50")
         if re.search("[\ud800-\udfff]", option):
@@ -49,15 +52,20 @@ def _values(key: str, text: str) -> list[Any]:
         if re.search(r"[\[{\"']", text):
             raise PlanError(
                 f"--vary {key}: {text} is not valid TOML. Within brackets or beside them, "
-                'text needs quotes, as in {probe_interval="200ms"}'
+                'text needs quotes, as in {probe_interval="200ms"}. Write 0.1 and true in that form'
             )
         values = [(_items(word) or [word])[0] for word in words]
+    check_distinct(key, values)
+    return values
+
+
+def check_distinct(key: str, values: Iterable[object]) -> None:
+    """Raise PlanError if a key has a value twice."""
     seen = set()
     for value in values:
         if (written := text_of(value)) in seen:
             raise PlanError(f"--vary {key} has the value {written} twice")
         seen.add(written)
-    return values
 
 
 def _items(text: str) -> list[Any] | None:

@@ -82,6 +82,22 @@ def test_values_must_be_a_list_of_what_a_plan_can_hold(values):
         sweep("plan.json", vary={"nodes": values})
 
 
+@pytest.mark.parametrize("count", [10_001, 10**30])
+def test_too_many_values_are_refused_without_reading_them_all(temporary, count):
+    with pytest.raises(ConfigError, match="the limit is 10,000"):
+        sweep("plan.json", vary={"seconds": range(count)})
+
+    assert list(temporary.iterdir()) == []
+
+
+@pytest.mark.slow
+def test_values_within_the_limit_may_be_longer_than_a_command_line():
+    values = [5 + number / 7 for number in range(9_999)]
+
+    with pytest.raises(ConfigError, match=r"^with seconds=-1, "):  # so the last one has arrived
+        sweep("plan.json", vary={"seconds": [*values, -1]}, seeds=1)
+
+
 def test_values_reach_the_command_unchanged():
     values = ["a,b", 'q"\\\n\x7f😀', "10", 11, 1e-7, True, ["x"], {"a b": {"c": 1}}]
 

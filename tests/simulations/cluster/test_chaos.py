@@ -106,7 +106,7 @@ def test_drawn_faults_leave_the_plans_own_steps_their_nodes(seed):
         ({"faults": ["partiton"]}, "did you mean 'partition'?"),
         ({"faults": ["border"]}, "border needs two or more datacenters"),
         ({"faults": []}, "chaos.faults is empty"),
-        ({"faults": "kill"}, "not list"),
+        ({"faults": "kill"}, "not a list such as"),
         ({"until": 21}, "not a window within the plan's 20 s"),
         ({"from": 9, "until": 9}, "not a window"),
         ({"from": -1}, "not a window"),

@@ -75,7 +75,7 @@ def test_every_time_may_be_a_duration():
         ({"programs": [APP | {"ready": []}]}, "ready names no executable"),
         ({"programs": [APP | {"ready_within": 5}]}, "ready_within needs ready"),
         ({"programs": [APP | {"ready": ["true"], "ready_within": 0}]}, "0 is not between"),
-        ({"programs": [APP | {"env": {"A": 1}}]}, "programs[0].env.A is int, not str"),
+        ({"programs": [APP | {"env": {"A": 1}}]}, "programs[0].env.A is not text"),
         ({"programs": [APP | {"env": {"A=": ""}}]}, "not the name of a variable"),
         ({"programs": [APP | {"env": {"A": "\0"}}]}, "contains NUL"),
         ({"programs": [APP | {"env": {"PORT": "80"}}]}, "PORT cannot be changed"),

@@ -28,10 +28,10 @@ WRITES = [wrote(1, 1), Write(A, 2, 3, "exit status 10", value=2, refused=True)]
         ([256], "256 is not an exit status"),
         ([124], "timed out"),
         ([137], "killed by a signal"),
-        ([True], "is bool, not int"),
-        ([1.0], "is float, not int"),
-        (["1"], "is str, not int"),
-        (1, "is int, not list"),
+        ([True], "is not a whole number"),
+        ([1.0], "is not a whole number"),
+        (["1"], "is not a whole number"),
+        (1, "is not a list"),
     ],
 )
 def test_a_status_that_cannot_mean_a_refusal_is_rejected(statuses, message):

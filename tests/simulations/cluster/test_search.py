@@ -309,7 +309,7 @@ def test_chaos_hits_one_program_where_and_while_it_runs():
     [
         ({"program": "ap"}, "did you mean 'app'"),
         ({"program": "app", "nodes": "node-000"}, "on which app runs"),
-        ({"end_early": 1}, "not bool"),
+        ({"end_early": 1}, "not true or false"),
     ],
 )
 def test_a_wrong_aim_is_refused(chaos, text):

@@ -78,13 +78,13 @@ def test_plans_survive_being_written_and_read(seed: int) -> None:
 @pytest.mark.parametrize(
     ("data", "text"),
     [
-        ([], "the plan is list, not a table"),
+        ([], "the plan is not a table"),
         ({"nodez": 3}, "nodez is unknown"),
-        ({"nodes": "3"}, "nodes '3' is str, not int"),
-        ({"nodes": True}, "nodes True is bool, not int"),
+        ({"nodes": "3"}, "nodes '3' is not a whole number"),
+        ({"nodes": True}, "nodes true is not a whole number"),
         ({"nodes": 0}, "nodes 0 is not between 1 and 100000"),
         ({"seconds": 0}, "seconds 0 is not between"),
-        ({"steps": [3]}, "steps[0] is int, not a table"),
+        ({"steps": [3]}, "steps[0] is not a table"),
         ({"steps": [{"do": "kill"}]}, "steps[0] has no at"),
         ({"steps": [step(do="bomb")]}, "steps[0].do 'bomb' is unknown; --help lists the actions"),
         ({"steps": [step(nodes="")]}, "steps[0]: kill needs nodes"),
@@ -93,7 +93,7 @@ def test_plans_survive_being_written_and_read(seed: int) -> None:
         ({"steps": [step(at=99)]}, "steps[0].at 99 is after the plan's end at 60 s"),
         ({"steps": [step(at=-1)]}, "steps[0].at -1 is not between 0 and 60"),
         ({"steps": [step(at=float("nan"))]}, "steps[0].at nan is not between"),
-        ({"steps": [step(nodes=["node-000", 3])]}, "steps[0].nodes[1] 3 is int, not str"),
+        ({"steps": [step(nodes=["node-000", 3])]}, "steps[0].nodes[1] 3 is not a name such as"),
         ({"steps": [{"at": 1, "do": "delay", "delay": 0}]}, "delay needs delay above 0"),
         ({"steps": [{"at": 1, "do": "loss", "rate": 1, "to": "all"}]}, "with to needs nodes"),
         ({"steps": [step(nodes=[])]}, "steps[0]: kill needs nodes"),
@@ -102,8 +102,8 @@ def test_plans_survive_being_written_and_read(seed: int) -> None:
         ({"steps": [step(nodes="some:3")]}, "steps[0].nodes 'some:3' is not a selector"),
         ({"steps": [step(nodes="last:0")]}, "steps[0].nodes 'last:0' is not a selector"),
         ({"steps": [{"at": 1, "do": "loss", "rate": 1.5}]}, "steps[0].rate 1.5 is not between"),
-        ({"steps": [step(do="tags", tags=3)]}, "steps[0].tags 3 is int, not dict"),
-        ({"steps": [step(do="tags", tags={"a": 1})]}, "steps[0].tags.a 1 is int, not str"),
+        ({"steps": [step(do="tags", tags=3)]}, "steps[0].tags 3 is not a table"),
+        ({"steps": [step(do="tags", tags={"a": 1})]}, "steps[0].tags.a 1 is not text"),
         ({}, "the plan is empty"),
         (
             {"nodes": 3, "steps": [step(nodes="node-003")]},
@@ -124,9 +124,9 @@ def test_plans_survive_being_written_and_read(seed: int) -> None:
         ({"settings": {"bogus": 1}}, "settings.bogus is unknown"),
         ({"settings": {"name": "x"}}, "settings.name is unknown"),
         ({"settings": {"probe_interval": "x"}}, "settings.probe_interval 'x' is neither a number"),
-        ({"settings": {"eager": 3}}, "settings.eager 3 is int, not bool"),
+        ({"settings": {"eager": 3}}, "settings.eager 3 is not true or false"),
         ({"settings": {"probe_interval": -1}}, "settings: probe_interval -1 is not between"),
-        ({"settings": {"label": 3}}, "settings: "),
+        ({"settings": {"label": 3}}, "settings.label 3 is not text"),
     ],
 )
 def test_invalid_plan_error_names_the_field(data: object, text: str) -> None:
@@ -212,3 +212,12 @@ def test_simulator_implements_every_action() -> None:
     faults = {name.removeprefix("_do_") for name in dir(Faults) if name.startswith("_do_")}
 
     assert faults | {"expect", "run"} == set(ACTIONS)  # these two inject no fault
+
+
+@pytest.mark.parametrize("stray", [{"protocol": "swim"}, {"staged": True}])
+@pytest.mark.parametrize(
+    "header", ["settings", "chaos", "workload", "datacenters", "steps", "programs"]
+)
+def test_a_key_of_the_plan_below_a_header_is_sent_above_it(header, stray):
+    with pytest.raises(PlanError, match="move it above"):
+        Plan.parse({header: [stray] if header in {"steps", "programs"} else stray})

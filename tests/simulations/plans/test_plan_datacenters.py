@@ -55,7 +55,7 @@ def test_random_faults_stay_in_their_datacenter_and_the_written_plan_loads_again
         ({"datacenters": {}}, "datacenters must be a table of at least one name and size"),
         ({"datacenters": 2}, "datacenters = { east = 3, west = 3 }"),
         ({"datacenters": {"east": 0}}, "datacenters.east is 0, but a datacenter needs at least 1"),
-        ({"datacenters": {"east": "3"}}, "datacenters.east '3' is str, not int"),
+        ({"datacenters": {"east": "3"}}, "datacenters.east '3' is not a size such as 3"),
         ({"datacenters": {"East": 1}}, "write 'East' in lower case"),
         ({"datacenters": {"a.b": 1}}, "'a.b' must be 1 to 32 letters"),
         ({"datacenters": {"a" * 33: 1}}, "must be 1 to 32 letters"),

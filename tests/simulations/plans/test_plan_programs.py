@@ -29,9 +29,9 @@ def test_a_plan_with_commands_survives_json_and_knows_its_folder(tmp_path):
     [
         ({"servers": 6}, "servers 6 is not between 0 and 5"),
         ({"folder": "nowhere"}, "folder 'nowhere' is not a folder"),
-        ({"programs": [APP | {"command": "python app.py"}]}, "is str, not a list such as"),
+        ({"programs": [APP | {"command": "python app.py"}]}, "is not a list such as"),
         ({"programs": [APP | {"command": []}]}, "programs[0].command names no executable"),
-        ({"programs": [APP | {"command": ["a", 1]}]}, "programs[0].command[1] 1 is int"),
+        ({"programs": [APP | {"command": ["a", 1]}]}, "programs[0].command[1] 1 is not text"),
         ({"programs": [APP | {"command": ["a\0"]}]}, "contains NUL"),
         ({"programs": [APP | {"name": "../a"}]}, "programs[0].name '../a' must be"),
         ({"programs": [APP | {"node": "all"}]}, "programs[0].node is unknown"),

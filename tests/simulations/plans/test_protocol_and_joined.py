@@ -32,8 +32,8 @@ DELIVER = {"at": 1, "do": "deliver", "nodes": "first:1", "within": 5, "label": "
     [
         ({"protocol": "memberlist"}, "is not one of swim, swim+probe, swim+suspicion, swim+buddy"),
         ({"protocol": "SWIM"}, "did you mean 'swim'?"),
-        ({"protocol": 1}, "protocol 1 is int, not str"),
-        ({"joined": "yes"}, "joined 'yes' is str, not bool"),
+        ({"protocol": 1}, "protocol 1 is not a name such as"),
+        ({"joined": "yes"}, "joined 'yes' is not true or false"),
         ({"settings": {"eager": True}}, 'eager contradicts protocol = "swim", which sets it to false'),
         ({"settings": {"awareness_max": 8}}, "settings.awareness_max contradicts"),
         ({"settings": {"suspicion_max_timeout_mult": 6}}, "timeout_mult contradicts"),

@@ -17,6 +17,9 @@ def plans_of(*arguments, **options):
     ("option", "key", "values"),
     [
         ("nodes=10, 50", "nodes", [10, 50]),
+        (" nodes = 10,50", "nodes", [10, 50]),
+        ("steps.v1.2 = new.at = 1.5,2", "steps.v1.2 = new.at", [1.5, 2]),
+        ("steps.a.b = c.at=1", "steps.a.b = c.at", [1]),
         ("a=true,-1,0.5", "a", [True, -1, 0.5]),
         ("a=0,250ms,random:3,swim+probe", "a", [0, "250ms", "random:3", "swim+probe"]),
         ('a="x,y",["z"]', "a", ["x,y", ["z"]]),
@@ -85,6 +88,47 @@ def test_a_large_pool_gets_a_warning_unless_it_starts_joined(tmp_path):
     assert grid_of(tmp_path, "nodes=513", joined=True).doubts == []
 
 
+@pytest.mark.parametrize(
+    ("key", "typed", "values"),
+    [
+        ("steps.lossy.rate", "0%,0.7%,.1,30 %", [0, 0.007, 0.1, 0.3]),
+        ("steps.crash.at", ".5,2.,3s", [0.5, 2, "3s"]),
+        ("settings.gossip_interval", ".1", [0.1]),
+        ("chaos.from", ".5", [0.5]),
+        ("nodes", "05,10", [5, 10]),
+        ("joined", "True,FALSE", [True, False]),
+        ("settings.eager", "False", [False]),
+        ("steps.crash.machine", "True", [True]),
+        ("steps[1].payload", ".1,10%,True,1-2", [".1", "10%", "True", "1-2"]),
+        ("settings.label", ".1,True", [".1", "True"]),
+    ],
+)
+def test_a_word_is_read_as_what_its_key_wants(tmp_path, key, typed, values):
+    grid = grid_of(tmp_path, f"{key} = {typed}")
+
+    assert [one.values[key] for one in grid.combinations] == grid.vary[key] == values
+
+
+@pytest.mark.parametrize(
+    ("option", "said"),
+    [
+        ("settings.gossip_interval=100,200,400ms", "=100 means 100s, not 100ms"),
+        ("steps.crash.at=0,.5,20ms", "=0.5 means 0.5s, not 0.5ms"),
+        ("seconds=5,10m", "=5 means 5s, not 5m"),
+        ("steps.lossy.rate=0.5,1,2%", "=0.5 means 50%, not 0.5%"),
+    ],
+)
+def test_a_unit_that_is_written_only_once_gets_a_warning(tmp_path, option, said):
+    assert sum(said in doubt for doubt in grid_of(tmp_path, option).doubts) == 1
+
+
+@pytest.mark.parametrize(
+    "option", ["seconds=5,10s", "steps.crash.at=0,20ms", "steps[1].payload=.5,20ms"]
+)
+def test_values_with_only_one_reading_get_no_warning(tmp_path, option):
+    assert grid_of(tmp_path, option).doubts == []
+
+
 def test_runs_go_seed_by_seed(tmp_path):
     tasks = grid_of(tmp_path, "nodes=3,4", seeds=2).tasks()
 
@@ -113,8 +157,17 @@ def test_runs_go_seed_by_seed(tmp_path):
         (["steps.lossy.rate=0", "steps.lossy.second=1"], "did you mean 'seconds'?"),
         (["steps.crash.at=1", "steps[2].at=2"], "set the same value"),
         (["settings={eager=true}", "settings.eager=false"], "set the same value"),
+        *[([f"nodes={text}"], "as in nodes=2,4,8") for text in ("3..9", "3-9", "3 6", "[3,6]")],
+        (["nodes=10%"], "is not a whole number such as 3"),
+        (["steps.crash.at=10%"], "neither a number of seconds"),
+        (["steps.crash.nodes=1,2"], 'is not a selector such as "random:2"'),
+        (["steps.lossy.rate=.1,10%"], "has the value 0.1 twice"),
+        (["settings.protocol=swim"], "write it without 'settings.'"),
+        (["suspicion_mult=2"], "did you mean 'settings.suspicion_mult'?"),
+        (["settings.tags={a=1}"], "is not text in quotes"),
+        (["settings.label=1"], "is not text in quotes"),
         (["settings=1"], "settings takes tables"),
-        (["nodes=3,many"], "with nodes=many, on=virtual: nodes 'many' is str, not int"),
+        (["nodes=3,many"], "with nodes=many, on=virtual: nodes 'many' is not a whole number"),
         (["settings.probe_interval=1,0.05"], "probe_timeout 0.1 exceeds probe_interval 0.05"),
         (["nodes=9,3", "steps.crash.nodes=last:5"], "with nodes=3, steps.crash.nodes=last:5"),
         (["steps.crash.power=true"], "use --on processes"),

@@ -118,7 +118,9 @@ class GossipTuning:
         0.5, "Wait for an ack before probing indirectly. Keep it above the slowest round trip."
     )
     suspicion_mult: int = setting(
-        4, "Scales the time a suspect has to refute. Lower detects sooner and errs more often."
+        4,
+        "Scales the time a suspect has to refute. Lower detects a dead machine sooner "
+        "and errs more often. For a killed process, see `restart_grace`.",
     )
     restart_grace: float = setting(
         0.0,

@@ -13,6 +13,7 @@ from simulations.cluster.aiming import AimError, Aiming
 from simulations.cluster.capacity import explaining_shortage
 from simulations.cluster.expectations import Expectations
 from simulations.cluster.faults import RealFaults, check, needs_machines, needs_relay
+from simulations.cluster.join_gossip import JoinGossip
 from simulations.cluster.mechanism import router_for
 from simulations.cluster.network.loopback import LoopbackNetwork
 from simulations.cluster.network.network import Network
@@ -290,6 +291,9 @@ class _Experiment:
         record, observer = self._record, self._observer
         if self._traffic:
             await self._traffic.prepare()
+        joins = JoinGossip(self._pool.running(), record.join_queues)
+        if not is_staged(self.plan):  # a staged start has waited for that gossip, or warned
+            await joins.prepare()
         record.begin(host.name for host in self._pool.running())
         observer.begin(record)
         if self._workload:
@@ -299,6 +303,7 @@ class _Experiment:
         steps: set[asyncio.Task[None]] = set()
         if self._traffic:
             steps.add(asyncio.create_task(self._traffic.count()))
+        following = asyncio.create_task(joins.follow(lambda: observer.now))
         try:
             for number, step in sorted(enumerate(self.plan.steps), key=lambda item: item[1].at):
                 await asyncio.sleep(step.at - observer.now)
@@ -317,6 +322,7 @@ class _Experiment:
             record.facts.update(self._network.relay_counts())
         finally:
             record.length = record.length or observer.now
+            steps.add(following)
             for task in steps:
                 task.cancel()
             await asyncio.gather(*steps, return_exceptions=True)

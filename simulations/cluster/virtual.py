@@ -182,6 +182,19 @@ class _RecordedWorld(World):
         self.record.begin(host.name for host in self.running())
         self._views = RecordedViews(self.record, self.running())
         self.claims = VirtualClaims(self, self.record, random.Random(f"claims {self.seed}"))
+        if not self.is_replay:  # a campaign wants its steps amid the joins
+            for host in self.running():
+                self._read_join_queue(host)
+
+    def _read_join_queue(self, host: Host) -> None:
+        queues = host.node.membership.dissemination
+        length = len(queues.membership) + len(queues.intents)
+        self.record.join_queues.note(host.name, self.second, length)
+
+    def _end_join_queue(self, host: Host) -> None:
+        """Stop counting the queue of a process that sends nothing now."""
+        if host.name in self.record.join_queues.draining:
+            self.record.join_queues.note(host.name, self.second, 0)
 
     def end(self) -> None:
         """Stop recording, if that has not happened yet."""
@@ -245,6 +258,7 @@ class _RecordedWorld(World):
         """See `World`."""
         if self.is_recording:
             self.record.paused(host.name, self.second, self.second + seconds)
+            self._end_join_queue(host)
         super().pause(host, seconds)
 
     def fire(self, host: Host, name: str, payload: bytes = b"", **options: Any) -> int:
@@ -276,6 +290,8 @@ class _RecordedWorld(World):
         """See `World`."""
         if self._suspicions.awaited and self.is_recording:
             self._suspicions.look(host, self.second)
+        if host.name in self.record.join_queues.draining:
+            self._read_join_queue(host)
         super().drain(host)
 
     def stream_sent(self, host: Host, data: bytes) -> None:
@@ -292,6 +308,7 @@ class _RecordedWorld(World):
         lives = self.record.lives.get(host.name)
         if self.is_recording and lives and lives[-1].ended is None:
             self.record.ended(host.name, self.second, how)
+            self._end_join_queue(host)
             if how == "kill":
                 others = [other for other in self.running() if other is not host]
                 self._suspicions.killed(host.name, lives[-1], others)

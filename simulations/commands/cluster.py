@@ -17,6 +17,7 @@ from simulations.cluster.experiment import Interrupted, run_processes
 from simulations.cluster.faults import check, check_power, needs_machines
 from simulations.cluster.mechanism import router_for
 from simulations.cluster.results.cases import cases_of
+from simulations.cluster.results.distortions import report_distortions
 from simulations.cluster.results.figures import figures
 from simulations.cluster.results.live import (
     case_lines,
@@ -344,6 +345,7 @@ def _result(
     scope: Scope = ONE_RUN,
 ) -> tuple[Document, list[str]]:
     run.record.warnings += missing_event_warnings(plan, run.record)
+    run.record.warnings += report_distortions(plan, run.record)
     if options.json and not run.good:
         sys.stderr.writelines(f"{line}\n" for line in case_lines(run.cases))
     found_by = list(search.lines()) if search else ()

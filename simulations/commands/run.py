@@ -13,7 +13,9 @@ from typing import TYPE_CHECKING, Any
 from simulations.campaign.campaign import Checks, Result
 from simulations.campaign.faults import refuse_commands
 from simulations.campaign.skipped import skip_warning
+from simulations.cluster.results.agreement import settled, wrong_view
 from simulations.cluster.results.cases import cases_of
+from simulations.cluster.results.distortions import report_distortions
 from simulations.cluster.results.figures import figures
 from simulations.cluster.results.live import case_lines, record_lines
 from simulations.cluster.results.missing_events import (
@@ -84,7 +86,7 @@ to smallest.toml in the report's directory, by default {FOLDER}.
 
 {PLAN_FORMAT}
 exit status: 1 when an expectation is unmet, a step has no effect or an invariant broke.
-A missing event is only a warning, unless an expectation asks for it.
+A missing event or a wrong view is only a warning, unless an expectation checks it.
 """,
         parents=[json_option(), jobs_option(), junit_option()],
     )
@@ -128,6 +130,7 @@ def _run_seed(
             plan, seed, on_progress=on_progress, fail_fast=fail_fast, checks=checks
         )
         record.warnings += missing_event_warnings(plan, record)
+        record.warnings += report_distortions(plan, record)
         cases = cases_of(plan, record)
         for number, problem in record.failed_steps.items():
             name = f"{plan.steps[number].display_name(number)} works"
@@ -288,7 +291,24 @@ def _caption(seeds: list[_Seed], shown: _Seed) -> str:
 
 
 def _caveat(seeds: list[_Seed]) -> str:
-    """Name a missing event, which fails no check."""
+    """Name what was wrong in the end, but fails no check."""
+    return " ".join(filter(None, (_views_caveat(seeds), _events_caveat(seeds))))
+
+
+def _views_caveat(seeds: list[_Seed]) -> str:
+    wrong = [seed for seed in seeds if not settled(seed.record)]
+    if not wrong:
+        return ""
+    where = ""
+    if len(seeds) > 1:
+        where = f" in {len(wrong)} of {len(seeds)} seeds: in seed {wrong[0].result.seed},"
+    return (
+        f"But views were wrong in the end{where or ':'} {wrong_view(wrong[0].record)}. "
+        'To fail the run on a wrong view, add an "expect" step with "alive" or "failed".'
+    )
+
+
+def _events_caveat(seeds: list[_Seed]) -> str:
     missing = {seed.result.seed: text for seed in seeds if (text := missing_event(seed.record))}
     if not missing:
         return ""

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from simulations.cluster.results.distortions import sweep_distortions
 from simulations.cluster.results.samples import Samples
 from simulations.plans.active import CUTS
 
@@ -26,6 +27,7 @@ SLACK = 0.5
 def caveats(plan: Plan, record: Record) -> Iterator[str]:
     """Yield a warning for each such reason."""
     samples = Samples(record)
+    yield from sweep_distortions(plan, samples)
     until_the_end = [
         deed
         for deed in record.deeds

@@ -33,6 +33,8 @@ MAX_ROWS = 100
 """Of a plot whose key has words: the values, times the series, times the panels."""
 MAX_LABEL = 90
 MAX_DOTS = 200
+_MISSING = {EVENT: "deliveries_missing", "kill_all_s": "detections_missing"}
+"""For a median time, the count of the losses that it can hide."""
 _PLAN_KEYS = {"nodes": "number of nodes", "seconds": "duration of the plan", "protocol": "protocol"}
 _STEP_FIELDS = {
     "at": "time of the {do}",
@@ -133,6 +135,9 @@ class Arrangement:
             sentences.append("The top counts the runs in which it never happened.")
         if reading.figure.name == EVENT and any(cell.has_slow_api for cell in reading.cells):
             sentences.append("On real agents, this includes the time of their HTTP API.")
+        missing = _MISSING.get(reading.figure.name)
+        if missing and any(any(cell.values(missing)) for cell in reading.cells):
+            sentences.append(f"Some nodes never got the news: see {missing}.")
         if lacking:
             sentences.append(f"It lacks {counted(lacking, 'run')} of the sweep.")
         return " ".join(sentences)

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections import defaultdict
+from dataclasses import replace
 from functools import cached_property
 from typing import TYPE_CHECKING
 
-from simulations.cluster.results.samples import FIGURES, Kind
+from simulations.cluster.results.samples import FIGURES, KILL_IN_DATACENTER, Kind
 from simulations.reports.units import duration
 from simulations.sweep.summary import summarise
 from simulations.sweep.task import FAILED, UNMEASURED, Task
@@ -85,7 +86,10 @@ class Results:
     def figures(self) -> list[Figure]:
         """Return the figures that apply to some run."""
         names = {name for cell in self.cells for name in cell.summaries}
-        return [figure for name, figure in FIGURES.items() if name in names]
+        figures = dict(FIGURES)
+        if self.grid.source.plan.datacenters:
+            figures["kill_all_s"] = replace(figures["kill_all_s"], title=KILL_IN_DATACENTER)
+        return [figure for name, figure in figures.items() if name in names]
 
     def is_always_zero(self, figure: Figure) -> bool:
         """Whether this is a count of something that happened in no run."""

@@ -7,7 +7,7 @@ from io import StringIO
 from math import inf
 from typing import TYPE_CHECKING, Any
 
-from simulations.cluster.results.samples import FIGURES
+from simulations.cluster.results.samples import FIGURES, WAN_KILL
 from simulations.reports.text import printable
 from simulations.sweep.summary import Summary
 from simulations.sweep.task import UNMEASURED
@@ -20,6 +20,11 @@ if TYPE_CHECKING:
 __all__ = ["Table", "as_json", "runs_table", "summary_table"]
 
 FIGURE_COLUMNS = [name for one in FIGURES.values() for name in (one.name, one.at_least) if name]
+_APPENDED = FIGURE_COLUMNS.index(WAN_KILL.name)
+"""The figures from here on end a row, because scripts may read the older columns by position."""
+_RUN_COLUMNS = [
+    *FIGURE_COLUMNS[:_APPENDED], "status", "problem", "warnings", "host", *FIGURE_COLUMNS[_APPENDED:]
+]  # fmt: skip
 _FORMULA_STARTS = ("=", "+", "-", "@")
 
 
@@ -67,8 +72,8 @@ def runs_table(results: Results) -> Table:
         }
         for task, outcome in results.runs()
     ]
-    last = ("status", "problem", "warnings", "host")
-    return Table(["on", *results.grid.vary, "seed", *FIGURE_COLUMNS, *last], rows)
+    columns = ["on", *results.grid.vary, "seed", *_RUN_COLUMNS]
+    return Table(columns, [{column: row[column] for column in columns} for row in rows])
 
 
 def summary_table(results: Results) -> Table:

@@ -24,7 +24,8 @@ REPORT_ROWS = 200
 TERMINAL_ROWS = 30
 TERMINAL_WIDTH = 110
 _FIRST = (
-    "writes_lost", "reads_stale", "write_gap_s", "kill_all_s", "event_all_s", "partition_recovery_s",
+    "writes_lost", "reads_stale", "write_gap_s", "deliveries_missing", "detections_missing",
+    "kill_all_s", "wan_kill_all_s", "event_all_s", "partition_recovery_s",
     "healthy_called_failed", "paused_called_failed", "false_alarms", "first_suspicion_s",
     "packets_per_member_s",
 )  # fmt: skip

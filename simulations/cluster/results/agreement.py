@@ -10,6 +10,7 @@ from math import inf
 from typing import TYPE_CHECKING
 
 from simulations.cluster.results.acceptances import acceptances
+from simulations.cluster.results.reach import listed
 from simulations.cluster.results.record import WITHIN_STEP
 from simulations.local.agent import ALIVE
 
@@ -18,7 +19,15 @@ if TYPE_CHECKING:
 
     from simulations.cluster.results.record import Deed, Record
 
-__all__ = ["Recovery", "agreements", "recoveries", "settled", "wrong_entries"]
+__all__ = [
+    "Recovery",
+    "agreements",
+    "recoveries",
+    "settled",
+    "shown_alive_by",
+    "wrong_entries",
+    "wrong_view",
+]
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,6 +87,32 @@ def settled(record: Record) -> bool:
     """Whether every view had exactly the running nodes alive in the end, at whatever address."""
     spans = _right_spans(record)
     return bool(spans) and spans[-1][1] == inf
+
+
+def shown_alive_by(record: Record, member: str, second: float) -> set[str]:
+    """Return the running nodes of a member's LAN pool that showed it alive just before `second`."""
+    began = {
+        node: max(life.began for life in record.lives[node] if life.began <= second)
+        for node in record.running_at(second, member)
+    }
+    is_initial = member in record.lives and not record.lives[member][0].began
+    shows = {node: is_initial and not at for node, at in began.items()}
+    for at, by, about, status in record.changes:
+        if about == member and began.get(by, inf) <= at < second:
+            shows[by] = status == ALIVE
+    return {node for node, is_alive in shows.items() if is_alive}
+
+
+def wrong_view(record: Record) -> str:
+    """Name the first member that some nodes showed wrongly in the end, in a clause."""
+    for member in record.lives:
+        showing = shown_alive_by(record, member, inf)
+        if not record.running(member, inf):
+            if showing:
+                return f"{listed(showing)} still showed {member} alive"
+        elif others := set(record.running_at(inf, member)) - showing:
+            return f"{listed(others)} did not show {member} alive"
+    return "some node showed a member that is not in the plan"
 
 
 def agreements(record: Record) -> list[tuple[float, float]]:

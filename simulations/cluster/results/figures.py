@@ -27,6 +27,7 @@ def figures(records: Sequence[Record]) -> dict[str, float | None]:
     runs = [Samples(record) for record in records]
     events = [reach for run in runs for reach in run.events]
     kills = [reach for run in runs for reach in run.kills]
+    wan_kills = [reach.until_all for run in runs for reach in run.wan_kills if reach.delays]
     deliveries = [time for reach in events for time in reach.times]
     at_all = [reach.until_all for reach in events if reach.others]
     detections = [reach.times for reach in kills if reach.delays]
@@ -51,6 +52,7 @@ def figures(records: Sequence[Record]) -> dict[str, float | None]:
         "views right after a cut, s": _after(CUTS, recoveries),
         "new address at all, worst s": max(moves, default=None),
         "paused members said failed": sum(pauses) / len(runs) if pauses else None,
+        "kill noticed by the WAN pool, s": _median(wan_kills),
     }
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
 
+from simulations.cluster.results.join_queues import JoinQueues
 from simulations.cluster.results.moves import Moves
 from simulations.plans.active import CUTS
 
@@ -169,6 +170,7 @@ class Record:
         self.also_selected: dict[int | None, set[str]] = {}
         """The nodes under a step's fault that its `Deed.whom` lacks, such as those of ``to``."""
         self.sent = Readings()
+        self.join_queues = JoinQueues()
         self.busy: bool | None = None
         """Whether the machine stalled or starved a run on processes. None if nobody measured it."""
         self.moves = Moves()

@@ -7,10 +7,11 @@ from itertools import groupby
 from typing import TYPE_CHECKING, Any, Final
 
 from simulations.cluster.results.acceptances import acceptances, behind_in_the_end
-from simulations.cluster.results.agreement import recoveries, settled
+from simulations.cluster.results.agreement import recoveries, settled, shown_alive_by
 from simulations.cluster.results.alarms import pauses, pauses_text
 from simulations.cluster.results.cases import cases_of, expected, summary
 from simulations.cluster.results.comparison import WITHIN
+from simulations.cluster.results.datacenters import DatacentersRecord
 from simulations.cluster.results.evidence import time_stamp
 from simulations.cluster.results.figures import figures
 from simulations.cluster.results.pool_tables import pool_notes, pool_tables
@@ -25,6 +26,7 @@ from simulations.cluster.results.reach import (
 )
 from simulations.cluster.results.record import NAMESPACES, ONE_WAY, OWN_SOCKETS
 from simulations.cluster.results.record_json import record_json
+from simulations.cluster.results.samples import KILL_IN_DATACENTER, WAN_KILL, Samples
 from simulations.cluster.results.shares import compared_plots, record_plots
 from simulations.cluster.results.story import is_about_programs, lanes
 from simulations.cluster.results.workload import GROUP, LOST, workload_lines
@@ -76,6 +78,7 @@ _FIGURES: Final = {
     "kill noticed by a node, s": ("Time until a node noticed a kill (median)", "s"),
     "kill noticed by a node, worst s": ("Time until a node noticed a kill (slowest)", "s"),
     "kill noticed by all, s": ("Time until all nodes noticed a kill (median)", "s"),
+    "kill noticed by the WAN pool, s": (f"{WAN_KILL.title} (median)", "s"),
     "detections missing": ("Times that a running node never noticed a kill", ""),
     "running members said failed": (
         "Times that a running node was called failed, as in a partition",
@@ -156,8 +159,11 @@ def figure_table(record: Record, records: Sequence[Record] = ()) -> Table:
         found["event at a node, worst s"] = None
     if "kill noticed by all, s" not in never:
         found["kill noticed by a node, worst s"] = None
+    labels = dict(MEANINGS)
+    if isinstance(record, DatacentersRecord):
+        labels["kill noticed by all, s"] = f"{KILL_IN_DATACENTER} (median)"
     rows: list[Sequence[str]] = [
-        (MEANINGS.get(name) or name.replace("_", " ").capitalize(), cell)
+        (labels.get(name) or name.replace("_", " ").capitalize(), cell)
         for name in dict.fromkeys([*_FIGURES, *found])
         if (cell := _cell(name, found.get(name), never))
     ]
@@ -176,10 +182,12 @@ def _never(records: Sequence[Record]) -> dict[str, str]:
     """Say, for each figure about all nodes, how often some node was never reached."""
     events = [reach for record in records for reach in event_reaches(record).values()]
     kills = [reach for record in records for reach in kill_reaches(record).values()]
+    wan_kills = [reach for record in records for reach in Samples(record).wan_kills]
     found: dict[str, str] = {}
     for noun, reaches, names in (
         ("event", events, ["event at all, s", "event at all, worst s"]),
         ("kill", kills, ["kill noticed by all, s"]),
+        ("kill", wan_kills, ["kill noticed by the WAN pool, s"]),
     ):
         if count := sum(bool(reach.missed) for reach in reaches):
             text = f"never for {count} of {len(reaches)} {noun}{'s' * (len(reaches) > 1)}"
@@ -368,6 +376,8 @@ def _after(record: Record, deed: Deed, took: float | None, held: float | None) -
         return "DID NOT WORK"
     if not deed.affects_members or is_about_programs(record):  # it would be read as theirs
         return ""
+    if deed.what == "force_leave" and (took == 0 or not _removes_alive(record, deed)):
+        return ""  # agreement does not tell failed from left, so it cannot time this step
     if took is not None and held is not None:
         return f"all agreed {took:.2f} s later, but only for {held:.2f} s"
     if took is not None:
@@ -375,6 +385,13 @@ def _after(record: Record, deed: Deed, took: float | None, held: float | None) -
     if any(other.at > deed.until and other.affects_members for other in record.deeds):
         return "no agreement before the next step"
     return "no agreement"
+
+
+def _removes_alive(record: Record, deed: Deed) -> bool:
+    """Whether a force-leave concerns a member that some other node still showed alive."""
+    # In virtual time, `whom` also has the nodes that gave the order. Those run.
+    stopped = [name for name in deed.whom if not record.running(name, deed.at)]
+    return not stopped or any(shown_alive_by(record, name, deed.at) for name in stopped)
 
 
 def record_document(

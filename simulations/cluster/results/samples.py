@@ -19,6 +19,7 @@ from statistics import fmean, median
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from simulations.cluster.results import acceptances, agreement, alarms, reach
+from simulations.cluster.results.datacenters import DatacentersRecord
 from simulations.cluster.results.record import INSTANT
 from simulations.plans.active import CUTS
 
@@ -27,7 +28,16 @@ if TYPE_CHECKING:
 
     from simulations.cluster.results.record import Deed, Record, Sent
 
-__all__ = ["FIGURES", "Figure", "Kind", "Samples", "api_delay", "measure"]
+__all__ = [
+    "FIGURES",
+    "KILL_IN_DATACENTER",
+    "WAN_KILL",
+    "Figure",
+    "Kind",
+    "Samples",
+    "api_delay",
+    "measure",
+]
 
 
 class Kind(Enum):
@@ -59,6 +69,11 @@ def _awaited(name: str, title: str) -> Figure:
     return Figure(name, title, Kind.TIME, "s", can_be_never=True)
 
 
+KILL_IN_DATACENTER: Final = "Time until all nodes of its datacenter noticed a kill"
+"""The title of ``kill_all_s`` for a plan with datacenters."""
+WAN_KILL: Final = _awaited(
+    "wan_kill_all_s", "Time until the whole WAN pool noticed a server's kill"
+)
 _WORKLOAD: Final = {
     "acknowledged": Figure("writes_acknowledged", "Acknowledged writes", Kind.COUNT),
     "unknown": Figure("writes_unknown", "Writes with an unknown outcome", Kind.COUNT),
@@ -92,6 +107,7 @@ FIGURES: Final = {
         Figure("write_gap_s", "Longest time without an acknowledged write", Kind.TIME, "s"),
         Figure("api_delay_s", "Time until an agent showed its own event", Kind.TIME, "s"),
         Figure("busy", "Runs on a busy machine", Kind.COUNT),
+        WAN_KILL,
     )
 }
 """The columns of `measure` by name, in their order, without those of `Figure.at_least`."""
@@ -112,6 +128,13 @@ class Samples:
     def kills(self) -> list[reach.Reach]:
         """What became of each kill that some node could notice."""
         return list(reach.kill_reaches(self.record).values())
+
+    @cached_property
+    def wan_kills(self) -> list[reach.Reach]:
+        """What became of each kill of a server at the servers of the other datacenters."""
+        if not isinstance(self.record, DatacentersRecord):
+            return []
+        return list(reach.kill_reaches(self.record.wan()).values())
 
     @cached_property
     def recoveries(self) -> list[agreement.Recovery]:
@@ -167,6 +190,7 @@ def _waits(samples: Samples) -> dict[str, list[_Wait]]:
     deeds = samples.record.deeds
     return {
         "kill_all_s": [_Wait(kill.until_all, kill.is_complete) for kill in samples.kills],
+        WAN_KILL.name: [_Wait(kill.until_all, kill.is_complete) for kill in samples.wan_kills],
         "first_suspicion_s": list(_first_suspicions(samples.kills)),
         "event_all_s": [_Wait(event.until_all, event.is_complete) for event in events],
         "partition_recovery_s": [

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from copy import copy
 from dataclasses import replace
 from itertools import pairwise
 from typing import TYPE_CHECKING, Final
@@ -23,6 +24,8 @@ if TYPE_CHECKING:
 
 __all__ = ["is_about_programs", "lanes", "steps"]
 
+LAST_STATE = 0.03
+"""The least part of the run's length for which the timeline shows the final views."""
 MOST_LANES = 40
 """The lane limit. Larger pools show only members that stopped or changed status."""
 BESIDE = 12
@@ -119,6 +122,7 @@ def lanes(record: Record, title: str, planned: Sequence[Step] = ()) -> Lanes:
 
     The `planned` steps give their labels to the steps and lanes.
     """
+    record = _with_visible_end(record)
     members, note = _members(record)
     members += _wan_members(record)
     kinds = {
@@ -150,6 +154,17 @@ def lanes(record: Record, title: str, planned: Sequence[Step] = ()) -> Lanes:
         note,
         timed,
     )
+
+
+def _with_visible_end(record: Record) -> Record:
+    """Prolong a run that ended as soon as it settled, whose final states would have no width."""
+    if record.stopped:
+        return record
+    changes = (at for pool in record.pools().values() for at, *_ in pool.changes)
+    last = max((at for at in changes if at <= record.length), default=0.0)
+    longer = copy(record)
+    longer.length = max(record.length, last + LAST_STATE * record.length)
+    return longer
 
 
 def _members(record: Record) -> tuple[list[Lane], str]:

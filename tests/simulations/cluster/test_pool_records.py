@@ -5,6 +5,8 @@ from simulations.cluster.results.datacenters import Crossing, DatacentersRecord
 from simulations.cluster.results.pool_tables import pool_tables
 from simulations.cluster.results.reach import event_reaches, kill_reaches, silent, undelivered
 from simulations.cluster.results.record import Query
+from simulations.cluster.results.report import figure_table
+from simulations.cluster.results.samples import measure
 from simulations.cluster.results.story import lanes
 from simulations.local.agent import ALIVE, FAILED
 
@@ -85,3 +87,40 @@ def test_a_fire_that_failed_is_not_owed_but_its_arrival_is_shown():
     assert undelivered(record) == 0
     assert before[-2:] == ("did not arrive", "the fire FAILED after 10 s")
     assert after[-2:] == ("20 s", "the fire FAILED after 10 s")
+
+
+def killed_server():
+    record = two_datacenters()
+    record.ended("west-000", 60.0, "kill")
+    record.saw("west-001", "west-000", FAILED, 65.0)
+    return record
+
+
+def test_the_kill_of_a_server_has_a_time_for_each_of_its_pools():
+    record = killed_server()
+    record.wan_changes.append((100.0, "east-000", "west-000", FAILED))
+
+    row, table = measure(record), dict(figure_table(record)[1])
+
+    assert (row["kill_all_s"], row["wan_kill_all_s"]) == (5, 40)
+    assert table["Time until all nodes of its datacenter noticed a kill (median)"] == "5 s"
+    assert table["Time until the whole WAN pool noticed a server's kill (median)"] == "40 s"
+
+
+def test_a_kill_that_the_wan_pool_missed_counts_as_never():
+    record = killed_server()
+
+    row = measure(record)
+
+    assert (row["wan_kill_all_s"], row["wan_kill_all_s_at_least"]) == (float("inf"), 40)
+    assert "never for 1 of 1 kill" in dict(figure_table(record)[1]).values()
+
+
+def test_the_timeline_shows_the_change_that_ended_the_run():
+    record = killed_server()
+    record.wan_changes.append((100.0, "east-000", "west-000", FAILED))
+
+    states = {lane.name: lane.states for lane in lanes(record, "").lanes}
+
+    assert states["west-000 in the WAN pool"][-1] == (100, 103, "failed")
+    assert record.length == 100

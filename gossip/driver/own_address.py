@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 
 from gossip.errors import ConfigError
 from gossip.stories import lost_address
-from gossip.system.interfaces import is_on_an_interface
+from gossip.system.interfaces import is_on_an_interface, is_own
 from gossip.wire.address import parse_ip, plain_ip
 
 if TYPE_CHECKING:
@@ -129,7 +129,7 @@ class OwnAddress:
             self.close()
 
     def _check_configured(self, node: Node) -> None:
-        gone = [ip for ip in self._configured if not is_on_an_interface(ip_address(ip))]
+        gone = [ip for ip in self._configured if _is_gone(ip)]
         if not gone:
             if self.lost:
                 logger.info("the address %s is back", self.lost)
@@ -234,3 +234,9 @@ class OwnAddress:
         if problem != self._problem:
             self._problem = problem
             logger.warning("%s", problem)
+
+
+def _is_gone(text: str) -> bool:
+    """Try a route lookup first. A host with thousands of addresses also changes its routes often."""
+    ip = ip_address(text)
+    return not (is_own(ip) or is_on_an_interface(ip))

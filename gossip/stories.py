@@ -231,7 +231,7 @@ def other_family(bind: str) -> Story:
     own, other = ("IPv6", "IPv4") if ":" in bind else ("IPv4", "IPv6")
     return Story(
         f"This agent is bound to {own}, so it cannot send UDP to a member that announces {other}.",
-        "Restart both with -bind=:: to use IPv4 and IPv6, or bind all members to one of the two.",
+        "Restart both with -bind=::, one at a time, or bind all members to one of the two families.",
     )
 
 

@@ -26,6 +26,8 @@ TOLERANCE = 0.1
 """The part of a figure that the joins may account for without a warning."""
 PROMPT = 0.1
 """Seconds below which a time gets no warning. Real agents can need that long in a quiet pool."""
+VIRTUAL_PROMPT = 0.01
+"""The same in virtual time, where news needs a few milliseconds."""
 TICK = 0.2
 """Seconds by which even the end of a backlog can delay news: the default gossip interval."""
 BROADCAST_COST = 1.0
@@ -89,15 +91,18 @@ def _delayed_recoveries(samples: Samples, actions: Collection[str]) -> list[bool
 def _is_delayed(record: Record, sent_at: float, took: float) -> bool:
     """Whether news met the joins in the queues, and they can explain much of the time it took."""
     overlap = record.join_queues.until - sent_at
-    return overlap > 0 and took > PROMPT and overlap + TICK > TOLERANCE * took
+    prompt = PROMPT if record.origin == "processes" else VIRTUAL_PROMPT
+    return overlap > 0 and took > prompt and overlap + TICK > TOLERANCE * took
 
 
 def _joins_warning(record: Record, figures: list[str]) -> Iterator[str]:
     if figures:
         key = "staged" if record.origin == "processes" else "joined"
+        # The first push/pulls of all nodes add traffic for 30 s, so a few seconds do not cure that.
+        later = "after second 30" if "the traffic" in figures else "some seconds later"
         yield (
             f"The nodes were still gossiping their joins, so {' and '.join(figures)} may be too "
-            f"high. Set {key} = true in the plan, or begin its steps some seconds later."
+            f"high. Set {key} = true in the plan, or begin its steps {later}."
         )
 
 

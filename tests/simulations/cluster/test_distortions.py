@@ -164,3 +164,15 @@ async def test_a_real_agent_is_asked_until_its_queue_drains_or_it_dies(monkeypat
 
     assert record.join_queues.until == 0.4
     assert "Set staged = true" in report_distortions(Plan(), record)[0]
+
+
+@pytest.mark.parametrize(("origin", "warns"), [("virtual", True), ("processes", False)])
+def test_80_ms_are_long_only_in_virtual_time(origin, warns):
+    record = Record(origin)
+    record.begin(["a", "b"])
+    record.join_queues.note("a", 0.0, 9)
+    record.join_queues.note("a", 1.0, 0)
+    record.fired("key", "deploy", "a", 0.1)
+    record.arrived("key", "b", 0.18)
+
+    assert bool(report_distortions(Plan(), record)) == warns

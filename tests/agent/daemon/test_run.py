@@ -181,7 +181,8 @@ def test_stalled_name_servers_do_not_delay_exit(tmp_path: Path, asked_for: str) 
         agent.until("^looking up")
         code, out, _ = agent.end(signal.SIGTERM)
         assert code == 0
-        assert "not waiting for threads" in out
+        # A check looks up in a daemon thread, so the agent has no wait to give up.
+        assert ("not waiting for threads" in out) == (asked_for == "a seed")
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])

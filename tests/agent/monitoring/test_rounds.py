@@ -188,7 +188,7 @@ def power_cut(pool, *, stays_off):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("slow", ["m0 m2 m3", "m1"])
+@pytest.mark.parametrize("slow", ["m0 m2 m3", ""], ids=["all", "only the last to return"])
 def test_a_second_power_cut_is_told_and_ended_after_a_boot_with_a_slow_clock(pool, slow):
     power_cut(pool, stays_off="m0")
     pool.wait(70)
@@ -196,10 +196,14 @@ def test_a_second_power_cut_is_told_and_ended_after_a_boot_with_a_slow_clock(poo
     assert pool.told() == ["failed m0 open", "failed m0 returned"]
 
     pool.cut_power(*pool.fleet.running)
+    off_at = pool.fleet.now
     pool.fleet.clock_errors.update(dict.fromkeys(slow.split(), -3600))
-    pool.start("m0", "m2", "m3")
+    for name in ("m0", "m2", "m3"):  # what a later one dates at its boot looks new to the others
+        pool.start(name)
     assert pool.told() == ["failed m1 open"]
 
+    pool.wait(300)
+    pool.fleet.clock_errors["m1"] = off_at - pool.fleet.now  # its clock stood still
     pool.start("m1")
     assert pool.told() == ["failed m1 returned"]
 

@@ -53,8 +53,11 @@ def test_a_hold_reaches_an_agent_that_missed_its_first_gossip(play):
         fleet.loop.network.partition("deaf", [["c"]])
         await fleet.announce_maintenance("a", HOLD)
         await asyncio.sleep(1)
+        first = fleet.monitor("b").agent.cluster.member("a").tags["ghold"]
         fleet.loop.network.mend("deaf")
         await asyncio.sleep(0.5)
+        # A silent chat alone proves nothing: c may still learn of the hold from b.
+        assert fleet.monitor("c").agent.cluster.member("a").tags["ghold"] != first
         await fleet.kill("a", power=True)
         await asyncio.sleep(60)
 

@@ -58,7 +58,7 @@ from gossip.events import (
     MemberUpdated,
     NameConflictLost,
 )
-from gossip.serf.outgoing_queries import MAX_OPEN_QUERIES
+from gossip.serf.queries.outgoing import MAX_OPEN_QUERIES
 from gossip.system.tasks import Tasks
 
 if TYPE_CHECKING:

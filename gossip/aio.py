@@ -18,21 +18,21 @@ from operator import index
 from pathlib import Path
 from typing import TYPE_CHECKING, Self
 
-from gossip.api.admission import Admission
-from gossip.api.answering import MAX_ANSWERING, Answering
-from gossip.api.asking import Asking
+from gossip.api.calls.answering import MAX_ANSWERING, Answering
+from gossip.api.calls.asking import Asking
+from gossip.api.calls.member_data import DATA_QUERY, DATA_TAG, MemberData, without_digest
+from gossip.api.calls.owner_calls import ask_owner
 from gossip.api.directory.directory import Files
 from gossip.api.event_feed import EventFeed
 from gossip.api.firing import Firing, Sent
 from gossip.api.insight import PoolInsight
 from gossip.api.internals import Internals, with_released_names
-from gossip.api.life import Life, checked_seeds
-from gossip.api.member_data import DATA_QUERY, DATA_TAG, MemberData, without_digest
-from gossip.api.owner_calls import ask_owner
+from gossip.api.joining.admission import Admission
+from gossip.api.joining.life import Life, checked_seeds
+from gossip.api.joining.retry import Joiner
 from gossip.api.publishing import Publisher
 from gossip.api.queries import HANDLER_THREADS, QueryHandlers, QueryReplies
 from gossip.api.reports import MAX_ASKED, MAX_ASKERS, Reports
-from gossip.api.retry import Joiner
 from gossip.api.subscriptions import Subscription
 from gossip.arguments import (
     checked_names,
@@ -62,10 +62,10 @@ from gossip.events import (
     UserEvent,
 )
 from gossip.recording.recorder import Recorder
-from gossip.serf.incoming_queries import INTERNAL_PREFIX, NOTIFY_QUERY
 from gossip.serf.leave import Lifecycle
 from gossip.serf.node import Node
-from gossip.serf.outgoing_queries import Question
+from gossip.serf.queries.incoming import INTERNAL_PREFIX, NOTIFY_QUERY
+from gossip.serf.queries.outgoing import Question
 from gossip.system.exits import EXIT_TIMEOUT, ExitWait
 from gossip.system.forks import NOT_IN_MULTIPROCESSING
 from gossip.system.machine import machine_of
@@ -87,7 +87,7 @@ if TYPE_CHECKING:
     from gossip.events import Admit, Event, OldFailure
     from gossip.serf.event_log.log import EventLog
     from gossip.serf.event_log.receipts import Receipts
-    from gossip.serf.key_queries import KeyChange
+    from gossip.serf.queries.keys import KeyChange
     from gossip.swim.evidence import Tcp
     from gossip.system.machine import Machine
 

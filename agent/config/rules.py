@@ -31,7 +31,7 @@ from agent.secrets.credentials import MAX_TOKEN, TOKENS, can_be_sent
 from agent.version import PROTOCOL_MAX, PROTOCOL_MIN
 from gossip.config import MAX_EVENT_LOG_SIZE, MAX_RECORD_SIZE
 from gossip.errors import ConfigError
-from gossip.serf.short_timeouts import LONG_ABSENCE
+from gossip.serf.status.short_timeouts import LONG_ABSENCE
 from gossip.serf.tags import encode_own_tags
 from gossip.system.discovery.forms import Source, check_seed, split_seed
 from gossip.wire.keyring import KeyringError, decode_key

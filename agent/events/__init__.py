@@ -34,16 +34,16 @@ The path of a user event, with the numbers of the steps below:
    `agent/events/firing.py` carries it out, with the members that `agent/events/selection.py`
    selects. `agent/events/sending.py` encodes the event in Consul's format, unless the log already
    has its ID. `gossip/api/firing.py` limits the rate and calls the core.
-2. `gossip/serf/user_events.py` adds a *stamp* (`gossip/wire/user_event.py`): the ID of this
-   process's *series* of events, and the event's sequence number in it. Stored and public names call
-   a series `run`. The event is gossiped, and takes the next steps here too.
-3. At each member, `gossip/serf/user_events.py` passes it to `gossip/serf/event_log/ordering.py`. If
-   its number follows the *head*, the last one of that series (`gossip/serf/event_log/runs.py`), it
-   is *delivered* to the log. If earlier ones are missing, it is *held*. Events of Serf and Consul
-   have no stamp; `gossip/serf/ring.py` and `gossip/serf/event_log/twins.py` drop their duplicates.
-   `gossip/serf/neighbors.py` forwards it to a few fixed members, which saves packets. That is safe
-   only if every member can fetch a lost copy. Otherwise, and in a burst, events go to the broadcast
-   queue.
+2. `gossip/serf/user_events/user_events.py` adds a *stamp* (`gossip/wire/user_event.py`): the ID of
+   this process's *series* of events, and the event's sequence number in it. Stored and public names
+   call a series `run`. The event is gossiped, and takes the next steps here too.
+3. At each member, the same module passes it to `gossip/serf/event_log/ordering.py`. If its number
+   follows the *head*, the last one of that series (`gossip/serf/event_log/runs.py`), it is
+   *delivered* to the log. If earlier ones are missing, it is *held*. Events of Serf and Consul have
+   no stamp; `gossip/serf/user_events/ring.py` and `gossip/serf/event_log/twins.py` drop their
+   duplicates. `gossip/serf/user_events/neighbors.py` forwards it to a few fixed members, which saves
+   packets. That is safe only if every member can fetch a lost copy. Otherwise, and in a burst, events
+   go to the broadcast queue.
 4. `gossip/serf/event_log/pulls.py` fetches missing events from another member's
    `gossip/serf/event_log/answers.py`. Acks and push/pulls carry a hash of all heads, which reveals
    a missed last event. `gossip/serf/event_log/holes.py` says when to give up and log a *notice*

@@ -44,6 +44,14 @@ SHOWN_NAMES = {
         f"gossip.api.handlers.{module}": f"agent.watches.{module}"
         for module in ("event_reader", "holdup", "lookahead", "runner")
     },
+    **{
+        f"gossip.api.calls.{module}": f"gossip.api.{module}"
+        for module in ("answering", "asking", "member_data")
+    },
+    **{
+        f"gossip.api.joining.{module}": f"gossip.api.{module}"
+        for module in ("admission", "life", "retry")
+    },
 }
 """The names that lines show for these loggers of the library. Operators filter by them."""
 

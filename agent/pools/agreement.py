@@ -18,7 +18,7 @@ from agent.pools.phrases import members_that, some_names
 from agent.version import REVISION
 from gossip.errors import GossipError
 from gossip.events import MemberStatus, QueryAnswer
-from gossip.serf.views import ANSWER, COUNTED, MARK, VIEW_QUERY, ticket
+from gossip.serf.queries.views import ANSWER, COUNTED, MARK, VIEW_QUERY, ticket
 from gossip.swim.evidence import State
 
 if TYPE_CHECKING:

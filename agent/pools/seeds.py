@@ -1,6 +1,6 @@
 """Seeds: the configured addresses through which an agent joins its pool and stays joined.
 
-The library does the work; see `gossip.api.seeking`. Members from the snapshot are handled by
+The library does the work; see `gossip.api.joining.seeking`. Members from the snapshot are handled by
 `gossip.serf.rejoin` instead.
 """
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from agent.rpc.command_error import RpcError
 from gossip.events import QueryAck
-from gossip.serf.incoming_queries import INTERNAL_PREFIX
+from gossip.serf.queries.incoming import INTERNAL_PREFIX
 from gossip.wire.codec import boolean, int64, raw, text, text_map, texts, u8, u64
 
 if TYPE_CHECKING:

@@ -1,19 +1,20 @@
-"""The parts of `gossip.Cluster`: member lists, subscriptions, queries, gossip keys and joins.
+"""The parts of `gossip.Cluster`. Import their public names from `gossip`.
 
-They do not know the class that combines them. Import their public names from `gossip`.
+They do not know the class that combines them. The folders:
 
-A call concerns two members and may be large, so it takes TCP and bypasses the core. Its path:
+    joining/    seeds, retries and admission
+    calls/      calls to one member, owners of keys, and members' data
+    handlers/   handlers of user events, and their saved positions
+    retained/   retained events
+    directory/  whose the files are, after a copy or a move
 
-1. `gossip/api/asking.py` opens a *channel* to the member: a kept connection that starts with a TCP
-   ping (`gossip/wire/ask.py`).
-2. The member's node checks the key, the label and its name. Then `gossip/driver/streams.py` passes
-   the connection to `gossip/api/answering.py`, so it no longer counts against the node's limit on
-   connections. The node and its flight record see no call.
-3. `gossip/driver/channel.py` moves the frames of `gossip/wire/frames.py`, and
-   `gossip/api/running.py` runs the handler.
+The other files, by subject:
 
-`gossip/api/member_data.py` fetches a member's data with such a call, and `gossip/api/owners.py`
-only reads the member list. `gossip/api/owner_calls.py` combines owners and calls.
-`gossip/api/life.py` joins at the start and leaves at the close, and `gossip/api/workers.py` also
-finds a worker's port and siblings.
+    members      view, insight, internals, own_failures, subscriptions, workers
+    user events  firing, publishing, event_feed
+    queries      queries, reports
+    gossip keys  keys, key_result, rotation
+    callbacks    running, slips
+
+A class that `Cluster` returns must stay in its module, because users' pickles name that module.
 """

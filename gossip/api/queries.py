@@ -13,7 +13,7 @@ from gossip.api.slips import warn_if_generator
 from gossip.arguments import checked_text
 from gossip.errors import GossipError, LimitError
 from gossip.events import QueryAck, QueryAnswer, QueryReceived, QueryReply
-from gossip.serf.incoming_queries import INTERNAL_PREFIX
+from gossip.serf.queries.incoming import INTERNAL_PREFIX
 from gossip.system.tasks import Tasks
 from gossip.wire.query_outcome import QueryOutcome, QueryState
 

@@ -21,8 +21,8 @@ from gossip.wire.report import Question, Report
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-    from gossip.api.answering import Answering
-    from gossip.api.asking import Asking
+    from gossip.api.calls.answering import Answering
+    from gossip.api.calls.asking import Asking
     from gossip.api.queries import QueryHandler
     from gossip.driver.streams import Streams
     from gossip.events import QueryReceived
@@ -86,7 +86,7 @@ class Reports:
             return await self._asking.ask(member, query, payload, TIMEOUT)
 
     async def answers_at(self, name: str, address: Address, seconds: float) -> bool:
-        """See `gossip.api.asking.Asking.answers_at`."""
+        """See `gossip.api.calls.asking.Asking.answers_at`."""
         return await self._asking.answers_at(name, address, seconds)
 
     def start(self, codec: StreamCodec, machine: Machine, streams: Streams) -> None:

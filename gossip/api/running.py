@@ -10,7 +10,7 @@ For the second rule, take two members whose handler `put` calls `copy` at the ot
 threads, the runs of `put` could take all threads of both members, and wait for ever for a `copy` that
 gets none. So a call has a *depth*: 0 for the application's calls, 1 for those that their handlers
 make, and so on. Its *thread depth* counts only the callers that hold a thread. Each thread depth has
-its own threads here. In `gossip.api.asking`, each combination of the two depths has its own slots.
+its own threads here. In `gossip.api.calls.asking`, each combination of the two depths has its own slots.
 """
 
 from __future__ import annotations

@@ -27,7 +27,7 @@ from gossip.wire.serf import LeaveIntent
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from gossip.api.owners import Owners
+    from gossip.api.calls.owners import Owners
     from gossip.config import Config
     from gossip.events import Event, EventsMissed, Member, OptInEvent, UserEvent
     from gossip.serf.coordinates import Coordinate
@@ -138,7 +138,7 @@ class PoolView:
 
     @cached_property
     def _owners(self) -> Owners:
-        from gossip.api.owners import Owners  # noqa: PLC0415 - agents never need it
+        from gossip.api.calls.owners import Owners  # noqa: PLC0415 - agents never need it
 
         return Owners(self.node.members, self._stats)
 

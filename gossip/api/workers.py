@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
-from gossip.api.life import PATIENCE, START_TIMEOUT, Life, checked_seeds
+from gossip.api.joining.life import PATIENCE, START_TIMEOUT, Life, checked_seeds
 from gossip.arguments import checked_seconds
 from gossip.errors import ConfigError, GossipError
 from gossip.events import MemberStatus
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from gossip.api.insight import PoolInsight
-    from gossip.api.retry import Joiner
+    from gossip.api.joining.retry import Joiner
     from gossip.driver.driver import Driver
     from gossip.system.machine import Machine
     from gossip.wire.address import Address

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
     from pathlib import Path
 
-    from gossip.serf.key_queries import KeyChange
+    from gossip.serf.queries.keys import KeyChange
 
 __all__ = ["KeyringFile", "read_keyring", "write_keyring"]
 

@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING, Any
 from gossip.errors import RecordError, WireError
 from gossip.recording.cleaning import MESSAGES, blank, stream_message
 from gossip.recording.format import ADDRESS_INPUTS
-from gossip.serf.incoming_queries import IN_THE_CLEAR, INTERNAL_PREFIX
-from gossip.serf.outgoing_queries import KEY_QUERIES
+from gossip.serf.queries.incoming import IN_THE_CLEAR, INTERNAL_PREFIX
+from gossip.serf.queries.outgoing import KEY_QUERIES
 from gossip.serf.tags import encode_own_tags, is_capable, is_our_kind, is_worker, tags_of
 from gossip.swim.addresses.claims import ID_TAG
 from gossip.swim.exchange import TIMED_OUT

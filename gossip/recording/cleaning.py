@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from gossip.errors import GossipError, RecordError, WireError
 from gossip.recording.format import ADDRESS_INPUTS
-from gossip.serf.views import is_view_payload
+from gossip.serf.queries.views import is_view_payload
 from gossip.wire import serf
 from gossip.wire.body import BodyReader
 from gossip.wire.codec import pack_large, unpack

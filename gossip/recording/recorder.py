@@ -30,8 +30,8 @@ if TYPE_CHECKING:
 
     from gossip.events import Admit, Member
     from gossip.recording.format import Effect
-    from gossip.serf.key_queries import KeyChange
     from gossip.serf.node import Node
+    from gossip.serf.queries.keys import KeyChange
     from gossip.swim.exchange import Exchange
     from gossip.wire.address import Address
     from gossip.wire.receipt import Receipt, Subject

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from gossip.serf.lamport import LamportClock
-    from gossip.serf.ring import EventRing
+    from gossip.serf.user_events.ring import EventRing
     from gossip.swim.runtime.timers import Timers
 
 __all__ = ["EventRepair", "MemberRepair", "Requests"]

@@ -10,7 +10,7 @@ schedule, and ours differs:
   backlog raises the rate by up to `MAX_SPEEDUP`, so that queued events do not become too old.
 * When tokens are low, each broadcast gets fewer eager copies, so that all get some.
 * News of members comes first. In a `BACKLOG` of it, queries and events lead every second packet.
-* A lone user event may bypass the queues (`gossip.serf.neighbors`). Its packets take tokens too.
+* A lone user event may bypass the queues (`gossip.serf.user_events.neighbors`). Its packets take tokens too.
 
 There is no timer while nothing is queued.
 """

@@ -1,4 +1,4 @@
-"""The messages with which one member calls another's handler; see `gossip.api.asking`.
+"""The messages with which one member calls another's handler; see `gossip.api.calls.asking`.
 
 ::
 

@@ -1,4 +1,4 @@
-"""The seed name of a simulated pool, and the driver of each node's `gossip.api.seeking.Seeker`."""
+"""The seed name of a simulated pool, and the driver of each node's `gossip.api.joining.seeking.Seeker`."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from math import inf
 from random import Random
 from typing import TYPE_CHECKING
 
-from gossip.api.seeking import WAVE_INTERVAL, Seeker
+from gossip.api.joining.seeking import WAVE_INTERVAL, Seeker
 from gossip.events import MemberStatus
 from gossip.swim.members import Status
 

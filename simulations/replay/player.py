@@ -14,7 +14,7 @@ from gossip.recording.checkpoint import ignore, restore
 from gossip.recording.cleaning import stream_message
 from gossip.recording.format import MAX_VALUE
 from gossip.recording.recorder import EXCHANGE_INPUTS, NODE_INPUTS
-from gossip.serf.outgoing_queries import Question
+from gossip.serf.queries.outgoing import Question
 from gossip.wire.messages import Message, PushPull
 from gossip.wire.receipt import Receipt, ReceiptState
 from gossip.wire.user_event import RUN_SIZE
@@ -23,8 +23,8 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from gossip.recording.format import Effect, Step
-    from gossip.serf.key_queries import KeyChange
     from gossip.serf.node import Node
+    from gossip.serf.queries.keys import KeyChange
     from gossip.swim.exchange import Exchange
     from gossip.wire.address import Address
     from gossip.wire.receipt import Subject

@@ -18,7 +18,7 @@ from gossip.events import QueryAck, QueryAnswer, QueryReceived, QueryReply, User
 from gossip.serf.event_log.log import EventLog
 from gossip.serf.leave import Lifecycle
 from gossip.serf.node import Node
-from gossip.serf.outgoing_queries import Question
+from gossip.serf.queries.outgoing import Question
 from gossip.swim.journal import JOURNAL_SIZE
 from gossip.wire.address import parse_ip
 from simulations.world.chains import NOTHING
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
     from gossip.serf.event_log.receipts import Tally
-    from gossip.serf.outgoing_queries import OpenQuery
+    from gossip.serf.queries.outgoing import OpenQuery
     from gossip.serf.snapshot import Snapshot
     from gossip.swim.exchange import Exchange
     from gossip.wire.address import Address

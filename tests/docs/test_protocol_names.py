@@ -12,7 +12,7 @@ import pytest
 
 from agent.config.rules import RESERVED_TAGS
 from agent.events.rollouts.records import Note
-from gossip.serf.incoming_queries import INTERNAL_PREFIX
+from gossip.serf.queries.incoming import INTERNAL_PREFIX
 from gossip.wire import report
 from gossip.wire.retained import EventSelector
 from tests.project.test_rules import rules_in

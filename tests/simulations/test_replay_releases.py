@@ -27,7 +27,7 @@ from gossip import Cluster, Config, __version__
 from gossip.recording import checkpoint
 from gossip.recording.format import MAGIC, VERSION, read, write
 from gossip.recording.stored_names import STORED_MODULES
-from gossip.serf.incoming_queries import NOTIFY_QUERY
+from gossip.serf.queries.incoming import NOTIFY_QUERY
 from simulations.__main__ import main
 from simulations.fixture.base import Options
 from simulations.fixture.virtual import VirtualCluster

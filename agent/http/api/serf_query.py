@@ -19,7 +19,7 @@ from agent.http.endpoint import Call, Methods, Reply, Route
 from agent.http.error_responses import HttpError, refuse_controls
 from gossip.events import QueryAck, QueryAnswer
 from gossip.patterns import Budget, PatternError, compile_pattern
-from gossip.serf.incoming_queries import INTERNAL_PREFIX
+from gossip.serf.queries.incoming import INTERNAL_PREFIX
 
 if TYPE_CHECKING:
     from gossip.events import QueryReply

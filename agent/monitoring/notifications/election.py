@@ -32,7 +32,7 @@ from agent.monitoring.notifications.posting import MAX_RETRY_AFTER
 from agent.version import REVISION
 from gossip.errors import GossipError
 from gossip.events import MemberStatus, QueryAnswer
-from gossip.serf.incoming_queries import NOTIFY_QUERY
+from gossip.serf.queries.incoming import NOTIFY_QUERY
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Iterable, Sequence

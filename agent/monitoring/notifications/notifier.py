@@ -15,7 +15,7 @@ from agent.monitoring.notifications.election import SenderElection, tag_of
 from agent.monitoring.notifications.outbox import Outbox, Sender
 from agent.monitoring.notifications.stored import Stored, load, save
 from agent.monitoring.notifications.webhook_outbox import WebhookOutbox
-from gossip.serf.incoming_queries import NOTIFY_QUERY
+from gossip.serf.queries.incoming import NOTIFY_QUERY
 from gossip.system.tasks import Tasks
 from gossip.system.writer import Job, Writer
 

@@ -45,8 +45,8 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from gossip.api.insight import PoolInsight
+    from gossip.api.joining.retry import Joiner
     from gossip.api.retained.keeper import Keeper
-    from gossip.api.retry import Joiner
     from gossip.serf.node import Node
     from gossip.wire.address import Address
 

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from gossip.api.insight import PoolInsight
-    from gossip.api.retry import Joiner
+    from gossip.api.joining.retry import Joiner
     from gossip.wire.address import Address
 
 __all__ = ["dial_peers", "read_snapshot"]

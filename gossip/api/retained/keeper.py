@@ -46,7 +46,7 @@ if TYPE_CHECKING:
     from gossip.api.retained.table import Key
     from gossip.consul_events import Service
     from gossip.events import Member, QueryReceived
-    from gossip.serf.retained import Summary
+    from gossip.serf.user_events.retained import Summary
     from gossip.system.machine import Machine
     from gossip.wire.report import Question, Report
     from gossip.wire.retained import EventSelector

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from gossip.serf.event_log.holes import Hole
     from gossip.serf.node import Node
     from gossip.serf.repair import Requests
-    from gossip.serf.user_events import UserEvents
+    from gossip.serf.user_events.user_events import UserEvents
     from gossip.swim.exchange import Exchange
     from gossip.swim.members import Record
     from gossip.swim.runtime.timers import Timer

@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, TypeAlias
 
 from gossip.events import UserEvent
-from gossip.serf.ring import MAX_BUFFERED_EVENTS
+from gossip.serf.user_events.ring import MAX_BUFFERED_EVENTS
 
 if TYPE_CHECKING:
     from collections.abc import Callable

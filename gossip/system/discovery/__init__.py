@@ -1,4 +1,4 @@
 """Seeds that stand for a changing list of addresses: a command, SRV records and multicast DNS.
 
-`gossip.api.sources` uses them.
+`gossip.api.joining.sources` uses them.
 """

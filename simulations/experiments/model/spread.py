@@ -4,8 +4,8 @@ A member forwards the broadcast by the rules of `gossip.swim.dissemination` and
 `gossip.swim.broadcast`. Most copies leave immediately. The last quarter leaves at the 200 ms ticks
 or piggybacks on pings and acks. Without `Config.eager` no copy leaves immediately, as in
 memberlist. A member that hears the broadcast from many peers sends one copy fewer. Every copy has a
-latency and may be lost. An eager user event follows `gossip.serf.neighbors` instead, except at its
-origin. Pulls are not modelled.
+latency and may be lost. An eager user event follows `gossip.serf.user_events.neighbors` instead,
+except at its origin. Pulls are not modelled.
 
 Time advances in bins no longer than the shortest latency. A packet always arrives in a later bin,
 so each bin can be computed as one batch without losing accuracy.
@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from gossip.serf.neighbors import neighbor_count
+from gossip.serf.user_events.neighbors import neighbor_count
 from gossip.swim.broadcast import EVIDENCE_LEAST, EVIDENCE_SHARE, MAX_KNOWN, retransmit_limit
 from gossip.swim.dissemination import KEPT_SHARE, TAIL_TICKS
 

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 from unittest.mock import patch
 
 from gossip.events import UserEvent
-from gossip.serf import neighbors
-from gossip.serf.neighbors import neighbor_count
+from gossip.serf.user_events import neighbors
+from gossip.serf.user_events.neighbors import neighbor_count
 from simulations.experiments.scenarios.support.recorder import Recorder
 from simulations.reports.scenario import (
     Dots,

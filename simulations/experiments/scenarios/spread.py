@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from gossip.config import Config
 from gossip.events import UserEvent
-from gossip.serf.neighbors import neighbor_count
+from gossip.serf.user_events.neighbors import neighbor_count
 from gossip.swim.broadcast import retransmit_limit
 from gossip.swim.dissemination import KEPT_SHARE
 from simulations.experiments.scenarios.support.recorder import Recorder

@@ -14,7 +14,7 @@ from agent.config.schema import AgentConfigError
 from agent.model.receivers import Format, Receiver
 from agent.monitoring.notifications import alert_outbox, election, outbox, stored
 from agent.monitoring.notifications.bodies import chat_text
-from gossip.serf.incoming_queries import NOTIFY_QUERY
+from gossip.serf.queries.incoming import NOTIFY_QUERY
 from gossip.system.machine import machine_of
 from tests.support.agents import eventually
 from tests.support.notifying import OPEN, QUIET, RESOLVED, WATCHFUL, notifying

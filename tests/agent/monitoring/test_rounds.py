@@ -8,7 +8,7 @@ import time
 import pytest
 
 from agent.monitoring.notifications.election import key_of, tag_of
-from gossip.serf.incoming_queries import NOTIFY_QUERY
+from gossip.serf.queries.incoming import NOTIFY_QUERY
 from tests.support.long_stories import long_story
 from tests.support.notifying import OPEN, QUIET, RESOLVED, notifying
 

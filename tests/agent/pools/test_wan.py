@@ -12,7 +12,7 @@ import pytest
 
 from agent.pools import wan
 from gossip import Cluster, Config, JoinError
-from gossip.api.retry import Joiner
+from gossip.api.joining.retry import Joiner
 from gossip.events import Member, MemberStatus
 from gossip.wire.address import join_host_port
 from tests.support import internals

@@ -10,7 +10,7 @@ import pytest
 
 from agent.config.schema import AgentConfig
 from gossip import Cluster, Config, JoinError, MemberStatus
-from gossip.serf.incoming_queries import IN_THE_CLEAR
+from gossip.serf.queries.incoming import IN_THE_CLEAR
 from gossip.wire.keyring import encode_key
 from gossip.wire.messages import UserMessage
 from gossip.wire.serf import KeyRequest, Query, Relay

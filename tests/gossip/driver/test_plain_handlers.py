@@ -12,7 +12,7 @@ import pytest
 
 import gossip
 from gossip import Config, QueryReceived, QueryState, SyncCluster
-from gossip.api import answering, asking
+from gossip.api.calls import answering, asking
 from gossip.api.running import CURRENT_RUN
 from simulations.local.wait import eventually
 from tests.support.driver import address

@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from gossip.serf.incoming_queries import MAX_IDS_PER_TIME
-from gossip.serf.ring import MAX_BUFFERED_EVENTS
+from gossip.serf.queries.incoming import MAX_IDS_PER_TIME
+from gossip.serf.user_events.ring import MAX_BUFFERED_EVENTS
 from gossip.swim.responder import MAX_RELAYED_PINGS
 from gossip.wire.messages import (
     Ack,

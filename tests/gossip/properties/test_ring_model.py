@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
 from gossip.serf.lamport import LamportClock
-from gossip.serf.ring import EventRing, Verdict
+from gossip.serf.user_events.ring import EventRing, Verdict
 from gossip.wire.serf import UserEvent
 from tests.support import internals
 from tests.support.effort import MACHINES

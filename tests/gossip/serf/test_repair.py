@@ -14,8 +14,8 @@ from gossip.serf.repair import (
     MemberRepair,
     Requests,
 )
-from gossip.serf.ring import EventRing, Verdict
 from gossip.serf.tags import encode_own_tags
+from gossip.serf.user_events.ring import EventRing, Verdict
 from gossip.swim.runtime.timers import Timers
 from gossip.wire.serf import UserEvent, encode_tags
 from tests.support import internals

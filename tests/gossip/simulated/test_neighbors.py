@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from gossip.events import MemberFailed, UserEvent
-from gossip.serf.neighbors import neighbor_count
+from gossip.serf.user_events.neighbors import neighbor_count
 from gossip.swim.members import Status
 from gossip.wire.limits import META_MAX
 from tests.support.event_pools import EventPool, payloads

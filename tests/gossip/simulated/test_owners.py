@@ -9,7 +9,7 @@ from random import Random
 import pytest
 
 from gossip import Cluster, Config, GossipError, SyncCluster
-from gossip.api.owners import MAX_SELECTIONS
+from gossip.api.calls.owners import MAX_SELECTIONS
 from gossip.wire.messages import Dead
 from simulations.bench import owners as bench
 from simulations.bench.core import Lone, alive_message

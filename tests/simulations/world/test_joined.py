@@ -8,7 +8,7 @@ from random import Random
 
 import pytest
 
-from gossip.api.seeking import Seeker
+from gossip.api.joining.seeking import Seeker
 from gossip.events import UserEvent
 from gossip.serf.snapshot import Snapshot
 from gossip.swim.runtime.sliced_jobs import READS

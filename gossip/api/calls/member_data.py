@@ -21,7 +21,7 @@ from gossip.errors import (
     TooLargeError,
 )
 from gossip.events import MemberStatus
-from gossip.serf.incoming_queries import INTERNAL_PREFIX
+from gossip.serf.queries.incoming import INTERNAL_PREFIX
 
 if TYPE_CHECKING:
     from collections import Counter

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from gossip.serf.incoming_queries import IN_THE_CLEAR
-from gossip.serf.outgoing_queries import KEY_QUERIES, Question
+from gossip.serf.queries.incoming import IN_THE_CLEAR
+from gossip.serf.queries.outgoing import KEY_QUERIES, Question
 from gossip.wire.keyring import Keyring, encode_key
 from gossip.wire.messages import UserMessage, decode_message
 from gossip.wire.packet import PacketCodec

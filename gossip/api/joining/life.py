@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
     from gossip.api.insight import PoolInsight
-    from gossip.api.retry import Joiner
+    from gossip.api.joining.retry import Joiner
     from gossip.system.machine import Machine
 
 __all__ = ["PATIENCE", "START_TIMEOUT", "Life", "checked_seeds"]

@@ -18,7 +18,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from gossip.errors import WireError
-from gossip.serf.incoming_queries import deadline_of
+from gossip.serf.queries.incoming import deadline_of
 from gossip.swim.outbox import Routine
 from gossip.wire.keyring import Keyring, KeyringError, encode_key, fingerprint
 from gossip.wire.serf import KeyRequest, KeyResponse, Query, decode_serf

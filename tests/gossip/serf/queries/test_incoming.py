@@ -8,7 +8,7 @@ import pytest
 
 from gossip.errors import LimitError, QueryError
 from gossip.events import QueryReceived
-from gossip.serf.incoming_queries import MAX_IDS_PER_TIME, MAX_UNANSWERED
+from gossip.serf.queries.incoming import MAX_IDS_PER_TIME, MAX_UNANSWERED
 from gossip.wire.messages import Dead, UserMessage
 from gossip.wire.serf import (
     ConflictResponse,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from gossip.serf.ring import MAX_BUFFERED_EVENTS, EventRing, Verdict
+from gossip.serf.user_events.ring import MAX_BUFFERED_EVENTS, EventRing, Verdict
 from gossip.wire.serf import UserEvent
 from tests.support import internals
 

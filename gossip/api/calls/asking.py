@@ -46,7 +46,7 @@ if TYPE_CHECKING:
     from collections import Counter
     from collections.abc import Awaitable, Callable
 
-    from gossip.api.answering import Answering
+    from gossip.api.calls.answering import Answering
     from gossip.config import Config
     from gossip.events import Member
     from gossip.wire.address import Address

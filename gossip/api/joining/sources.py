@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     import threading
     from collections.abc import Callable, Collection, Mapping
 
-    from gossip.api.local_network import LocalNetwork
+    from gossip.api.joining.local_network import LocalNetwork
     from gossip.serf.node import Node
 
 __all__ = ["Sources"]
@@ -74,7 +74,7 @@ class Sources:
 
     def _local_network(self) -> LocalNetwork:
         if self._network is None:
-            from gossip.api.local_network import LocalNetwork  # noqa: PLC0415 - see above
+            from gossip.api.joining.local_network import LocalNetwork  # noqa: PLC0415 - see above
 
             self._network = LocalNetwork(self._node, self._log)
         return self._network

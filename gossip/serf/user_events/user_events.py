@@ -1,7 +1,7 @@
 """Fires user events, and receives them by gossip, by push/pull, or by fetching missed ones.
 
 An event with a stamp is delivered by `gossip.serf.event_log.ordering`, once and in its sender's
-order. For one without, `gossip.serf.ring` detects duplicates and `repair` requests missed ones, as
+order. For one without, `ring` detects duplicates and `gossip.serf.repair` requests missed ones, as
 far as the ring reaches. Both kinds fill the ring, for the push/pulls of other software.
 
 A *large* event is neither gossiped nor in the ring. Each member that gets it has others pull it.
@@ -22,11 +22,11 @@ from gossip.serf.event_log.past import Past
 from gossip.serf.event_log.pulls import Pulls
 from gossip.serf.event_log.runs import ADVERTISED_FOR
 from gossip.serf.event_log.twins import Twins
-from gossip.serf.neighbors import Neighbors
-from gossip.serf.pacing import EventPacer
 from gossip.serf.repair import EventRepair
-from gossip.serf.ring import MAX_BUFFERED_EVENTS, Verdict
 from gossip.serf.tags import is_capable
+from gossip.serf.user_events.neighbors import Neighbors
+from gossip.serf.user_events.pacing import EventPacer
+from gossip.serf.user_events.ring import MAX_BUFFERED_EVENTS, Verdict
 from gossip.swim.members import Status
 from gossip.wire.messages import UserMessage
 from gossip.wire.user_event import CONSUL_PREFIX, LARGE_MAX, stamped

@@ -2,7 +2,7 @@
 
 Each query is rebroadcast once, even if its filters exclude this node. Queries named ``_serf_*`` are
 handled internally. The rest go to the application, which may answer once before the deadline. Our
-own queries arrive here too; see `gossip.serf.outgoing_queries`.
+own queries arrive here too; see `gossip.serf.queries.outgoing`.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from gossip.errors import LimitError, QueryError, WireError
 from gossip.events import QueryReceived
 from gossip.patterns import Budget, PatternError, compile_pattern, searches
-from gossip.serf.outgoing_queries import MAX_QUERY_TIMEOUT
+from gossip.serf.queries.outgoing import MAX_QUERY_TIMEOUT
 from gossip.serf.tags import tags_of
 from gossip.wire.address import format_address, is_usable, join_host_port
 from gossip.wire.messages import UserMessage

@@ -8,13 +8,13 @@ import pytest
 
 from gossip.errors import LimitError
 from gossip.events import QueryAck, QueryAnswer, QueryReceived, QueryReply
-from gossip.serf.outgoing_queries import DIRECT_FANOUT, MAX_OPEN_QUERIES, SPARE_REPLIES, Question
+from gossip.serf.queries.outgoing import DIRECT_FANOUT, MAX_OPEN_QUERIES, SPARE_REPLIES, Question
 from gossip.wire.serf import Query, QueryFlag, QueryResponse
 from gossip.wire.values import NodeFilter, TagFilter
 from tests.support.rigs import PORT, NodeRig, ip_of
 
 if TYPE_CHECKING:
-    from gossip.serf.outgoing_queries import OpenQuery
+    from gossip.serf.queries.outgoing import OpenQuery
 
 
 class Asked:

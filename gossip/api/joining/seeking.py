@@ -13,7 +13,7 @@ rounds, so the cost of the pool does not grow with its size.
 An address that answers without becoming a live member is an *alias*: another way to this node or
 to a known member. It is dialed rarely, because a load balancer may lead elsewhere next time.
 
-This module does no I/O. `gossip.api.retry` drives it with asyncio, and the simulator in virtual time.
+This module does no I/O. `gossip.api.joining.retry` drives it with asyncio, and the simulator in virtual time.
 It is outside the core, whose fields are part of every flight record.
 """
 

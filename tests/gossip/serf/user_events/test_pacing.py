@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from gossip.serf.lamport import LamportClock
-from gossip.serf.pacing import WINDOW, EventPacer
+from gossip.serf.user_events.pacing import WINDOW, EventPacer
 
 
 def pacer_at(time: int, size: int = 512) -> tuple[EventPacer, LamportClock]:

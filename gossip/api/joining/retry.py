@@ -1,6 +1,6 @@
 """Joins a pool: once, until a node answers, and for as long as the cluster runs.
 
-`gossip.api.seeking` decides what to dial and when. This module supplies lookups, time and log lines.
+`gossip.api.joining.seeking` decides what to dial and when. This module supplies lookups, time and log lines.
 """
 
 from __future__ import annotations
@@ -15,9 +15,9 @@ from ipaddress import ip_address
 from math import inf
 from typing import TYPE_CHECKING
 
-from gossip.api.isolation import Isolation
-from gossip.api.seeking import WAVE_INTERVAL, Seeker
-from gossip.api.sources import Sources
+from gossip.api.joining.isolation import Isolation
+from gossip.api.joining.seeking import WAVE_INTERVAL, Seeker
+from gossip.api.joining.sources import Sources
 from gossip.arguments import checked_names
 from gossip.config import DEFAULT_PORT
 from gossip.errors import JoinError, LimitError, listed

@@ -1,0 +1,7 @@
+"""Serf's queries: a question is gossiped, and each member replies directly. It does no I/O.
+
+outgoing  sends queries and collects their replies
+incoming  deduplicates, filters and answers them
+keys      the built-in queries that list or change the keyring
+views     the built-in query with which members compare their member lists
+"""

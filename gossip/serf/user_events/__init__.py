@@ -1,0 +1,12 @@
+"""User events as Serf has them: fired, gossiped, and exchanged in push/pulls.
+
+It does no I/O. `gossip/serf/event_log/` adds sequence numbers, the log and pulls, and its `past.py`
+decides which events a newcomer skips.
+
+    user_events  fires, receives and delivers events; read it first
+    ring         Serf's buffer of recent events, which drops duplicates
+    pacing       limits the rate of events to what that buffer holds
+    neighbors    forwards a lone event with fewer copies
+    brief        leaves events out of a push/pull that they would not change
+    retained     what a push/pull says about retained events
+"""

@@ -137,7 +137,7 @@ __all__ = [
     "read_event",
 ]
 
-__version__ = "0.9.1"
+__version__ = "0.9.2"
 
 _HOMES = {
     "gossip.aio": {"Cluster"},

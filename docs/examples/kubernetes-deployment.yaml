@@ -38,7 +38,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       initContainers:
         - name: agent
-          image: registry.example.com/gossip-agent:0.9.1
+          image: registry.example.com/gossip-agent:0.9.2
           restartPolicy: Always  # a sidecar: it starts before the application, and stops after it
           args:
             - agent
@@ -88,7 +88,7 @@ spec:
       containers:
         # Put your application here. This one borrows the Python of the agent's image.
         - name: app
-          image: registry.example.com/gossip-agent:0.9.1
+          image: registry.example.com/gossip-agent:0.9.2
           command: [python, -u, /app/app.py]
           securityContext:
             allowPrivilegeEscalation: false

@@ -53,7 +53,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: agent
-          image: registry.example.com/gossip-agent:0.9.1
+          image: registry.example.com/gossip-agent:0.9.2
           command:
             - sh
             - -c

@@ -314,7 +314,7 @@ class Cluster(PoolInsight):
         self._context = copy_context()
         self.internals.keeper.start(machine, self._context)
         self._start_handlers()
-        self.joiner.start(self._node, self._history, machine)
+        self.joiner.start(self._node, machine)
         self._start_calls()
         self._driver.run(self._node)
         self._own_address.follow(self._node, has_advertise=bool(self.config.advertise))

@@ -58,7 +58,7 @@ class OwnFailures:
         self._by, self._earlier_run = None, False
         self._first_new = node.membership.own.incarnation  # the node has refuted by now
         if not joined:
-            self._joined, self._back_at = bool(node.stats["states_merged"]), self._clock()
+            self._joined, self._back_at = node.has_joined, self._clock()
         if by is None or not joined or node.membership.leaving:
             return None
         return DeclaredFailed(by, node.journal.stalled_before(self._clock()))

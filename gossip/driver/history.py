@@ -1,7 +1,7 @@
-"""Tells a returning member from a newcomer. Only a newcomer skips the events from before a join.
+"""The first line of the snapshot, which stores whether the node has been in a pool.
 
-A member has *history* once it has exchanged states with another member. The history outlives the
-process in the first line of the snapshot, a comment that Serf skips:
+`gossip.serf.event_log.past` decides that, and what follows from it. The line is a comment, which
+Serf skips:
 
     #image: LINES new           the node has never met another member
     #image: LINES member        it has; it misses the events after the snapshot's event clock
@@ -9,7 +9,7 @@ process in the first line of the snapshot, a comment that Serf skips:
 
 LINES counts the lines that were written atomically with this one. A file with fewer was cut off.
 
-This module does no I/O. It is outside the core, whose fields are part of every flight record.
+This module does no I/O.
 """
 
 from __future__ import annotations
@@ -31,17 +31,15 @@ _OUR_END = re.compile(rb"\n#crc32: [0-9a-f]{8}\n(#opened\n)?\Z")
 
 
 class JoinHistory:
-    """Whether a node has been in a pool. Call `resume` once, then `note_contact` after its inputs.
+    """The header of one snapshot. Call `resume` once, then `note_contact` after the node's inputs.
 
     Attributes:
-        known: the node has history, so its joins deliver the events that it missed.
-        returned: it had history when this process started.
-        damaged: the snapshot file was damaged. Its history is not trusted.
+        damaged: the snapshot file was damaged. Its header is not trusted.
         unsaved: the header has changed, so the file must be rewritten with `image`.
     """
 
     def __init__(self) -> None:
-        self.known = self.returned = False
+        self._says_member = False
         self.damaged = False
         self.unsaved = False
         self._snapshot: Snapshot | None = None
@@ -58,35 +56,30 @@ class JoinHistory:
         if header:
             # Serf may have used the file since, and its leave resets the event clock.
             reset = not snapshot.event_clock and b"\nevent-clock: " in data
-            self.known = header[2] == b"member" and not reset
+            is_member = header[2] == b"member" and not reset
         else:
             # Serf and earlier releases record delivered events only. Without one, the events that
             # the member missed cannot be told from those before its first join.
-            self.known = snapshot.event_clock > 0 and len(set(_ALIVE.findall(data))) > 1
-        self.known = self.returned = self.known and not self.damaged
-        if self.known:
+            is_member = snapshot.event_clock > 0 and len(set(_ALIVE.findall(data))) > 1
+        self._says_member = is_member and not self.damaged
+        if self._says_member:
             self._alone_since = snapshot.event_clock
             if header and header[3] and _OUR_END.search(data):
                 self._alone_since = min(int(header[3]), snapshot.event_clock)
 
     def resume(self, node: Node) -> None:
-        """Let a new node accept the pool's events since its last contact.
-
-        These include the times that it used while it was alone.
-        """
+        """Tell a node that has had no input what the header says."""
         if self._alone_since is not None and self._snapshot is not None:
-            node.user_events.resume_from(self._alone_since + 1)
-            if self._alone_since < self._snapshot.event_clock:
-                node.ring.min_time = min(node.ring.min_time, self._alone_since + 1)
+            has_fired_alone = self._alone_since < self._snapshot.event_clock
+            node.past.resume(self._alone_since + 1, has_fired_alone=has_fired_alone)
 
     def note_contact(self, node: Node) -> None:
         """Note the node's contact with other members, and the events that it skipped."""
-        stats = node.stats
-        if not self.known and stats["states_merged"]:
-            self.known = self.unsaved = True
+        if not self._says_member and not node.past.is_new:
+            self._says_member = self.unsaved = True
         if self._alone_since is not None:
             has_met = len(node.membership.table) > 1  # the member list also has old failures
-            if has_met or stats["events_received"]:
+            if has_met or node.past.has_received:
                 self._alone_since, self.unsaved = None, True
         snapshot, skipped = self._snapshot, node.ring.min_time - 1
         if snapshot is not None and snapshot.event_clock < skipped:
@@ -96,7 +89,8 @@ class JoinHistory:
         """Return a complete file: the header and `Snapshot.image`."""
         self.unsaved = False
         body = snapshot.image()
-        header = b"#image: %d %s" % (body.count(b"\n") + 2, b"member" if self.known else b"new")
+        word = b"member" if self._says_member else b"new"
+        header = b"#image: %d %s" % (body.count(b"\n") + 2, word)
         if self._alone_since is not None:
             header += b" %d" % self._alone_since
         return checksummed([header]) + body

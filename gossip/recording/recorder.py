@@ -67,10 +67,9 @@ _OTHER_INPUTS: dict[str, _Arguments] = {
         *(excluded if asked is None else (tuple(excluded), tuple(asked)))
     ),
     "close_receipts": lambda number, now: (now, number),
-    # Release 0.8.0 does not know `direct`. It can replay a record as long as no query has that.
     "query": lambda q, now, **_: (
         now, q.name, q.payload, q.nodes, q.tags, q.request_ack, q.relay_factor, q.timeout,
-        q.outcomes, *([True] if q.direct else []),
+        q.outcomes, q.direct,
     ),
     "ping": lambda name, timeout, now: (now, name, timeout),
     "close_query": lambda query, now: (now, query.ltime, query.id),

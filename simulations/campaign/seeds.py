@@ -109,4 +109,4 @@ def _version(host: Host) -> int:
 
 def is_newcomer(host: Host) -> bool:
     """Whether a join skips old events, as `gossip.Cluster.join` decides it."""
-    return host.disk is None or not host.disk.history.known
+    return host.disk is None or host.node.past.is_new

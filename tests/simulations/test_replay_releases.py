@@ -19,14 +19,12 @@ import subprocess
 import sys
 import tempfile
 from functools import cache
-from importlib.util import find_spec
 
 import pytest
 
 from gossip import Cluster, Config, __version__
 from gossip.recording import checkpoint
 from gossip.recording.format import MAGIC, VERSION, read, write
-from gossip.recording.stored_names import STORED_MODULES
 from gossip.serf.queries.incoming import NOTIFY_QUERY
 from simulations.__main__ import main
 from simulations.fixture.base import Options
@@ -108,26 +106,6 @@ def test_a_record_of_0_9_0_with_events_and_periodic_exchanges_replays_exactly():
     assert replay.difference is None
     assert replay.node.stats["events_received"] == 3
     assert replay.node.stats["states_merged"] >= 9
-
-
-def test_a_new_record_names_moved_modules_as_0_8_0_does():
-    """Otherwise that release could not replay it."""
-
-    def modules(data):
-        _, (shapes, _), *_ = read(data)
-        return {name.rpartition(".")[0] for name, _ in shapes}
-
-    old, new = modules(RECORD_OF_0_8_0.read_bytes()), modules(current_record())
-    moved = old & set(STORED_MODULES.values())
-
-    assert len(moved) >= 10
-    assert moved <= new
-    assert not new & STORED_MODULES.keys()
-
-
-@pytest.mark.parametrize("module", STORED_MODULES)
-def test_the_table_of_stored_names_has_only_modules_that_exist(module):
-    assert find_spec(module)
 
 
 @cache

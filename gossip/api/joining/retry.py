@@ -33,7 +33,6 @@ from gossip.wire.address import join_host_port
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
-    from gossip.driver.history import JoinHistory
     from gossip.serf.node import Node
     from gossip.swim.exchange import Exchange
     from gossip.system.machine import Machine
@@ -106,9 +105,9 @@ class Joiner:
         self._warn_at = 0.0
         self._tasks = Tasks(logger)
 
-    def start(self, node: Node, history: JoinHistory, machine: Machine) -> None:
+    def start(self, node: Node, machine: Machine) -> None:
         """Begin to serve a node that has had no input from the network yet."""
-        self._node, self._history, self._clock = node, history, machine.clock
+        self._node, self._clock = node, machine.clock
         self._new_dice = machine.dice
         self._port = node.config.port or node.config.advertise_port or DEFAULT_PORT
         self._sources = Sources(node, self.log, self.environment)
@@ -138,7 +137,7 @@ class Joiner:
     @property
     def has_history(self) -> bool:
         """Whether this node has been in a pool, also before its start if it has a snapshot."""
-        return self._history.known
+        return not self._node.past.is_new
 
     @property
     def misses_seeds(self) -> bool:
@@ -398,8 +397,8 @@ class Joiner:
             raise JoinError("the node has left and cannot join again; start another one")
 
     def _is_newcomer(self, *, at_start: bool = False) -> bool:
-        self._history.note_contact(self._node)
-        return not (self._history.returned if at_start else self._history.known)
+        past = self._node.past
+        return past.was_new if at_start else past.is_new
 
     # Staying joined
 

@@ -74,7 +74,7 @@ class Entries:
         self.first = self.end = 0
         self._visible: deque[Entry] = deque()
         self._lingering = self._lingering_size = 0
-        # The hidden events that linger. Flight records store this name.
+        # The hidden events that linger.
         self._unshown: deque[Entry] = deque(maxlen=HIDDEN_LINGERING)
 
     @property

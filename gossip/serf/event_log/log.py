@@ -33,6 +33,7 @@ class EventLog:
 
     Attributes:
         floor: a newcomer skips the events with earlier Lamport times. None until it meets a member.
+            The log only stores this and `settled`; `gossip.serf.event_log.past` decides both.
         settled: True once a newcomer knows the first event that it should get from each sender.
             The floor then no longer applies.
         highest: the highest Lamport time ever logged.

@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from gossip.events import UserEvent
+    from gossip.serf.event_log.past import Past
     from gossip.serf.node import Node
 
 __all__ = ["Ordering", "Outcome"]
@@ -46,23 +47,25 @@ class Ordering:
 
     Args:
         node: supplies the log, the settings and the counters.
+        past: says which events a newcomer skips.
         deliver: logs an event and passes it to the application.
         on_hole: called when a series gets a hole.
 
     Attributes:
         holes: by series; read only.
+        copied_at: on a copy of another member's disk, the Lamport time of the original's last event.
     """
-
-    copied_at = 0
-    """On a copy of another member's disk: the Lamport time of the original's last event."""
 
     def __init__(
         self,
         node: Node,
+        past: Past,
         deliver: Callable[[UserEvent, float], None],
         on_hole: Callable[[float], None],
     ) -> None:
+        self.copied_at = 0
         self._node = node
+        self._past = past
         self._log = node.event_log
         self._runs = node.event_log.runs
         self._deliver = deliver
@@ -116,15 +119,14 @@ class Ordering:
         head, hole = self._runs.head(series), self.holes.get(series)
         if seq <= head or (hole is not None and seq in hole.held):
             return Outcome.DUPLICATE
-        log = self._log
-        if not (head or log.settled or is_ours) and event.ltime < (log.floor or 0):
+        if not (head or is_ours) and self._past.excludes(event.ltime):
             return Outcome.BEFORE_START
         if hole is None and self._runs.may_have_forgotten(series, last_at):
             return Outcome.TOO_OLD
         if seq == head + 1:
             # After a restart without a log, a peer may send us an event that we fired before the
             # restart. We delivered it when we fired it, so only the head moves.
-            is_repeat = origin == self._node.config.name and event.ltime < (log.floor or 0)
+            is_repeat = origin == self._node.config.name and event.ltime < self._past.floor
             if is_repeat and not is_ours:
                 self._runs.advance(series, origin, seq, last_at)
             else:
@@ -135,11 +137,11 @@ class Ordering:
         if (hole := self.expect(series, origin, seq, last_at, now)) is None:
             return Outcome.OVER_LIMIT
         held = Held(event.ltime, event.name, event.payload, event.coalesce, fired_at, event.large)
-        if (log.reserved + _size(held)) * HELD_SHARE > self._node.config.event_log_size:
+        if (self._log.reserved + _size(held)) * HELD_SHARE > self._node.config.event_log_size:
             return Outcome.OVER_LIMIT
         hole.held[seq] = held
-        log.reserved += _size(held)
-        log.trim(now)
+        self._log.reserved += _size(held)
+        self._log.trim(now)
         return Outcome.ACCEPTED
 
     def expect(
@@ -168,7 +170,7 @@ class Ordering:
 
     def start_after(self, series: bytes, seq: int, now: float) -> None:
         """Let a newcomer begin a series after this number, without a notice."""
-        hole, floor = self.holes[series], self._log.floor or 0
+        hole, floor = self.holes[series], self._past.floor
         wanted = (number for number, held in hole.held.items() if held.ltime >= floor)
         seq = min([seq, *(number - 1 for number in wanted)])
         if seq > 0:

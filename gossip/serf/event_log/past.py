@@ -1,4 +1,21 @@
-"""Decides where the past ends, which a newcomer skips.
+"""Decides whether this member is new, and where the past ends, whose events a newcomer skips.
+
+A member is *new* until its first *contact*, which is an exchange of states with another member. A
+snapshot that has been in a pool makes it a returning member from its start. The driver asks `is_new`
+before each join, and passes the answer on as ``ignore_old``, unless the program wants old events.
+
+    new --a state, with ``ignore_old``--> the past ends at about the sender's event clock
+        `-a state, without it-----------> it ends where the sender's ring begins, so the ring is run
+    returning --------------------------> it ends after the last event that this member had
+
+The end of the past is a Lamport time. An event below it is dropped without a notice: no handler runs,
+and it is only counted, as ``events_before_start``. Two parts enforce that, and only `Past` moves
+their limits:
+
+* `EventRing.min_time` drops events without a stamp. It also covers those of the previous start.
+* `EventLog.floor` is stored, and drops a stamped event if this member has none of its series yet;
+  see `excludes`. Pulls then tell where each series begins. From then on the member is *settled*,
+  and sequence numbers decide.
 
 A join dials all seeds at once, and one may answer seconds after the others. Its event clock then
 also counts events that were fired since the join. So an answer is one of two kinds:
@@ -18,8 +35,11 @@ from typing import TYPE_CHECKING
 from gossip.wire.limits import PUSH_PULL_NODES_MAX
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
 
+    from gossip.config import Config
+    from gossip.serf.event_log.log import EventLog
+    from gossip.serf.user_events.ring import EventRing
     from gossip.wire.state import StateSync
 
 __all__ = ["Past"]
@@ -29,26 +49,164 @@ PROMPT = 0.25
 
 
 class Past:
-    """What the answers to one newcomer's joins have shown."""
+    """Whether one node is new, and which events it skips.
 
-    def __init__(self, own_name: str) -> None:
-        self._own_name = own_name
-        self._listed_at: dict[str, float] = {}
+    Args:
+        config: the pool's settings.
+        log: stores the floor.
+        ring: drops the events without a stamp.
+        on_skip: called with a Lamport time, below which no event is missing any more.
 
-    def end(self, state: StateSync, now: float) -> int:
-        """Note an answer, and return the Lamport time before which its events are skipped.
+    Attributes:
+        has_received: gossip has brought an event since the start.
+    """
 
-        `now` is the driver's time, because the events also age while this process is stalled.
+    def __init__(
+        self, config: Config, log: EventLog, ring: EventRing, on_skip: Callable[[int], None]
+    ) -> None:
+        self.has_received = False
+        self._config = config
+        self._log = log
+        self._ring = ring
+        self._on_skip = on_skip
+        self._contacts = 0
+        self._is_returning = False
+        self._is_floor_final = log.floor is not None  # no join moves that of an earlier start
+        self._skips_at_first_contact = False
+        self._skips_at_join = False
+        self._join_deadline = 0.0
+        self._listed_at: dict[str, float] = {}  # when an answer first listed each member
+
+    # Is this member new?
+
+    @property
+    def has_contact(self) -> bool:
+        """Whether it has exchanged states with another member since its start."""
+        return self._contacts > 0
+
+    @property
+    def was_new(self) -> bool:
+        """Whether it was new at its start."""
+        return not self._is_returning
+
+    @property
+    def is_new(self) -> bool:
+        """Whether it has never been in a pool, as far as it knows."""
+        return self.was_new and not self.has_contact
+
+    def note_contact(self) -> None:
+        """Note an exchange of states with another member."""
+        self._contacts += 1
+
+    # Where does its past end?
+
+    @property
+    def is_known(self) -> bool:
+        """Whether the floor is set. Only a state tells a newcomer which events came before it."""
+        return self._log.floor is not None
+
+    @property
+    def floor(self) -> int:
+        """The Lamport time at which the past ends, or 0 if that is not known yet."""
+        return self._log.floor or 0
+
+    @property
+    def is_settled(self) -> bool:
+        """Whether this member knows where each series begins for it, so that no floor applies."""
+        return self._log.settled
+
+    def excludes(self, ltime: int) -> bool:
+        """Whether a stamped event is the past, given that we have no event of its series."""
+        return not self.is_settled and ltime < self.floor
+
+    def excludes_gossip(self, now: float) -> bool:
+        """Whether all gossiped events are dropped, because the answer to our join is still due.
+
+        A seed that was alone gossips its old events at once, which can overtake its answer.
         """
+        skips_past = self._skips_at_first_contact or self._skips_at_join
+        return skips_past and not self.has_contact and now < self._join_deadline
+
+    # The start
+
+    def restore(self, highest: int | None) -> None:
+        """Skip what the log of the previous start has: the events up to `highest`, and its past."""
+        if highest is not None:
+            self._ring.min_time = highest + 1
+        self._ring.min_time = max(self._ring.min_time, self.floor)
+
+    def resume(self, first_missed: int, *, has_fired_alone: bool) -> None:
+        """Note that the snapshot has been in a pool, and lacks its events from this time on.
+
+        If the member `has_fired_alone` since, the pool may have used the same Lamport times.
+        """
+        self._is_returning = True
+        self.begin_at(first_missed)
+        if has_fired_alone:
+            self._ring.min_time = min(self._ring.min_time, first_missed)
+
+    def begin_at(self, ltime: int) -> None:
+        """Let the past end here, unless its end is known."""
+        if not self.is_known:
+            self._set_floor(ltime)
+
+    def skip_before(self, ltime: int) -> None:
+        """Skip the events without a stamp before this time."""
+        self._ring.min_time = max(self._ring.min_time, ltime)
+        self._on_skip(ltime)
+
+    # Joins
+
+    def skip_at_first_contact(self, *, skip: bool) -> None:
+        """Treat the first contact like a join with ``ignore_old``, whichever side dials."""
+        self._skips_at_first_contact = skip
+
+    def begin_join(self, now: float, *, ignore_old: bool) -> None:
+        """Note that this node dials seeds."""
+        self._join_deadline = now + self._config.tcp_timeout
+        self._skips_at_join = ignore_old and not self._is_floor_final
+
+    def merge(self, state: StateSync, at: float, *, ignore_old: bool, has_peer: bool) -> None:
+        """Move the end of the past, before the events of a state are delivered.
+
+        Args:
+            state: the state of a push/pull.
+            at: the driver's time, because events also age while this process is stalled.
+            ignore_old: it answers a join that skips the past.
+            has_peer: False if the state is our own, after a join that reached only this node.
+        """
+        if has_peer:
+            self.note_contact()
+        is_first = self._skips_at_first_contact and self._contacts == 1
+        if (ignore_old or is_first) and not self._is_floor_final:
+            end = self._end(state, at) if has_peer else state.event_ltime
+            self.skip_before(end)
+            if has_peer and end > self.floor:
+                self._set_floor(self._ring.min_time)
+        elif has_peer and self._ring.min_time > 1:
+            self.begin_at(self._ring.min_time)  # a snapshot without a log tells what was handled
+        elif has_peer:
+            self.begin_at(max(state.event_ltime - self._config.event_buffer, 0))
+
+    def settle(self) -> None:
+        """Note that pulls have told where each series begins, or that none will."""
+        self._log.settled = True
+
+    def _set_floor(self, ltime: int) -> None:
+        self._log.floor = ltime
+        self._log.settled = ltime <= 1  # nothing is below it
+
+    def _end(self, state: StateSync, at: float) -> int:
+        """Note an answer, and return the Lamport time before which its events are the past."""
         joined_at = self._listed_at.get(state.sender)
-        known = {self._own_name, *self._listed_at, *state.left_members}
+        known = {self._config.name, *self._listed_at, *state.left_members}
         if len(self._listed_at) < PUSH_PULL_NODES_MAX:
-            self._listed_at = dict.fromkeys(state.status_ltimes, now) | self._listed_at
+            self._listed_at = dict.fromkeys(state.status_ltimes, at) | self._listed_at
         if joined_at is None:
             return state.event_ltime
-        recent = [ltime for ltime, age in _least_ages(state) if age <= now - joined_at]
+        recent = [ltime for ltime, age in _least_ages(state) if age <= at - joined_at]
         limit = min([state.event_ltime, *recent])
-        if now - joined_at < PROMPT:
+        if at - joined_at < PROMPT:
             return limit
         if not state.digest or not known.issuperset(state.status_ltimes):
             # The sender may have just joined others, whose past is in its clock but not in its ring.

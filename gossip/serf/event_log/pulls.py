@@ -71,6 +71,7 @@ class Pulls:
     def __init__(self, node: Node, events: UserEvents, requests: Requests) -> None:
         self._node = node
         self._events = events
+        self._past = events.past
         self._requests = requests
         self._log = node.event_log
         self._sources: dict[str, int] = {}
@@ -101,7 +102,7 @@ class Pulls:
 
     def see_digest(self, member: str, digest: int, now: float) -> None:
         """Pull from a member as soon as possible, if its digest shows something new."""
-        is_useful = not self._log.settled or not self._log.runs.covers(digest)
+        is_useful = not self._past.is_settled or not self._log.runs.covers(digest)
         if is_useful and self._capable(member):
             self._sources[member] = digest
             if len(self._sources) > MAX_SOURCES:
@@ -110,8 +111,8 @@ class Pulls:
 
     def settle(self, now: float) -> None:
         """Have a newcomer ask where its series start, also if it joined through other software."""
-        log = self._log
-        if log.floor and not log.settled and self._settling_since is None and self.has_peer():
+        past = self._past
+        if past.floor and not past.is_settled and self._settling_since is None and self.has_peer():
             self._settling_since = now
             self._schedule(now)
 
@@ -173,15 +174,12 @@ class Pulls:
             self._timer = timers.call_at(at, self._look)
 
     def _look(self, now: float) -> None:
-        """Give up what is lost, start a pull if one is due, and schedule the next call.
-
-        Flight records store the names of this method and of `look_soon`.
-        """
+        """Give up what is lost, start a pull if one is due, and schedule the next call."""
         self._timer = None
         log = self._log
         if self._settling_since is not None and now - self._settling_since >= SETTLE_TIMEOUT:
-            log.settled = True
-        if log.settled:
+            self._past.settle()
+        if self._past.is_settled:
             self._settling_since = None
             self._sources = {n: d for n, d in self._sources.items() if not log.runs.covers(d)}
         self._give_up(now)
@@ -260,7 +258,7 @@ class Pulls:
 
     def _begin(self, now: float) -> None:
         self._started_at = now
-        if self._log.floor is None:  # only a push/pull tells which events came before us
+        if not self._past.is_known:
             self._sources.clear()
             self._requests.ask(now)
         elif record := self._choose(now):
@@ -270,9 +268,9 @@ class Pulls:
         log, membership, name = self._log, self._node.membership, record.info.name
         if membership.leaving:
             return
-        if not log.settled and self._settling_since is None:
+        if not self._past.is_settled and self._settling_since is None:
             self._settling_since = now
-        floor = 0 if log.settled else log.floor or 0
+        floor = 0 if self._past.is_settled else self._past.floor
         request = PullRequest(name, {ident: state.head for ident, state in log.runs}, floor)
         exchange = RequestExchange(membership, record.info.address, request.encode(), now)
         exchange.on_done(partial(self._ended, name, floor, now))
@@ -293,11 +291,27 @@ class Pulls:
             answer = None
         if not isinstance(answer, PullAnswer) or answer.busy:
             self._node.stats["pulls_failed"] += 1
-        elif floor in {0, self._log.floor}:  # a later join may have raised the floor
+        elif floor in {0, self._past.floor}:  # a later join may have raised the floor
             moved = self._apply(member, answer, asked_at, now, is_newcomer=floor > 0)
             if moved and answer.more and not self._running and (record := self._capable(member)):
                 self._pull(record, now)
         self._schedule(now)
+
+    def _note_series(
+        self, answer: PullAnswer, last_at: dict[bytes, float], now: float, *, is_newcomer: bool
+    ) -> None:
+        """Note how far each series of an answer has come, and where it begins for a newcomer."""
+        ordering = self._events.ordering
+        for state in answer.runs:
+            ordering.check_own_series(state.run, state.known)
+            hole = ordering.expect(state.run, state.origin, state.known, last_at[state.run], now)
+            if hole is not None:
+                hole.expired = max(hole.expired, state.expired)
+                if is_newcomer and not self._log.runs.head(state.run):
+                    ordering.start_after(state.run, state.start, now)
+        # An overlapping pull may still tell where further series begin.
+        if is_newcomer and answer.settled and not self._running:
+            self._past.settle()
 
     def _apply(
         self, member: str, answer: PullAnswer, asked_at: float, now: float, *, is_newcomer: bool
@@ -307,15 +321,7 @@ class Pulls:
         updates = log.runs.updates
         heads = {state.run: log.runs.head(state.run) for state in answer.runs}
         last_at = {state.run: now - state.age / 1000 for state in answer.runs}
-        for state in answer.runs:
-            ordering.check_own_series(state.run, state.known)
-            hole = ordering.expect(state.run, state.origin, state.known, last_at[state.run], now)
-            if hole is not None:
-                hole.expired = max(hole.expired, state.expired)
-                if is_newcomer and not log.runs.head(state.run):
-                    ordering.start_after(state.run, state.start, now)
-        # An overlapping pull may still tell where further series begin.
-        log.settled |= is_newcomer and answer.settled and not self._running
+        self._note_series(answer, last_at, now, is_newcomer=is_newcomer)
         sent = {state.run: state.expired for state in answer.runs}
         dropped: dict[bytes, int] = {}
         for event in answer.events:

@@ -70,7 +70,7 @@ class Twins:
         return False
 
     def _release(self, now: float) -> None:
-        """Deliver the events whose wait is over. Flight records store this name."""
+        """Deliver the events whose wait is over."""
         for key in sorted(key for key, since in self._waiting.items() if since + WAIT <= now):
             del self._waiting[key]
             self._deliver(UserEvent(*key, coalesce=False), now)

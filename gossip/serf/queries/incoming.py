@@ -64,14 +64,13 @@ class Queries:
     `internal` maps the names of internal queries, without ``_serf_``, to their handlers.
     """
 
-    _unreported: dict[tuple[int, int], tuple[Query, float]] | None = None
-
     def __init__(self, node: Node, internal: Mapping[str, Callable[[Query, float], None]]) -> None:
         self._node = node
         self._internal = internal
         self._size = node.config.query_buffer
         self._seen: list[tuple[int, set[int]] | None] = [None] * self._size
         self._unanswered: dict[tuple[int, int], tuple[Query, float]] = {}
+        self._unreported: dict[tuple[int, int], tuple[Query, float]] = {}
         self.min_time = 0
 
     def receive(self, query: Query, now: float, *, source: Address | None, sealed: bool) -> bool:
@@ -113,11 +112,11 @@ class Queries:
 
     def wants_outcome(self, query: QueryReceived) -> bool:
         """Whether the sender waits to hear how the handlers fared."""
-        return (query.ltime, query.id) in (self._unreported or ())
+        return (query.ltime, query.id) in self._unreported
 
     def report(self, ltime: int, query_id: int, flags: int, now: float) -> None:
         """Send an outcome, given as its flags, if the sender still wants one."""
-        if self._unreported is None or (ltime, query_id) not in self._unreported:
+        if (ltime, query_id) not in self._unreported:
             return
         asked, deadline = self._unreported[ltime, query_id]
         if outcome_from(flags).state is not QueryState.RUNNING:
@@ -223,7 +222,7 @@ class Queries:
         kept = replace(query, filters=[], payload=b"")
         self._unanswered[query.ltime, query.id] = kept, deadline
         if query.flags & QueryFlag.OUTCOME:
-            unreported = self._unreported = self._unreported or {}
+            unreported = self._unreported
             if len(unreported) >= MAX_UNANSWERED:  # mostly answered ones, which need no report
                 del unreported[next(iter(unreported))]
             unreported[query.ltime, query.id] = kept, deadline

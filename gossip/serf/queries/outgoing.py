@@ -101,9 +101,6 @@ class OpenQuery:
         on_outcome: gets a member's name and its outcome, if the query asks for outcomes.
     """
 
-    on_outcome: Callable[[str, QueryOutcome], None] | None = None
-    _outcomes: dict[str, int] | None = None
-
     def __init__(
         self,
         query: Query,
@@ -124,7 +121,8 @@ class OpenQuery:
         self.on_closed = on_closed
         self._acked: set[str] = set()
         self._answered: set[str] = set()
-        self._outcomes = {} if query.flags & QueryFlag.OUTCOME else None
+        self._outcomes: dict[str, int] | None = {} if query.flags & QueryFlag.OUTCOME else None
+        self.on_outcome: Callable[[str, QueryOutcome], None] | None = None
         self.timer: Timer | None = None
 
     def receive(self, response: QueryResponse, now: float) -> str:

@@ -5,6 +5,8 @@ order. For one without, `ring` detects duplicates and `gossip.serf.repair` reque
 far as the ring reaches. Both kinds fill the ring, for the push/pulls of other software.
 
 A *large* event is neither gossiped nor in the ring. Each member that gets it has others pull it.
+
+`gossip.serf.event_log.past` decides which events are older than this member's join, and are skipped.
 """
 
 from __future__ import annotations
@@ -52,17 +54,13 @@ class UserEvents:
         self._log = node.event_log
         self._queue = node.membership.dissemination.events
         self._counted: dict[tuple[int, str, int, str], None] = {}
-        self.skips_at_first_contact = False
-        self._skips_at_join = False
-        self.join_deadline = 0.0
         timers = node.membership.timers
+        self.past = Past(node.config, self._log, node.ring, self._forget_gaps)
         self.pulls = Pulls(node, self, requests)
-        self.ordering = Ordering(node, self._deliver, self.pulls.look_soon)
+        self.ordering = Ordering(node, self.past, self._deliver, self.pulls.look_soon)
         self.answers = Answers(node, self.ordering)
         self.twins = Twins(timers, self._deliver)
         self.neighbors = Neighbors(node)
-        self._past = Past(node.config.name)
-        self._has_history = self._log.floor is not None
         self._resume()
         if node.config.event_retention > ADVERTISED_FOR:
             node.membership.notice(
@@ -82,13 +80,16 @@ class UserEvents:
     def _resume(self) -> None:
         """Restore the ring and the twins from the log of the previous start."""
         node, log = self._node, self._log
-        if log.highest and node.witness(node.event_clock, log.highest):
+        is_usable = log.highest and node.witness(node.event_clock, log.highest)
+        if is_usable:
             for _, entry in log.entries.retained:
                 if type(entry) is UserEvent and not entry.large:
                     self.twins.is_repeat(entry)
                     node.ring.offer(entry, node.event_clock.time)
-            node.ring.min_time = log.highest + 1
-        node.ring.min_time = max(node.ring.min_time, log.floor or 0)
+        self.past.restore(log.highest if is_usable else None)
+
+    def _forget_gaps(self, ltime: int) -> None:
+        self._repair.forget_before(ltime)
 
     def pause(self, now: float) -> float:
         """Return the seconds to wait before firing, so that no node drops an event as too old."""
@@ -159,9 +160,7 @@ class UserEvents:
     def receive(self, event: UserEvent, data: bytes, source: Address | None, now: float) -> None:
         """Deliver a gossiped event and rebroadcast its encoding `data`, if it is new."""
         node = self._node
-        skips_past = self.skips_at_first_contact or self._skips_at_join
-        if skips_past and not node.stats["states_merged"] and now < self.join_deadline:
-            # A seed that was alone gossips its old events at once, which can overtake its answer.
+        if self.past.excludes_gossip(now):
             node.stats["events_before_join"] += 1
             return
         if stamp := event.stamp:
@@ -175,6 +174,7 @@ class UserEvents:
         else:
             return
         node.stats["events_received"] += 1
+        self.past.has_received = True
         if not node.ring.accepts(event.ltime, node.event_clock.time):
             return
         if not (stamp and self.neighbors.forward(UserMessage(data).encode(), source, now)):
@@ -189,22 +189,10 @@ class UserEvents:
     def merge(self, state: StateSync, now: float, *, ignore_old: bool, has_peer: bool) -> None:
         """Deliver a peer's recent events in Lamport order, without rebroadcasting them.
 
-        `ignore_old` skips the events fired before our join. `has_peer` is False if the state
-        is our own, after a join that reached only this node.
+        `Past.merge` explains the options.
         """
-        node = self._node
-        is_first = self.skips_at_first_contact and node.stats["states_merged"] == 1
-        if (ignore_old or is_first) and not self._has_history:
-            end = state.event_ltime
-            if has_peer:
-                end = self._past.end(state, node.driver_time(now))
-            self.forget_before(end)
-            if has_peer and end > (self._log.floor or 0):
-                self._set_floor(node.ring.min_time)
-        elif has_peer and self._log.floor is None:
-            # After an upgrade, the snapshot tells which events were handled already.
-            replay_from = max(state.event_ltime - node.config.event_buffer, 0)
-            self._set_floor(node.ring.min_time if node.ring.min_time > 1 else replay_from)
+        at = self._node.driver_time(now)
+        self.past.merge(state, at, ignore_old=ignore_old, has_peer=has_peer)
         self._merge_ring(state, now)
         if state.sender:
             self.pulls.see_digest(state.sender, state.digest, now)
@@ -244,7 +232,7 @@ class UserEvents:
         ordering, series = self.ordering, stamp.series
         self._offer(event, stamp, last_at, now)
         head = self._log.runs.head(series)
-        if not head and not self._log.settled:
+        if not head and not self.past.is_settled:
             passed = stamp.seq - 1  # a newcomer's series begins here
         if series in ordering.holes and head < passed < stamp.seq:
             ordering.start_after(series, passed, now)
@@ -276,28 +264,6 @@ class UserEvents:
                 table = stamps if current else old_stamps
                 table[slot] = stamp, max(int(now - known.last_at), 0), event.coalesce
         return stamps, old_stamps
-
-    # Where this member's events begin
-
-    def begin_join(self, now: float, *, ignore_old: bool) -> None:
-        """Note that this node dials seeds."""
-        self.join_deadline = now + self._node.config.tcp_timeout
-        self._skips_at_join = ignore_old and not self._has_history
-
-    def forget_before(self, ltime: int) -> None:
-        """Ignore events without a stamp before this time."""
-        ring = self._node.ring
-        ring.min_time = max(ring.min_time, ltime)
-        self._repair.forget_before(ltime)
-
-    def resume_from(self, ltime: int) -> None:
-        """Declare that this member was in the pool before, and lacks the events from this time on."""
-        if self._log.floor is None:
-            self._set_floor(ltime)
-
-    def _set_floor(self, ltime: int) -> None:
-        self._log.floor = ltime
-        self._log.settled = ltime <= 1  # nothing is below it
 
     # Delivering
 

@@ -31,7 +31,7 @@ def test_a_quoted_payload_is_short_and_printable(payload, shown):
 @pytest.mark.parametrize("flags", [[], ["-wait=5s"]])
 async def test_a_retired_member_is_addressed_but_not_called_away(flags, capsys, monkeypatch):
     async with invented(tags={"app": "web"}) as (agent, others):
-        agent.agent.cluster.node.stats["states_merged"] += 1  # as at the join of a real member
+        agent.agent.cluster.node.past.note_contact()  # as at the join of a real member
         others.join("retired", tags=WEB)
         others.leave("retired")
         monkeypatch.setattr(agent.agent.lan.absences, "is_retired", "retired".__eq__)

@@ -93,7 +93,8 @@ def outcome(world):
         host.name: (
             {m.info.name: (m.status, m.info) for m in host.node.members},
             [(event.name, event.payload) for event in host.told(UserEvent)],
-            host.disk and host.disk.history.known,
+            host.node.past.is_new,
+            host.disk and b" member" in host.disk.data.partition(b"\n")[0],
         )
         for host in world.running()
     }

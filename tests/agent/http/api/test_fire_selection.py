@@ -236,7 +236,7 @@ async def test_a_member_is_unknown_only_if_no_datacenter_knows_it():
 
 async def test_away_members_are_in_the_filter_and_not_in_the_receipts():
     async with invented(tags={"app": "web"}) as (agent, others):
-        agent.agent.cluster.node.stats["states_merged"] += 1  # as at the join of a real member
+        agent.agent.cluster.node.past.note_contact()  # as at the join of a real member
         others.join("left", tags=WEB)
         others.join("leaving", tags=WEB)
         others.leave("left")

@@ -9,7 +9,7 @@ import pytest
 
 from gossip.config import Config
 from gossip.events import Event, MemberStatus
-from gossip.recording.upgrade import Absent
+from gossip.recording.former_parts import NoFailures
 from gossip.serf.lamport import LamportClock
 from gossip.serf.status import rules
 from gossip.serf.status.intents import RecentIntents
@@ -35,16 +35,17 @@ class Rig:
         config = Config.lan("me", **settings)
         self.registry = MemberRegistry(config, lambda event, _now: self.emitted.append(event))
         self.record = Record(info_of("ann"), 0.0)
-        node: Any = SimpleNamespace(
-            config=config,
-            members=self.registry,
-            intents=SimpleNamespace(early=self.intents),
-            failures=Absent(),
-            membership=SimpleNamespace(table={}),
-            member_clock=LamportClock(config.max_ltime_jump),
-            driver_time=float,
+        node: Any = SimpleNamespace(members=self.registry)
+        membership: Any = SimpleNamespace(config=config, table={}, driver_time=float)
+        intents: Any = SimpleNamespace(early=self.intents)
+        self.judge = Judge(
+            membership,
+            self.registry,
+            NoFailures(node),
+            intents,
+            clock=LamportClock(config.max_ltime_jump),
+            is_staying=lambda: True,
         )
-        self.judge = Judge(node)
 
     def report(self, status: Status, now: float = 10.0) -> None:
         """Report a membership status for ann."""

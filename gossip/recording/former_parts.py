@@ -1,0 +1,125 @@
+# ruff: noqa: ARG002 - the signatures are those of the core
+"""Parts of the core that behave as in an earlier release, which lacked a mechanism.
+
+`gossip.recording.upgrade` puts them into the node of an old record, so that it replays exactly.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from gossip.serf.event_log.past import Past
+from gossip.serf.status import rules
+from gossip.serf.status.failures import SharedFailures
+from gossip.serf.status.judge import Judge
+from gossip.serf.status.standing import NO_FAREWELL
+from gossip.serf.user_events.brief import BriefStates
+from gossip.serf.user_events.neighbors import Neighbors
+from gossip.swim.runtime.sliced_jobs import Slices
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from gossip.serf.node import Node
+    from gossip.serf.snapshot import Snapshot
+    from gossip.serf.status.failure_table import Entry
+    from gossip.serf.status.members import SerfMember
+    from gossip.serf.status.standing import Standing
+    from gossip.swim.runtime.sliced_jobs import Job
+    from gossip.wire.address import Address
+    from gossip.wire.state import StateSync
+
+__all__ = [
+    "ClockPast",
+    "FullStates",
+    "JudgeWithoutEntries",
+    "NoFailures",
+    "NoNeighbors",
+    "SilentJudge",
+    "UnpacedSlices",
+]
+
+
+class NoFailures(SharedFailures):
+    """Stores and shares no failure, like Serf and releases up to 0.3.0."""
+
+    def __init__(self, node: Node, snapshot: Snapshot | None = None) -> None:
+        super().__init__(node, None)
+
+    def store(self, name: str, entry: Entry, now: float) -> None:
+        """Drop the entry."""
+
+    def compare(self, state: StateSync, now: float) -> None:
+        """Fetch nothing."""
+
+
+class JudgeWithoutEntries(Judge):
+    """The judge beside `NoFailures`. It takes every farewell for the latest (no rule 4)."""
+
+    def _standing(self, name: str, member: SerfMember | None) -> Standing:
+        held = super()._standing(name, member)
+        held.farewell = NO_FAREWELL
+        return held
+
+
+class SilentJudge(Judge):
+    """Announces nobody's return (rules 9 and 22), like releases up to 0.9.0."""
+
+    def apply(
+        self, name: str, now: float, rule: Callable[..., None], *news: Any, **options: Any
+    ) -> Standing:
+        """Apply a rule, but treat each end like a stored one, which is not refuted."""
+        if rule is rules.end_entry:
+            options["is_stored"] = True
+        return super().apply(name, now, rule, *news, **options)
+
+    def _follow_up(self, name: str, held: Standing, member: SerfMember | None, now: float) -> None:
+        held.effects.send = None
+        super()._follow_up(name, held, member, now)
+
+
+class ClockPast(Past):
+    """Ends the past at the clock of each answer to a join, like releases up to 0.9.0."""
+
+    def begin_join(self, now: float, *, ignore_old: bool) -> None:
+        """Note a join. Gossip may overtake its answer."""
+        super().begin_join(now, ignore_old=False)
+
+    def _end(self, state: StateSync, at: float) -> int:
+        return state.event_ltime
+
+
+class FullStates(BriefStates):
+    """Neither sends nor accepts a brief state, like releases up to 0.9.0."""
+
+    def checksum(self) -> int:
+        """Return 0, which leaves the checksum out."""
+        return 0
+
+    def suffices(self, state: StateSync) -> bool:
+        """Return False."""
+        return False
+
+    def note_merged(self, state: StateSync) -> None:
+        """Note nothing."""
+
+
+class NoNeighbors(Neighbors):
+    """Leaves every event to the broadcast queue, like releases up to 0.3.0."""
+
+    def forward(self, message: bytes, source: Address | None, now: float) -> bool:
+        """Return False."""
+        return False
+
+
+class UnpacedSlices(Slices):
+    """Neither waits for an exchange nor ends a slice early, like releases up to 0.5.0."""
+
+    def add(self, job: Job, now: float) -> None:
+        """Queue a job that ignores `Job.end_slice`."""
+        vars(job)["end_slice"] = lambda: None
+        super().add(job, now)
+
+    def work(self, now: float, *, asked: bool = False) -> None:
+        """Run one slice, and the next one after the usual pause."""
+        super().work(now)

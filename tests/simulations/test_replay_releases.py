@@ -9,6 +9,10 @@ had events with receipts, a burst of coalescable events and a query. Then ``db``
 A server of commit f04233e7 wrote that of 0.8.0, before the modules of ``swim/`` moved. ``db`` was
 killed between two events with receipts, and returned at another port. ``election.rec`` is of the
 same release, in virtual time: ``db`` was killed, and the agent won the turn to post the alarm.
+
+Commit eebd3ad2 wrote those of 0.9.1. In ``server.rec``, of an agent, ``web`` left, and ``db`` was
+killed and forced to leave. The others are of a library member in virtual time, among leaves, cuts and
+prunes. Their checkpoints fall within a join, within the wait of a prune, and after a reported leave.
 """
 
 from __future__ import annotations
@@ -19,13 +23,17 @@ import subprocess
 import sys
 import tempfile
 from functools import cache
+from importlib.util import find_spec
+from pkgutil import resolve_name
+from unittest.mock import patch
 
 import pytest
 
 from gossip import Cluster, Config, __version__
-from gossip.recording import checkpoint
+from gossip.recording import checkpoint, upgrade
 from gossip.recording.format import MAGIC, VERSION, read, write
 from gossip.serf.queries.incoming import NOTIFY_QUERY
+from gossip.serf.status.standing import NO_FAREWELL
 from simulations.__main__ import main
 from simulations.fixture.base import Options
 from simulations.fixture.virtual import VirtualCluster
@@ -37,6 +45,8 @@ from tests.support.virtual_time import in_virtual_time
 METHOD = internals.method_tag(checkpoint)
 RECORDS = ROOT / "tests/data/records-0.2.0"
 RECORD_OF_0_8_0 = ROOT / "tests/data/records-0.8.0/server.rec"
+RECORDS_OF_0_9_1 = ROOT / "tests/data/records-0.9.1"
+RUNNABLE = sorted(path for path in RECORDS.parent.glob("records-*/*.rec") if path.parent != RECORDS)
 ESCAPE = "\x1b]0;title\x07\x9b\u202e"
 
 
@@ -106,6 +116,67 @@ def test_a_record_of_0_9_0_with_events_and_periodic_exchanges_replays_exactly():
     assert replay.difference is None
     assert replay.node.stats["events_received"] == 3
     assert replay.node.stats["states_merged"] >= 9
+
+
+@pytest.mark.parametrize(
+    ("name", "others"),
+    [
+        ("server", {"db": "LEFT", "web": "LEFT"}),
+        ("join", {"node1": "ALIVE", "node2": "ALIVE", "node3": "ALIVE"}),
+        ("prune", {"node1": "ALIVE", "node2": "ALIVE", "node3": "ALIVE", "node4": "ALIVE"}),
+        ("report", {"node1": "ALIVE", "node2": "ALIVE", "node3": "LEFT"}),
+    ],
+)
+def test_a_record_of_0_9_1_replays_exactly(name, others):
+    replay = Replay((RECORDS_OF_0_9_1 / f"{name}.rec").read_bytes(), {})
+
+    replay.run()
+
+    statuses = {member.info.name: member.status.name for member in replay.node.members}
+    assert replay.difference is None
+    assert statuses == {replay.node.config.name: "ALIVE", **others}
+
+
+def test_the_facts_that_0_9_1_kept_by_name_move_to_their_members():
+    _, stored, *_ = read((RECORDS_OF_0_9_1 / "prune.rec").read_bytes())
+
+    node, *_ = checkpoint.restore(stored, {})
+
+    members = list(node.members)
+    assert any(member.announced for member in members)
+    assert any(member.departure for member in members)
+    assert any(member.farewell != NO_FAREWELL for member in members)
+    assert any(member.left_at > 0 for member in members)
+    assert any(member.outlived is not None for member in members)
+    assert node.past.has_contact
+
+
+@pytest.mark.parametrize("path", RUNNABLE, ids=lambda path: f"{path.parent.name}/{path.name}")
+def test_an_old_checkpoint_gets_every_field_that_its_classes_have_today(path):
+    """A replay would miss a field only on the rare path that reads it."""
+
+    def fields(data):
+        _, stored, *_ = read(data)
+        shapes, _ = checkpoint.capture(checkpoint.restore(stored, {}))
+        return {(kind, field) for kind, names in shapes for field in names}
+
+    records = path.read_bytes(), current_record()
+    with patch.object(checkpoint, "_name", lambda kind: kind.__name__):  # allows `former_parts`
+        old, new = map(fields, records)
+
+    kinds = {kind for kind, _ in old} - {"Config"}  # its class has the defaults
+    missing = {(kind, field) for kind, field in new - old if kind in kinds}
+    assert not missing, "add a row to ADDED_FIELDS in gossip/recording/upgrade.py"
+
+
+@pytest.mark.parametrize("module", upgrade.MOVED_MODULES.values())
+def test_each_moved_module_exists(module):
+    assert find_spec(module)
+
+
+@pytest.mark.parametrize("name", upgrade.RENAMED_CLASSES.values())
+def test_each_renamed_class_exists(name):
+    assert isinstance(resolve_name(name), type)
 
 
 @cache

@@ -272,6 +272,13 @@ def test_rule_16_a_force_leave_ends_a_departure_but_the_members_own_intent_does_
     assert (own.entry, own.effects.is_removal) == (departure(5, age=30), False)
 
 
+def test_rule_16_needs_to_know_of_the_first_intent_to_outrank_a_stale_failure():
+    left = after(rules.farewell, leave(ann(ALIVE, 3), 5))
+    forced = leave(left, 8)  # soon afterwards, at another node
+
+    assert forced.entry.version > failure(7).version
+
+
 def test_rule_17_a_prune_forgets_a_member_unless_it_still_answers():
     assert leave(ann(FAILED, 5, failure(5)), 6, prune=True).effects.then is Then.PRUNE
     assert leave(ann(ALIVE, 5), 6, prune=True).effects.then is Then.PRUNE_LATER

@@ -1,0 +1,98 @@
+"""Whether a member is new, and where its past ends, without a node."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from gossip.config import Config
+from gossip.serf.event_log.log import EventLog
+from gossip.serf.event_log.past import Past
+from gossip.serf.user_events.ring import EventRing
+from gossip.wire.state import StateSync
+
+CONFIG = Config.lan("me")
+
+
+def start(stored_floor=None):
+    log, ring, skipped = EventLog(CONFIG, b""), EventRing(CONFIG.event_buffer), []
+    log.floor = stored_floor
+    past = Past(CONFIG, log, ring, skipped.append)
+    past.restore(None)
+    return SimpleNamespace(past=past, ring=ring, skipped=skipped)
+
+
+def state(clock, sender="ann"):
+    return StateSync(1, {sender: 1}, [], clock, [], 1, sender=sender)
+
+
+def test_a_member_is_new_until_it_has_merged_the_state_of_another():
+    past = start().past
+
+    past.merge(state(1, "me"), 0.0, ignore_old=True, has_peer=False)
+    assert (past.is_new, past.has_contact, past.is_known) == (True, False, False)
+
+    past.merge(state(1), 0.0, ignore_old=True, has_peer=True)
+    assert (past.is_new, past.was_new, past.has_contact) == (False, True, True)
+
+
+@pytest.mark.parametrize("dials", [True, False], ids=["it dials", "a member dials it"])
+def test_a_newcomer_skips_the_events_before_its_first_contact(dials):
+    member = start()
+    member.past.skip_at_first_contact(skip=not dials)
+
+    member.past.merge(state(600), 0.0, ignore_old=dials, has_peer=True)
+    member.past.merge(state(700, "bob"), 1.0, ignore_old=False, has_peer=True)
+
+    assert (member.past.floor, member.ring.min_time, member.skipped) == (600, 600, [600])
+    assert member.past.excludes(599)
+    assert not member.past.excludes(600)
+
+
+def test_a_settled_member_has_no_floor():
+    past = start().past
+    past.merge(state(600), 0.0, ignore_old=True, has_peer=True)
+
+    past.settle()
+
+    assert not past.excludes(1)
+
+
+def test_a_newcomer_that_wants_old_events_gets_those_of_the_ring():
+    member = start()
+
+    member.past.merge(state(600), 0.0, ignore_old=False, has_peer=True)
+
+    assert (member.past.floor, member.ring.min_time) == (600 - CONFIG.event_buffer, 0)
+
+
+def test_no_join_moves_the_floor_of_an_earlier_start():
+    member = start(stored_floor=5)
+
+    member.past.begin_join(0.0, ignore_old=True)
+    assert not member.past.excludes_gossip(0.0)
+    member.past.merge(state(600), 0.0, ignore_old=True, has_peer=True)
+
+    assert (member.past.floor, member.ring.min_time) == (5, 5)
+
+
+@pytest.mark.parametrize(("has_fired_alone", "min_time"), [(False, 9), (True, 5)])
+def test_a_returning_member_gets_what_it_missed_since_its_last_contact(has_fired_alone, min_time):
+    member = start()
+    member.past.skip_before(9)  # the snapshot's event clock
+
+    member.past.resume(5, has_fired_alone=has_fired_alone)
+
+    assert (member.past.is_new, member.past.was_new, member.past.has_contact) == (False,) * 3
+    assert (member.past.floor, member.ring.min_time) == (5, min_time)
+
+
+def test_gossip_is_dropped_only_while_the_answer_to_a_first_join_is_due():
+    past = start().past
+    assert not past.excludes_gossip(0.0)
+
+    past.begin_join(0.0, ignore_old=True)
+    assert past.excludes_gossip(CONFIG.tcp_timeout - 1)
+    assert not past.excludes_gossip(CONFIG.tcp_timeout)
+
+    past.merge(state(1), 1.0, ignore_old=True, has_peer=True)
+    assert not past.excludes_gossip(1.0)

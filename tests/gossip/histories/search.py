@@ -9,9 +9,7 @@ from itertools import combinations, groupby
 import pytest
 
 from tests.gossip.histories.pool import Pool, play
-from tests.gossip.histories.truth import FOUNDERS, Truth
-
-NEWCOMER = "n"
+from tests.gossip.histories.truth import FOUNDERS, NEWCOMER, Truth
 
 
 def next_steps(history):
@@ -123,8 +121,15 @@ def check(many, setting):
         if violations:
             print(_report(history, violations, setting))  # first, because shrinking may raise
             pytest.fail(_report(*shortest_failure(history, setting), setting), pytrace=False)
-        counts.update(["played", *(f"excused: {excuse.value}" for excuse in excuses)])
+        if excuses:
+            print(f"excused {sorted(excuse.name for excuse in excuses)}: {', '.join(history)}")
+        counts.update(["played", *map(excused, excuses)])
     return counts
+
+
+def excused(excuse):
+    """Return the name under which `check` counts an excuse."""
+    return f"excused: {excuse.value}"
 
 
 def _report(history, violations, setting):

@@ -1,18 +1,56 @@
 """Every short history of three members ends as `truth.py` says. See "Short histories" in RULES.md."""
 
+from collections import Counter
 from datetime import UTC, datetime
+from functools import partial
 from random import Random
 
 import pytest
 
 from tests.gossip.histories.pool import QUICK, SLOW, Setting
-from tests.gossip.histories.search import check, histories, random_walk
+from tests.gossip.histories.search import check, excused, histories, random_walk
 from tests.gossip.histories.truth import Excuse
 from tests.support.effort import IS_NIGHTLY
 from tests.support.pages import section
+from tests.support.shared import once
 
 LEFT_OUT_WHEN_SLOW = ("restart", "new", "prune", "pause")
 WALKS, WALK_LENGTH = 25, 9
+EXCUSED = {
+    "2 quick steps": {
+        "UNHEARD": 1,
+        "UNLISTED": 2,
+        "NO_HOLDER": 2,
+        "BEFORE_JOIN": 1,
+    },
+    "3 quick steps": {
+        "UNHEARD": 28,
+        "UNWITNESSED": 2,
+        "UNORDERED": 2,
+        "UNLISTED": 62,
+        "UNPRUNED": 1,
+        "NO_HOLDER": 56,
+        "BEFORE_JOIN": 27,
+    },
+    "3 quick steps with a past": {
+        "UNHEARD": 27,
+        "UNWITNESSED": 2,
+        "UNORDERED": 2,
+        "UNLISTED": 62,
+        "UNPRUNED": 1,
+        "NO_HOLDER": 56,
+        "BEFORE_JOIN": 27,
+    },
+    "4 slow steps": {
+        "UNHEARD": 137,
+        "UNWITNESSED": 50,
+        "UNORDERED": 9,
+        "UNLISTED": 150,
+        "NO_HOLDER": 378,
+        "BEFORE_JOIN": 50,
+    },
+}
+"""How many histories of each search need an excuse, if any do."""
 both_starts = pytest.mark.parametrize("has_past", [False, True], ids=["no past", "past"])
 
 
@@ -25,22 +63,79 @@ def part(start, length, depth, without=()):
     return histories(depth, without, start) if len(start) == length else [start]
 
 
+def assert_pinned(counts, search):
+    """A new fault can hide behind an excuse, and then only raises that excuse's count."""
+    found = {excuse.name: counts[excused(excuse)] for excuse in Excuse if counts[excused(excuse)]}
+    assert found == EXCUSED[search], (
+        f"Other histories of {search} need an excuse than before. If a count rose, find the new ones:"
+        " run this search with -s before and after your change, and compare the lines 'excused'."
+        " Mend the core unless the manual states that limit. Then, or if the counts only fell,"
+        f" set EXCUSED[{search!r}] to {found}, and give the reason in the commit."
+    )
+
+
+@pytest.fixture
+def three_quick_steps(tmp_path_factory):
+    """Search from one beginning, unless any worker has done that. Return the counts."""
+
+    def search(start, has_past):
+        work = partial(check, part(start, 1, 3), Setting(QUICK, has_past))
+        return once(tmp_path_factory, f"quick histories {start} {has_past}", work)
+
+    return search
+
+
+@pytest.fixture
+def four_slow_steps(tmp_path_factory):
+    """The same for the slow histories."""
+
+    def search(start):
+        work = partial(check, part(start, 2, 4, LEFT_OUT_WHEN_SLOW), Setting(SLOW, has_past=True))
+        return once(tmp_path_factory, f"slow histories {start}", work)
+
+    return search
+
+
 def test_two_quick_steps(tally):
-    tally("histories of 2 quick steps", check(histories(2), Setting(QUICK)))
+    counts = check(histories(2), Setting(QUICK))
+
+    tally("histories of 2 quick steps", counts)
+    assert_pinned(counts, "2 quick steps")
 
 
 @pytest.mark.slow
 @both_starts
 @parts(1)
-def test_three_quick_steps(start, has_past, tally):
-    tally("histories of 3 quick steps", check(part(start, 1, 3), Setting(QUICK, has_past)))
+def test_three_quick_steps(start, has_past, three_quick_steps, tally):
+    tally("histories of 3 quick steps", three_quick_steps(start, has_past))
 
 
 @pytest.mark.slow
 @parts(2, LEFT_OUT_WHEN_SLOW)
-def test_four_slow_steps(start, tally):
-    many = part(start, 2, 4, LEFT_OUT_WHEN_SLOW)
-    tally("histories of 4 slow steps", check(many, Setting(SLOW, has_past=True)))
+def test_four_slow_steps(start, four_slow_steps, tally):
+    tally("histories of 4 slow steps", four_slow_steps(start))
+
+
+@pytest.mark.slow
+@pytest.mark.gathers
+@pytest.mark.timeout(600)  # alone, it plays the whole search
+@both_starts
+def test_three_quick_steps_need_the_pinned_excuses(has_past, three_quick_steps):
+    # Backwards, to meet a worker that is still going through the parts.
+    starts = reversed(list(histories(1)))
+    counts = sum((three_quick_steps(start, has_past) for start in starts), Counter())
+
+    assert_pinned(counts, "3 quick steps with a past" if has_past else "3 quick steps")
+
+
+@pytest.mark.slow
+@pytest.mark.gathers
+@pytest.mark.timeout(600)
+def test_four_slow_steps_need_the_pinned_excuses(four_slow_steps):
+    starts = reversed(list(histories(2, LEFT_OUT_WHEN_SLOW)))
+    counts = sum(map(four_slow_steps, starts), Counter())
+
+    assert_pinned(counts, "4 slow steps")
 
 
 def test_the_search_has_the_sizes_that_the_manual_states():

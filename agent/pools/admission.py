@@ -2,7 +2,7 @@
 
 Until then, the agent may be a clone of the member with its name; see `gossip.api.directory.owner`.
 A join is no proof, since it also succeeds while the name is reserved for a failed member. So the
-agent asks other members whom they list under its name, with the query of Serf's name conflicts.
+agent asks other members whom they list under its name.
 """
 
 from __future__ import annotations
@@ -12,10 +12,10 @@ from contextlib import suppress
 from itertools import islice
 from typing import TYPE_CHECKING
 
-from gossip.errors import GossipError, WireError
-from gossip.events import MemberStatus, QueryAnswer
+from agent.pools.look_up import is_listed
+from gossip.errors import GossipError
+from gossip.events import MemberStatus
 from gossip.swim.addresses.claims import ID_TAG
-from gossip.wire.serf import ConflictResponse, decode_serf
 
 if TYPE_CHECKING:
     from gossip.aio import Cluster
@@ -51,24 +51,9 @@ def _some_peers(cluster: Cluster) -> list[str]:
 
 
 async def _is_listed_by(cluster: Cluster, peers: list[str], node_id: str) -> bool:
-    name = cluster.config.name.encode("utf-8", "surrogateescape")
-    waiting = set(peers)
-    async with cluster.query("_serf_conflict", name, nodes=peers) as replies:
-        async for reply in replies:
-            if isinstance(reply, QueryAnswer):
-                if _listed_id(reply.payload) == node_id:
-                    return True
-                waiting.discard(reply.node)
-            if not waiting:
-                break
-    return False
-
-
-def _listed_id(answer: bytes) -> str | None:
-    try:
-        response = decode_serf(answer)
-    except WireError:
-        return None
-    if not isinstance(response, ConflictResponse) or response.member is None:
-        return None
-    return response.member.tags.get(ID_TAG)
+    return await is_listed(
+        cluster,
+        cluster.config.name,
+        by=peers,
+        matches=lambda record: record.tags.get(ID_TAG) == node_id,
+    )

@@ -6,14 +6,13 @@ any name, as in Serf. The other members are asked first, so that a misspelt name
 
 from __future__ import annotations
 
-from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from agent.logs.lines import Value
 from agent.model.entries import folded
-from gossip.errors import GossipError, LimitError, WireError
-from gossip.events import MemberStatus, QueryAnswer
-from gossip.wire.serf import ConflictResponse, decode_serf
+from agent.pools.look_up import is_listed
+from gossip.errors import GossipError, LimitError
+from gossip.events import MemberStatus
 
 if TYPE_CHECKING:
     import logging
@@ -23,8 +22,6 @@ if TYPE_CHECKING:
 
 __all__ = ["find_member", "force_leave"]
 
-LOOK_UP = "_serf_conflict"
-"""The query that Serf, Consul and our agents answer with their record of a name."""
 TIMEOUT = 2.0
 """Seconds to wait for silent members."""
 
@@ -58,22 +55,7 @@ async def force_leave(cluster: Cluster, name: str, log: logging.Logger, *, prune
 
 
 async def _others_know(cluster: Cluster, name: str) -> bool:
-    waiting = {one.name for one in cluster.members() if one.status is MemberStatus.ALIVE}
-    payload = name.encode("utf-8", "surrogateescape")
-    with suppress(LimitError):  # too long for the name of a member
-        async with cluster.query(LOOK_UP, payload, timeout=TIMEOUT) as replies:
-            async for reply in replies:
-                if isinstance(reply, QueryAnswer) and _has_record(reply.payload):
-                    return True
-                waiting.discard(reply.node)
-                if not waiting:
-                    break
-    return False
-
-
-def _has_record(answer: bytes) -> bool:
     try:
-        response = decode_serf(answer)
-    except WireError:
+        return await is_listed(cluster, name, within=TIMEOUT)
+    except LimitError:  # too long for the name of a member
         return False
-    return isinstance(response, ConflictResponse) and response.member is not None

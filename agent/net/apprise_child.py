@@ -5,7 +5,8 @@ It takes some 40 MB. And it logs parts of URLs even in warnings, such as an ntfy
 must never reach ours. This file imports nothing of the agent.
 
     job      url, and to send: title, body, type. Without a body, the URL is only checked
-    result   error (fixed words, empty for a success), status (of HTTP, or 0), answer (untrusted)
+    result   error (fixed words, empty for a success), status (of HTTP, or 0), answer (untrusted),
+             partial (true if some recipients have the message)
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ import sys
 from typing import Any
 from urllib.parse import urlsplit
 
-__all__ = ["COMMAND", "PARTIAL"]
+__all__ = ["COMMAND"]
 
 COMMAND = (sys.executable, "-P", __file__)
 NOT_INSTALLED = "other services need Apprise: pip install 'gossip-agent[notify]'"
@@ -99,7 +100,7 @@ def _limit_redirects() -> None:
 def _failure(lines: list[str]) -> dict[str, Any]:
     # Apprise names a refused recipient only if the mail server took the mail for another.
     if any(line.startswith(("Sent ", "SMTP recipient ")) for line in lines):
-        return {"error": PARTIAL}
+        return {"error": PARTIAL, "partial": True}
     log = "\n".join(lines)
     if status := re.search(r"error=(\d{3})", log):
         answer = next(

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from agent.net.apprise_child import PARTIAL
 from gossip.errors import GossipError
 
 __all__ = ["PostError"]
@@ -17,20 +16,23 @@ class PostError(GossipError):
         status: that of the HTTP response, or 0 without one.
         answer: the start of the response's body. It may repeat secrets, so it is never logged.
         retry_after: the seconds for which the receiver wants no requests.
+        is_partial: some recipients have the message, so a retry would send it to them again.
     """
 
     def __init__(
-        self, text: str, status: int = 0, answer: str = "", retry_after: float = 0.0
+        self,
+        text: str,
+        status: int = 0,
+        answer: str = "",
+        retry_after: float = 0.0,
+        *,
+        is_partial: bool = False,
     ) -> None:
         super().__init__(text)
         self.status = status
         self.answer = answer
         self.retry_after = retry_after
-
-    @property
-    def is_partial(self) -> bool:
-        """Whether some recipients have the message, so that a retry would send it to them again."""
-        return str(self) == PARTIAL
+        self.is_partial = is_partial
 
     @property
     def is_rejection(self) -> bool:

@@ -76,4 +76,9 @@ async def _run(receiver: Receiver, note: Note, variables: dict[str, str]) -> Non
     except (OSError, GossipError, ValueError):
         raise PostError("Apprise did not run to its end") from None
     if result["error"]:
-        raise PostError(result["error"], result.get("status", 0), result.get("answer", ""))
+        raise PostError(
+            result["error"],
+            result.get("status", 0),
+            result.get("answer", ""),
+            is_partial=result.get("partial", False),
+        )

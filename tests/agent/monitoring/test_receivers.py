@@ -116,6 +116,11 @@ async def test_recipients_that_do_not_get_a_message_are_an_error():
             await services.send(Receiver(f"ntfy://{chat.host}/ops/gone", Format.APPRISE), OPEN)
 
 
+def test_the_text_of_an_error_does_not_make_it_partial():
+    assert not PostError(apprise_child.PARTIAL).is_partial
+    assert PostError("in other words", is_partial=True).is_partial
+
+
 @pytest.mark.slow
 async def test_a_refused_copy_is_a_partial_delivery():
     class Mailbox:

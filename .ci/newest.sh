@@ -13,6 +13,7 @@ cd "$(dirname "$0")/.."
 environment=$PWD/.venv-newest
 sample=(
   tests/simulations/world/test_determinism.py::test_g05_a_seed_has_one_history_on_every_version_of_python
+  tests/gossip/histories/test_transcripts.py
   tests/simulations/world/test_shared.py::test_referenced_row_survives_compaction
   tests/gossip/driver/test_sync.py::test_use_after_fork_raises_with_advice
   tests/gossip/driver/test_plain_handlers.py::test_handlers_outlive_the_main_thread_and_hold_up_the_exit_only_to_its_limit

@@ -1,11 +1,12 @@
 """Decides whether this member is new, and where the past ends, whose events a newcomer skips.
 
 A member is *new* until its first *contact*, which is an exchange of states with another member. A
-snapshot that has been in a pool makes it a returning member from its start. The driver asks `is_new`
-before each join, and passes the answer on as ``ignore_old``, unless the program wants old events.
+snapshot that has been in a pool makes it a returning member from its start. `gossip/api/joining/retry.py`
+asks `is_new` before each join, or `was_new` before that of the start. It passes the answer on as
+``ignore_old``, unless the program wants old events.
 
     new --a state, with ``ignore_old``--> the past ends at about the sender's event clock
-        `-a state, without it-----------> it ends where the sender's ring begins, so the ring is run
+        `-a state, without it-----------> it ends where the sender's ring begins; the ring is delivered
     returning --------------------------> it ends after the last event that this member had
 
 The end of the past is a Lamport time. An event below it is dropped without a notice: no handler runs,
@@ -16,6 +17,9 @@ their limits:
 * `EventLog.floor` is stored, and drops a stamped event if this member has none of its series yet;
   see `excludes`. Pulls then tell where each series begins. From then on the member is *settled*,
   and sequence numbers decide.
+
+Until the answer to its first join comes, a newcomer cannot tell old from new, and drops all gossiped
+events (`excludes_gossip`, counted as ``events_before_join``). States and pulls bring the new ones.
 
 A join dials all seeds at once, and one may answer seconds after the others. Its event clock then
 also counts events that were fired since the join. So an answer is one of two kinds:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from gossip.serf.event_log.past import Past
+from gossip.serf.event_log.runs import Runs
 from gossip.serf.status import rules
 from gossip.serf.status.failures import SharedFailures
 from gossip.serf.status.judge import Judge
@@ -31,6 +32,7 @@ if TYPE_CHECKING:
 
 __all__ = [
     "ClockPast",
+    "ForgetfulRuns",
     "FullStates",
     "JudgeWithoutEntries",
     "NoFailures",
@@ -87,6 +89,13 @@ class ClockPast(Past):
 
     def _end(self, state: StateSync, at: float) -> int:
         return state.event_ltime
+
+
+class ForgetfulRuns(Runs):
+    """Forgets every series after six days, like releases up to 0.9.0."""
+
+    def _forget(self, ancient_at: float, max_ancient: int) -> None:
+        super()._forget(ancient_at, 0)
 
 
 class FullStates(BriefStates):

@@ -118,6 +118,15 @@ def test_a_record_of_0_9_0_with_events_and_periodic_exchanges_replays_exactly():
     assert replay.node.stats["states_merged"] >= 9
 
 
+def test_a_record_of_0_9_0_in_which_a_series_is_forgotten_replays_exactly():
+    """A member of commit bd9fb899 got an event, and another of that series nine days later."""
+    replay = Replay((ROOT / "tests/data/records-0.9.0/ancient.rec").read_bytes(), {})
+
+    replay.run()
+
+    assert replay.difference is None
+
+
 @pytest.mark.parametrize(
     ("name", "others"),
     [

@@ -93,6 +93,9 @@ if TYPE_CHECKING:
 
 __all__ = ["Cluster", "Subscription"]
 
+EPOCH_TOLERANCE = 0.05
+"""Seconds by which the wall clock must move before the node is told. Each call is recorded."""
+
 
 @with_released_names
 class Cluster(PoolInsight):
@@ -307,6 +310,7 @@ class Cluster(PoolInsight):
             await self._stop()
             raise
         self._history.resume(self._node)
+        self._follow_wall_clock(self._node)
         self.internals.directory.start(self._node, self.joiner)
         self.feed.open(event_log)
         if self._recorder is not None:
@@ -1148,9 +1152,17 @@ class Cluster(PoolInsight):
             self._closing = start_task(self._stop())
         self._history.note_contact(node)
         self.joiner.note_members()
+        self._follow_wall_clock(node)
         if self._snapshot is not None:
-            self._snapshot.snapshot.set_epoch(self._machine.wall() - self._clock())
             self._snapshot.schedule_write()
+
+    def _follow_wall_clock(self, node: Node) -> None:
+        now = self._clock()
+        epoch = self._machine.wall() - now
+        if node.past.epoch is None or abs(epoch - node.past.epoch) > EPOCH_TOLERANCE:
+            node.set_epoch(epoch, now)
+        if self._snapshot is not None:
+            self._snapshot.snapshot.set_epoch(epoch)
 
 
 def _without_data_tag(config: Config) -> Config:

@@ -83,9 +83,9 @@ class SilentJudge(Judge):
 class ClockPast(Past):
     """Ends the past at the clock of each answer to a join, like releases up to 0.9.0."""
 
-    def begin_join(self, now: float, *, ignore_old: bool) -> None:
+    def begin_join(self, now: float, at: float, *, ignore_old: bool) -> None:
         """Note a join. Gossip may overtake its answer."""
-        super().begin_join(now, ignore_old=False)
+        super().begin_join(now, at, ignore_old=False)
 
     def _end(self, state: StateSync, at: float) -> int:
         return state.event_ltime

@@ -76,6 +76,8 @@ _OTHER_INPUTS: dict[str, _Arguments] = {
     "respond": lambda query, payload, now: (now, query.name, payload, query.ltime, query.id),
     "report_query": lambda ltime, query_id, flags, now: (now, ltime, query_id, flags),
     "skip_old_events": lambda skip, now: (now, skip),
+    "want_old_events": lambda now: (now,),
+    "set_epoch": lambda epoch, now: (now, epoch),
     "set_tags": lambda tags, now: (now, dict(tags)),
     # The digest could confirm a guessed payload, and the core only passes it on.
     "set_retained": lambda pool, _digest, ltime, now: (now, pool, 0, ltime),

@@ -258,6 +258,8 @@ def _pull(message: PullMessage) -> dict[str, Any]:
             name = "pullAnswer"
             body = {"Busy": message.busy, "Digest": message.digest}
             body |= {"More": message.more, "Settled": message.settled}
+            if message.ages:
+                body["Ages"] = message.ages
             body["Runs"] = [
                 {key.capitalize(): value for key, value in asdict(run).items()}
                 | {"Run": run.run.hex()}

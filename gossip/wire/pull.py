@@ -113,6 +113,7 @@ class PullAnswer:
         settled: that member is no newcomer itself.
         more: the events were cut off at the size limit.
         busy: it sends too many answers already; the rest is empty.
+        ages: for how many milliseconds it has had each event, at least. There may be fewer, or none.
     """
 
     runs: list[RunState] = field(default_factory=list)
@@ -121,11 +122,13 @@ class PullAnswer:
     settled: bool = False
     more: bool = False
     busy: bool = False
+    ages: list[int] = field(default_factory=list)
 
     def encode(self) -> bytes:
         """Write the message with its Serf type byte."""
         return b"\x40\x01" + pack_large(
             {
+                **({"Ages": self.ages} if self.ages else {}),
                 "Busy": self.busy,
                 "Digest": self.digest,
                 "Events": [_event_row(event, event.stamp) for event in self.events if event.stamp],
@@ -190,6 +193,8 @@ def _answer_from(scanner: StateScanner) -> PullAnswer:
     answer, f = PullAnswer(), {}
     for _ in range(scanner.map_header()):
         match scanner.value():
+            case b"Ages":
+                answer.ages = _rows(scanner, PULL_EVENTS_MAX, _age_from)
             case b"Runs":
                 answer.runs = _rows(scanner, PULL_RUNS_MAX, _run_from)
             case b"Events":
@@ -205,6 +210,10 @@ def _answer_from(scanner: StateScanner) -> PullAnswer:
 
 def _rows(scanner: StateScanner, limit: int, read: Callable[[object], _Row]) -> list[_Row]:
     return [read(scanner.value()) for _ in range(scanner.array_header(limit))]
+
+
+def _age_from(value: object) -> int:
+    return u32({b"Ages": value}, b"Ages")
 
 
 def _run_from(row: object) -> RunState:

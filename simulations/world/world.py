@@ -191,6 +191,7 @@ class World:
         )
         host = Host(node, (ip, port), life, pool)
         host.disk = disk
+        self.set_clock(host)
         if disk is not None:
             disk.history.resume(node)
         if snapshot is not None:
@@ -256,6 +257,7 @@ class World:
             **options,
         )
         new.skew = host.skew
+        self.set_clock(new)
         new.keep_events = host.keep_events
         return new
 
@@ -273,9 +275,14 @@ class World:
     def jump(self, host: Host, seconds: float) -> None:
         """Have a machine's monotonic clock jump ahead, as after a suspend."""
         host.skew += seconds
+        self.set_clock(host)
         self.note("jump", host.name, text=f"{seconds:.3f} s")
         if host.running:
             self.at(self.now, self._check_timeout, host)
+
+    def set_clock(self, host: Host, error: float = 0.0) -> None:
+        """Tell a node the Unix time, wrong by `error` seconds. It dates only the node's own join."""
+        host.node.set_epoch(EPOCH - host.skew + error, self.time_of(host))
 
     # Node actions
 

@@ -92,6 +92,13 @@ def release_0_9_0(tmp_path_factory: pytest.TempPathFactory) -> tuple[str, ...]:
     return require_release(release, tmp_path_factory)
 
 
+@pytest.fixture(scope="session")
+def release_0_9_1(tmp_path_factory: pytest.TempPathFactory) -> tuple[str, ...]:
+    """The command that starts an agent of release 0.9.1, whose pull answers have no ages."""
+    release = os.environ.get("GOSSIP_0_9_1_BIN", "eebd3ad2")
+    return require_release(release, tmp_path_factory)
+
+
 @pytest.fixture
 async def start_serf(tmp_path: Path, ports: Ports) -> AsyncIterator[StartSerf]:
     """A function that starts one more genuine Serf agent, ended with the test."""

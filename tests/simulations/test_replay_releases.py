@@ -152,7 +152,7 @@ def test_the_facts_that_0_9_1_kept_by_name_move_to_their_members():
     node, *_ = checkpoint.restore(stored, {})
 
     members = list(node.members)
-    assert any(member.announced for member in members)
+    assert any(member.intent_ltime for member in members)
     assert any(member.departure for member in members)
     assert any(member.farewell != NO_FAREWELL for member in members)
     assert any(member.left_at > 0 for member in members)

@@ -217,7 +217,7 @@ class Joiner:
         node = self._usable()
         seeds = _checked(addresses) if configured else _harmless(addresses)
         self.on_seeds(seeds)
-        ignore_old = ignore_old_events and self._is_newcomer(at_start=at_start)
+        ignore_old = self._skips_past(ignore_old_events=ignore_old_events, at_start=at_start)
         lookups = await self._look_up(seeds)
         targets = dict.fromkeys(at for lookup in lookups.values() for at in lookup.addresses)
         exchanges = node.join(list(targets)[:MAX_RESOLVED], self._clock(), ignore_old=ignore_old)
@@ -288,7 +288,7 @@ class Joiner:
         self._usable()
         self.on_seeds(seeds)
         call = dict.fromkeys(seeds, ignore_old_events)
-        ignore_old = ignore_old_events and self._is_newcomer(at_start=at_start)
+        ignore_old = self._skips_past(ignore_old_events=ignore_old_events, at_start=at_start)
         self._calls.append(call)
         self._unresolved.update(call)
         self._paced_calls += paced
@@ -395,6 +395,11 @@ class Joiner:
     def _check_alive(self) -> None:
         if self._usable().lifecycle is not Lifecycle.ALIVE:
             raise JoinError("the node has left and cannot join again; start another one")
+
+    def _skips_past(self, *, ignore_old_events: bool, at_start: bool) -> bool:
+        if not ignore_old_events:
+            self._node.want_old_events(self._clock())
+        return ignore_old_events and self._is_newcomer(at_start=at_start)
 
     def _is_newcomer(self, *, at_start: bool = False) -> bool:
         past = self._node.past

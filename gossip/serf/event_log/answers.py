@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from itertools import chain
 from operator import attrgetter
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeAlias
 
 from gossip.events import UserEvent
 from gossip.serf.event_log.entries import size_of
@@ -26,6 +26,9 @@ LARGE_ANSWER = 64 * 1024
 MAX_SENDING = 4
 """Large answers that are sent at a time."""
 
+_Logged: TypeAlias = tuple[float, UserEvent]
+"""The local time at which an event entered the log, and the event."""
+
 
 class Answers:
     """The answering side of one node's pulls."""
@@ -45,7 +48,9 @@ class Answers:
             self._ordering.check_own_series(series, head)
         log.trim(now)
         states = self._ahead(request, now)
-        events = self._events(request, states)
+        after = {ident: request.heads.get(ident, 0) for ident in states}
+        logged = self._in_log(after, states)
+        events = self._events(request, after, states, [event for _, event in logged])
         answer = PullAnswer(list(states.values()), digest=log.runs.digest, settled=log.settled)
         size = 0
         for event in events:
@@ -54,6 +59,7 @@ class Answers:
                 break
             size += size_of(event)
             answer.events.append(event)
+        answer.ages = self._ages(answer.events, logged, states, now)
         if size > LARGE_ANSWER:
             if self._sending >= MAX_SENDING:
                 node.stats["pulls_refused"] += 1
@@ -85,13 +91,18 @@ class Answers:
                 found[ident] = RunState(ident, hole.origin, hole.known, expired, 0, age)
         return found
 
-    def _events(self, request: PullRequest, states: dict[bytes, RunState]) -> list[UserEvent]:
+    def _events(
+        self,
+        request: PullRequest,
+        after: dict[bytes, int],
+        states: dict[bytes, RunState],
+        logged: list[UserEvent],
+    ) -> list[UserEvent]:
         """Return the events that the asker lacks. For a newcomer, also set where its series start."""
-        after = {ident: request.heads.get(ident, 0) for ident in states}
         held = [self._ordering.held(ident) for ident in states if ident in self._ordering.holes]
         events = [
             event
-            for event in chain(self._in_ring(after, states), self._in_log(after, states), *held)
+            for event in chain(self._in_ring(after, states), logged, *held)
             if (event.seq or 0) > after[event.run or b""]
         ]
         if not request.floor:
@@ -124,20 +135,38 @@ class Answers:
         )
         return sorted(expired, key=attrgetter("ltime"))
 
-    def _in_log(self, after: dict[bytes, int], states: dict[bytes, RunState]) -> list[UserEvent]:
+    def _in_log(self, after: dict[bytes, int], states: dict[bytes, RunState]) -> list[_Logged]:
         """Return the unexpired events of these series. The search goes back only as far as needed."""
         heads = self._node.event_log.runs
         last_known = {ident: max(after[ident], state.expired) for ident, state in states.items()}
         wanted = {ident: seq for ident, seq in last_known.items() if heads.head(ident) > seq}
-        found: list[UserEvent] = []
-        for _, entry in reversed(self._node.event_log.entries.retained):
+        found: list[_Logged] = []
+        for at, entry in reversed(self._node.event_log.entries.retained):
             if not wanted:
                 break
             if type(entry) is UserEvent and (ident := entry.run) in wanted:
-                found.append(entry)
+                found.append((at, entry))
                 if (entry.seq or 0) <= wanted[ident] + 1:
                     del wanted[ident]
         return found[::-1]
+
+    def _ages(
+        self,
+        events: list[UserEvent],
+        logged: list[_Logged],
+        states: dict[bytes, RunState],
+        now: float,
+    ) -> list[int]:
+        """Return for how many milliseconds we have had each event, at least."""
+        retained = self._node.event_log.entries.retained
+        log_begins_at = retained[0][0] if retained else now
+        logged_at = {(event.run, event.seq): at for at, event in logged}
+        ages = []
+        for event in events:
+            is_expired = (event.seq or 0) <= states[event.run or b""].expired
+            since = log_begins_at if is_expired else logged_at.get((event.run, event.seq), now)
+            ages.append(_age(since, now))
+        return ages
 
 
 def _age(last_at: float, now: float) -> int:

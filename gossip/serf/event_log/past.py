@@ -30,11 +30,27 @@ also counts events that were fired since the join. So an answer is one of two ki
   older than that answer are the past. There are some if our first contact lagged behind.
 
 Serf and Consul do not name themselves in a state, so their answers are of the first kind.
+
+Two joins tell too little about the past:
+
+* The first contact has seen no event. It may be new itself, as when the network is late and two new
+  machines meet first. The pool's past then comes afterwards, above the floor.
+* The answer was lost, as behind a path that drops large packets, but the pool has probed us since.
+  So we have been a member since that request, which counts as an earlier answer that listed all.
+  A brief state may pass such a path. It lacks the ring, so we wait for a whole one.
+
+For `CLOCK_TEST_TIME` after such a join, the *clock test* also skips a stamped event whose age and
+date both precede the join, unless we have *met* its sender; see `era`. Either witness alone loses
+events: the age misleads after this machine was frozen, and the date if a clock is wrong. An age must
+therefore never be derived from dates. No exact rule exists, because "new machines with fast clocks
+meet the pool late" looks like "a frozen member meets a sender with a slow clock".
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from enum import Enum, auto
+from math import inf
+from typing import TYPE_CHECKING, NamedTuple
 
 from gossip.wire.limits import PUSH_PULL_NODES_MAX
 
@@ -45,11 +61,31 @@ if TYPE_CHECKING:
     from gossip.serf.event_log.log import EventLog
     from gossip.serf.user_events.ring import EventRing
     from gossip.wire.state import StateSync
+    from gossip.wire.user_event import Stamp
 
-__all__ = ["Past"]
+__all__ = ["Era", "Past"]
 
 PROMPT = 0.25
 """Seconds within which seeds answer together. A large event that only one of them has is then old."""
+CLOCK_TEST_TIME = 600.0
+"""Seconds from the first whole answer for which the clock test applies. It can lose an event if a
+clock is wrong, so it must end. A network that comes later still brings the past."""
+
+
+class Era(Enum):
+    """What the clock test says about an event."""
+
+    NEW = auto()
+    PAST = auto()
+    UNCLEAR = auto()
+    """Its date is before our join, but the age that we know is not. A pull may tell a higher one."""
+
+
+class Moment(NamedTuple):
+    """A point in the driver's time, and in Unix time."""
+
+    at: float
+    date: float
 
 
 class Past:
@@ -63,12 +99,14 @@ class Past:
 
     Attributes:
         has_received: gossip has brought an event since the start.
+        epoch: the Unix time at the driver's time 0. Without it, there is no clock test.
     """
 
     def __init__(
         self, config: Config, log: EventLog, ring: EventRing, on_skip: Callable[[int], None]
     ) -> None:
         self.has_received = False
+        self.epoch: float | None = None
         self._config = config
         self._log = log
         self._ring = ring
@@ -80,6 +118,13 @@ class Past:
         self._skips_at_join = False
         self._join_deadline = 0.0
         self._listed_at: dict[str, float] = {}  # when an answer first listed each member
+        self._request: Moment | None = None  # the join that may have made us a member
+        self._request_deadline = inf
+        self._is_probed = False  # since that request
+        self._awaits_whole_answer = False
+        self._joined: Moment | None = None  # set while the clock test applies
+        self._test_deadline = inf
+        self._met: set[str] = set()
 
     # Is this member new?
 
@@ -165,10 +210,19 @@ class Past:
         """Treat the first contact like a join with ``ignore_old``, whichever side dials."""
         self._skips_at_first_contact = skip
 
-    def begin_join(self, now: float, *, ignore_old: bool) -> None:
-        """Note that this node dials seeds."""
+    def begin_join(self, now: float, at: float, *, ignore_old: bool) -> None:
+        """Note that this node dials seeds, at local time `now` and the driver's time `at`."""
         self._join_deadline = now + self._config.tcp_timeout
         self._skips_at_join = ignore_old and not self._is_floor_final
+        has_failed = at >= self._request_deadline and not self._is_probed
+        if self.epoch is not None and (self._request is None or has_failed):
+            self._request = Moment(at, at + self.epoch)
+            self._request_deadline = at + self._config.tcp_timeout
+            self._is_probed = False
+
+    def note_probe(self) -> None:
+        """Note a ping for this node, which shows that a member lists it."""
+        self._is_probed = True
 
     def merge(self, state: StateSync, at: float, *, ignore_old: bool, has_peer: bool) -> None:
         """Move the end of the past, before the events of a state are delivered.
@@ -182,7 +236,13 @@ class Past:
         if has_peer:
             self.note_contact()
         is_first = self._skips_at_first_contact and self._contacts == 1
-        if (ignore_old or is_first) and not self._is_floor_final:
+        is_due = ignore_old or is_first or (has_peer and self._awaits_whole_answer)
+        skips_past = is_due and not self._is_floor_final
+        is_whole = has_peer and (not state.brief or state.digest == self._log.runs.digest)
+        if skips_past and not is_whole and self._was_answer_lost(at):
+            self._awaits_whole_answer = True
+            self._joined = self._request
+        elif skips_past:
             end = self._end(state, at) if has_peer else state.event_ltime
             self.skip_before(end)
             if has_peer and end > self.floor:
@@ -202,6 +262,8 @@ class Past:
 
     def _end(self, state: StateSync, at: float) -> int:
         """Note an answer, and return the Lamport time before which its events are the past."""
+        if not self._listed_at:
+            self._note_first_answer(state, at)
         joined_at = self._listed_at.get(state.sender)
         known = {self._config.name, *self._listed_at, *state.left_members}
         if len(self._listed_at) < PUSH_PULL_NODES_MAX:
@@ -217,6 +279,55 @@ class Past:
             return limit
         # Otherwise, a time that the ring lacks may be that of a recent large event.
         return max((ltime + 1 for ltime, _ in state.events if ltime < limit), default=0)
+
+    # The clock test
+
+    @property
+    def has_clock_test(self) -> bool:
+        """Whether `era` may still say anything but NEW."""
+        return self._joined is not None
+
+    def era(self, stamp: Stamp, age: float, at: float) -> Era:
+        """Judge an event that is at least `age` seconds old at the driver's time `at`."""
+        if at >= self._test_deadline:
+            self.end_clock_test()
+        joined = self._joined
+        if joined is None or self.epoch is None or stamp.origin in self._met:
+            return Era.NEW
+        if not 0 < stamp.fired_at < joined.date:  # 0 is no date
+            return Era.NEW
+        # The driver's clock stands still while the machine is suspended, and Unix time can be set.
+        since_join = max(at - joined.at, at + self.epoch - joined.date)
+        return Era.PAST if age > since_join else Era.UNCLEAR
+
+    def meet(self, name: str) -> None:
+        """Note that a member's state has shown nothing that we lack. Its further events are new."""
+        if name != self._config.name and len(self._met) < PUSH_PULL_NODES_MAX:
+            self._met.add(name)
+
+    def end_clock_test(self) -> None:
+        """Skip nothing more by the clocks."""
+        self._joined = None
+        self._awaits_whole_answer = False
+        self._met.clear()
+
+    def _was_answer_lost(self, at: float) -> bool:
+        """Whether the pool lists us because of a request that has had no whole answer in time."""
+        return not self._listed_at and self._is_probed and at >= self._request_deadline
+
+    def _note_first_answer(self, state: StateSync, at: float) -> None:
+        """At the first whole answer, begin the clock test if this join tells too little about the past."""
+        if self.epoch is None:
+            return
+        self._test_deadline = at + CLOCK_TEST_TIME
+        self._awaits_whole_answer = False
+        if self._request and self._was_answer_lost(at):
+            self._joined = self._request
+            self._listed_at = dict.fromkeys(state.status_ltimes, self._request.at)
+        elif state.event_ltime <= 1:
+            self._joined = Moment(at, at + self.epoch)
+            for name in state.status_ltimes:  # had they fired, our contact would know
+                self.meet(name)
 
 
 def _least_ages(state: StateSync) -> Iterator[tuple[int, float]]:

@@ -13,6 +13,7 @@ An idle pool has none of them, and this module then has no timer.
 from __future__ import annotations
 
 from functools import partial
+from itertools import chain, repeat
 from math import inf
 from typing import TYPE_CHECKING
 
@@ -324,10 +325,11 @@ class Pulls:
         self._note_series(answer, last_at, now, is_newcomer=is_newcomer)
         sent = {state.run: state.expired for state in answer.runs}
         dropped: dict[bytes, int] = {}
-        for event in answer.events:
+        ages = chain(answer.ages, repeat(0))
+        for event, age in zip(answer.events, ages, strict=False):
             if (stamp := event.stamp) and (series := stamp.series) in last_at:
                 sent[series] = max(sent[series], stamp.seq)
-                if not self._events.receive_pulled(event, stamp, last_at[series], now):
+                if not self._events.receive_pulled(event, stamp, last_at[series], age / 1000, now):
                     dropped.setdefault(series, stamp.seq)
         known = {state.run: state.known for state in answer.runs}
         for series, hole in ordering.holes.items():

@@ -127,7 +127,7 @@ class Standing:
         status: its status in Serf's member list; NONE if it is not listed.
         ltime: its status time, which is the Lamport time of the latest news about it.
         gone_at: the local time at which it began to leave, left or failed.
-        announced: its leave intent came before it left.
+        intent_ltime: the Lamport time of the last leave intent that came before it left.
         departure: its tags at its last leave, set aside in case the news of its return is stale.
         farewell: the status time of the last leave that we heard of, and a deadline for its farewell.
         left_at: the driver's time of the last new leave intent.
@@ -141,7 +141,7 @@ class Standing:
     status: MemberStatus = MemberStatus.NONE
     ltime: int = 0
     gone_at: float = 0.0
-    announced: bool = False
+    intent_ltime: int | None = None
     departure: NodeInfo | None = None
     farewell: tuple[int, float] = NO_FAREWELL
     left_at: float = -inf

@@ -20,9 +20,10 @@ from gossip.events import UserEvent
 from gossip.serf.event_log.answers import Answers
 from gossip.serf.event_log.entries import OVERHEAD
 from gossip.serf.event_log.ordering import Ordering, Outcome
-from gossip.serf.event_log.past import Past
+from gossip.serf.event_log.past import Era, Past
 from gossip.serf.event_log.pulls import Pulls
 from gossip.serf.event_log.runs import ADVERTISED_FOR
+from gossip.serf.event_log.suspected_past import SuspectedPast
 from gossip.serf.event_log.twins import Twins
 from gossip.serf.repair import EventRepair
 from gossip.serf.tags import is_capable
@@ -60,6 +61,7 @@ class UserEvents:
         self.ordering = Ordering(node, self.past, self._deliver, self.pulls.look_soon)
         self.answers = Answers(node, self.ordering)
         self.twins = Twins(timers, self._deliver)
+        self._suspected = SuspectedPast(timers, node.membership.notice, self._offer)
         self.neighbors = Neighbors(node)
         self._resume()
         if node.config.event_retention > ADVERTISED_FOR:
@@ -164,6 +166,8 @@ class UserEvents:
             node.stats["events_before_join"] += 1
             return
         if stamp := event.stamp:
+            if self._holds_back(event, stamp, now, now, age=0.0, may_wait=True):
+                return
             outcome = self._offer(event, stamp, now, now)
             if outcome is Outcome.DUPLICATE:  # a pull was first
                 self._queue.remember(UserMessage(data).encode(), now)
@@ -180,8 +184,16 @@ class UserEvents:
         if not (stamp and self.neighbors.forward(UserMessage(data).encode(), source, now)):
             node.broadcast(self._queue, data, source, now)
 
-    def receive_pulled(self, event: UserEvent, stamp: Stamp, last_at: float, now: float) -> bool:
-        """Deliver or hold an event of a pull. Return False if there was no room for it."""
+    def receive_pulled(
+        self, event: UserEvent, stamp: Stamp, last_at: float, age: float, now: float
+    ) -> bool:
+        """Deliver or hold an event of a pull. Return False if there was no room for it.
+
+        `age` is the seconds for which the answering member has had the event, or 0.
+        """
+        age = max(age, now - last_at)
+        if self._holds_back(event, stamp, last_at, now, age=age, may_wait=False):
+            return True
         outcome = self._offer(event, stamp, last_at, now)
         self._node.stats["events_pulled"] += outcome is Outcome.ACCEPTED
         return outcome is not Outcome.OVER_LIMIT
@@ -195,6 +207,10 @@ class UserEvents:
         self.past.merge(state, at, ignore_old=ignore_old, has_peer=has_peer)
         self._merge_ring(state, now)
         if state.sender:
+            # A newcomer has heads without their events, so a digest proves nothing beside a hole.
+            is_level = self._log.runs.covers(state.digest) and not self.ordering.holes
+            if is_level and self.past.has_clock_test:
+                self.past.meet(state.sender)
             self.pulls.see_digest(state.sender, state.digest, now)
         self.pulls.settle(now)
 
@@ -213,7 +229,10 @@ class UserEvents:
                 if stamp.seq <= head(stamp.series):  # nearly all are delivered already
                     continue
                 event = stamped(ltime, name, payload, coalesce, stamp)
-                if slot in state.stamps:
+                is_current = slot in state.stamps  # no pull would bring one of an old series
+                if self._holds_back(event, stamp, now - age, now, age=age, may_wait=is_current):
+                    continue
+                if is_current:
                     self._offer(event, stamp, now - age, now)
                 # We may have forgotten an old series' head, so the ring must find it new as well.
                 elif self._is_new(event, now) or self.twins.end_wait(event):
@@ -264,6 +283,40 @@ class UserEvents:
                 table = stamps if current else old_stamps
                 table[slot] = stamp, max(int(now - known.last_at), 0), event.coalesce
         return stamps, old_stamps
+
+    # A newcomer's clock test
+
+    def _holds_back(
+        self,
+        event: UserEvent,
+        stamp: Stamp,
+        last_at: float,
+        now: float,
+        *,
+        age: float,
+        may_wait: bool,
+    ) -> bool:
+        """Skip an event of the past, or let an unclear one wait for a pull. Return whether we did."""
+        node = self._node
+        if not self.past.has_clock_test or stamp.seq <= self._log.runs.head(stamp.series):
+            return False
+        era = self.past.era(stamp, age, node.driver_time(now))
+        if era is Era.NEW or (era is Era.UNCLEAR and not may_wait):
+            return False
+        if not node.witness(node.event_clock, event.ltime):
+            return False
+        hole = self.ordering.expect(stamp.series, stamp.origin, stamp.seq, last_at, now)
+        if hole is None:
+            return False
+        if era is Era.UNCLEAR:  # the hole causes a pull, whose answer has the event's age
+            return self._suspected.wait(event, stamp, last_at, now)
+        self._store(event, now)  # or Serf's copy without a stamp would be new
+        self.twins.end_wait(event)
+        hole.last_at = last_at  # gossip may have made the series look young
+        self.ordering.start_after(stamp.series, stamp.seq, now)
+        self._count(event, Outcome.BEFORE_START.value)
+        self._suspected.note_skip(stamp.origin, now)
+        return True
 
     # Delivering
 

@@ -9,6 +9,7 @@ from math import inf
 from typing import TYPE_CHECKING, TypeAlias
 
 from gossip.events import EventsMissed, UserEvent
+from gossip.serf.event_log.past import CLOCK_TEST_TIME
 from gossip.serf.tags import is_capable
 from gossip.swim.members import Status
 from simulations.world.watch import Checker, call_before
@@ -26,7 +27,7 @@ FIGURES = {
     "deliveries_due": "due",
     "deliveries_made": "made",
     "deliveries_told": "missed and told",
-    "deliveries_skipped": "skipped by an unsettled newcomer",
+    "deliveries_skipped": "skipped by a newcomer",
     "deliveries_orphaned": "lost with every member that had the event",
     "deliveries_lost": "lost in silence",
     "deliveries_doubled": "doubled",
@@ -278,9 +279,16 @@ class Deliveries(Checker):
         is_own = head == start + 1 and any(
             fired.origin == host.name and fired.at < account.joined_at < inf for fired in last
         )
-        if (start or account.settled or is_due) and not is_own:
+        is_past = self._is_before_join(account, run, head)
+        if (start or account.settled or is_due) and not is_own and not is_past:
             self.watch.violated("E7", f"{host.name} skips number {head} in silence", host.name)
         self._account_for(host, run, start + 1, head, "skipped")
+
+    def _is_before_join(self, account: _Account, run: bytes, head: int) -> bool:
+        """Whether a recent newcomer, settled or not, may skip a run's events up to this number."""
+        fired = self._runs[run][head - 1 : head]
+        is_recent = self.world.now - account.joined_at <= CLOCK_TEST_TIME
+        return is_recent and any(event.at < account.joined_at for event in fired)
 
     def close(self, hosts: list[Host]) -> None:
         """Count the fate of each event at each of these members, once the pool has recovered."""

@@ -7,10 +7,12 @@ from gossip.events import EventsMissed, UserEvent
 from simulations.campaign.seeds import SeedName
 from simulations.world.disk import Disk
 from simulations.world.world import World
-from tests.gossip.histories.truth import FOUNDERS, STARTS, Excuse, Truth
+from tests.gossip.histories.truth import FOUNDERS, LATE_NEWCOMERS, STARTS, Excuse, Truth
 
 QUICK, SLOW = 2, 50
 """Seconds between steps, from the moment when those that can reach each other have met."""
+LATENESS = 3
+"""Seconds after the start of two newcomers at which their network reaches the pool."""
 CALM = 50
 """Seconds from the last step to the first verdict. Each member exchanges its state, and stops waiting
 for former peers, either of which could spoil a right list."""
@@ -47,7 +49,10 @@ class Pool:
             self.fire()
 
     def do(self, verb, name=None, target=None):
-        self.act(verb, name, target)
+        if verb == "late":
+            self.start_with_late_network()
+        else:
+            self.act(verb, name, target)
         if verb in STARTS:
             self.seeds.retry_join(self.world.hosts[name])
         self.truth.do(verb, name, target)
@@ -81,6 +86,17 @@ class Pool:
                 world.resume(world.hosts[self.truth.apart])
             case _:
                 raise ValueError(f"{verb!r} is no step")
+
+    def start_with_late_network(self):
+        world = self.world
+        world.network.partition("late", [list(LATE_NEWCOMERS)])
+        self.lives |= {name: [world.add(name, disk=Disk())] for name in LATE_NEWCOMERS}
+        self.seeds.change([host.address for host in world.hosts.values()])
+        for name in LATE_NEWCOMERS:
+            self.seeds.retry_join(world.hosts[name])
+        world.run(LATENESS)
+        world.network.mend("late")
+        self.seeds.change([world.hosts[name].address for name in FOUNDERS])
 
     def finish(self, steps):
         """Play the remaining steps, heal, and return the violations and the excuses."""

@@ -28,7 +28,7 @@ def next_steps(history):
             steps += [] if truth.apart else [f"pause {name}"]
             for target in _missed_by(name, truth):
                 steps += [f"force {name} {target}", f"prune {name} {target}"]
-    return steps if NEWCOMER in truth.knows else [*steps, f"new {NEWCOMER}"]
+    return steps if NEWCOMER in truth.knows else [*steps, f"new {NEWCOMER}", "late"]
 
 
 def _missed_by(name, truth):
@@ -41,12 +41,22 @@ def _missed_by(name, truth):
 
 
 def histories(depth, without=(), start=()):
-    """Yield `start` and all that continue it, up to `depth` steps and without some verbs."""
+    """Yield `start` and all that continue it, up to `depth` steps and without some verbs.
+
+    None adds a late network, whose two newcomers would multiply the histories; see `with_late_network`.
+    """
     yield start
     for step in next_steps(start) if len(start) < depth else ():
         longer = (*start, step)
-        if step.split()[0] not in without and _names_founders_in_order(longer):
+        if step.split()[0] not in {"late", *without} and _names_founders_in_order(longer):
             yield from histories(depth, without, longer)
+
+
+def with_late_network(depth):
+    """Yield the histories of up to `depth` steps of which one is a late network."""
+    for before in histories(depth - 1):
+        if "late" in next_steps(before):
+            yield from histories(depth, start=(*before, "late"))
 
 
 def _names_founders_in_order(history):

@@ -8,7 +8,7 @@ from random import Random
 import pytest
 
 from tests.gossip.histories.pool import QUICK, SLOW, Setting
-from tests.gossip.histories.search import check, excused, histories, random_walk
+from tests.gossip.histories.search import check, excused, histories, random_walk, with_late_network
 from tests.gossip.histories.truth import Excuse
 from tests.support.effort import IS_NIGHTLY
 from tests.support.pages import section
@@ -23,6 +23,7 @@ EXCUSED = {
         "NO_HOLDER": 2,
         "BEFORE_JOIN": 1,
     },
+    "2 quick steps with a late network": {"UNLISTED": 1},
     "3 quick steps": {
         "UNHEARD": 28,
         "UNWITNESSED": 2,
@@ -104,6 +105,14 @@ def test_two_quick_steps(tally):
 
 
 @pytest.mark.slow
+def test_two_quick_steps_with_a_late_network(tally):
+    counts = check(with_late_network(2), Setting(QUICK, has_past=True))
+
+    tally("histories of 2 quick steps with a late network", counts)
+    assert_pinned(counts, "2 quick steps with a late network")
+
+
+@pytest.mark.slow
 @both_starts
 @parts(1)
 def test_three_quick_steps(start, has_past, three_quick_steps, tally):
@@ -141,6 +150,8 @@ def test_four_slow_steps_need_the_pinned_excuses(four_slow_steps):
 def test_the_search_has_the_sizes_that_the_manual_states():
     assert len(list(histories(3))) == 804
     assert len(list(histories(4, LEFT_OUT_WHEN_SLOW))) == 1566
+    assert len(list(with_late_network(2))) == 21
+    assert len(list(with_late_network(3))) == 380
 
 
 @pytest.mark.parametrize("excuse", Excuse)
@@ -160,6 +171,11 @@ if IS_NIGHTLY:
         seed = todays_seed()
         setting = Setting(QUICK, has_past=seed % 2 == 0, seed=seed)
         tally("histories of 4 quick steps", check(part(start, 2, 4), setting))
+
+    @pytest.mark.slow
+    def test_three_quick_steps_with_a_late_network_and_a_fresh_seed(tally):
+        counts = check(with_late_network(3), Setting(QUICK, has_past=True, seed=todays_seed()))
+        tally("histories of 3 quick steps with a late network", counts)
 
     @pytest.mark.slow
     @both_starts

@@ -13,7 +13,9 @@ from typing import NamedTuple
 
 FOUNDERS = "abc"
 NEWCOMER = "n"
-EVERYBODY = frozenset(FOUNDERS + NEWCOMER)
+LATE_NEWCOMERS = "nm"
+"""In the step ``late``, these start together, and reach each other before they reach the pool."""
+EVERYBODY = frozenset(FOUNDERS + LATE_NEWCOMERS)
 STARTS = ("restart", "return", "wipe", "new")
 
 
@@ -82,6 +84,9 @@ class Truth:
             self._stop(name)
         if verb in STARTS:
             self._start(name, has_disk=verb in {"restart", "return"})
+        elif verb == "late":
+            for newcomer in LATE_NEWCOMERS:
+                self._start(newcomer, has_disk=False)
         elif verb == "force":
             self._end(target, author=name)
         elif verb == "prune":

@@ -99,7 +99,7 @@ def test_one_periodic_exchange_brings_an_old_event_that_the_digests_do_not_show(
     pool.pass_days(4)
     old = stamped(2, "old", b"1", False, Stamp(bytes(8), 1, 0.0, "gone"))
     now = holder.node.local_time
-    holder.node.user_events.receive_pulled(old, old.stamp, now - 2 * ADVERTISED_FOR, now)
+    holder.node.user_events.receive_pulled(old, old.stamp, now - 2 * ADVERTISED_FOR, 0.0, now)
     dialer = holder if holder_dials else other
     membership, opened = dialer.node.membership, pool.streams_opened
 

@@ -150,7 +150,7 @@ def hear_of_runs(pool: EventPool, host: Host, count: int) -> None:
     for number in range(count):
         stamp = Stamp(number.to_bytes(8), 1, 0.0, "job")
         event = stamped(clock.time, "job", b"%d" % number, False, stamp)
-        events.receive_pulled(event, stamp, pool.now + (number - count) * 1e-5, pool.now)
+        events.receive_pulled(event, stamp, pool.now + (number - count) * 1e-5, 0.0, pool.now)
     pool.drain(host)
 
 

@@ -68,7 +68,7 @@ def test_a_newcomer_that_wants_old_events_gets_those_of_the_ring():
 def test_no_join_moves_the_floor_of_an_earlier_start():
     member = start(stored_floor=5)
 
-    member.past.begin_join(0.0, ignore_old=True)
+    member.past.begin_join(0.0, 0.0, ignore_old=True)
     assert not member.past.excludes_gossip(0.0)
     member.past.merge(state(600), 0.0, ignore_old=True, has_peer=True)
 
@@ -90,7 +90,7 @@ def test_gossip_is_dropped_only_while_the_answer_to_a_first_join_is_due():
     past = start().past
     assert not past.excludes_gossip(0.0)
 
-    past.begin_join(0.0, ignore_old=True)
+    past.begin_join(0.0, 0.0, ignore_old=True)
     assert past.excludes_gossip(CONFIG.tcp_timeout - 1)
     assert not past.excludes_gossip(CONFIG.tcp_timeout)
 

@@ -103,9 +103,9 @@ def test_a_rule_cannot_change_the_facts():
 def test_rule_1_news_of_life_lists_a_member_with_the_intent_that_came_first(
     before, stored, status, ltime
 ):
-    held = after(rules.alive, ann(before, 3, announced=True), ANN, stored_intent=stored)
+    held = after(rules.alive, ann(before, 3), ANN, stored_intent=stored)
 
-    assert (held.status, held.ltime, held.info, held.announced) == (status, ltime, ANN, False)
+    assert (held.status, held.ltime, held.info) == (status, ltime, ANN)
     assert held.gone_at == (NOW if status is LEAVING else 0)
     assert held.effects == Effects(event=MemberJoined)
 
@@ -231,7 +231,7 @@ def test_rule_13_a_running_node_refutes_its_own_leave():
 def test_rule_14_a_newer_leave_intent_makes_alive_leaving_and_failed_left():
     held = leave(ann(ALIVE, 5), 6)
     assert state(held) == (LEAVING, 6, None)
-    assert (held.gone_at, held.announced, held.effects) == (NOW, True, Effects(is_news=True))
+    assert (held.gone_at, held.effects) == (NOW, Effects(is_news=True))
 
     held = leave(ann(FAILED, 5, failure(5)), 6)
     assert state(held) == (LEFT, 6, end(6))
@@ -239,7 +239,7 @@ def test_rule_14_a_newer_leave_intent_makes_alive_leaving_and_failed_left():
     assert leave(ann(FAILED, 5, failure(8)), 6).entry == end(8)
 
     outdated = leave(ann(ALIVE, 5), 5)
-    assert (outdated.status, outdated.announced, outdated.effects) == (ALIVE, False, Effects())
+    assert (outdated.status, outdated.effects) == (ALIVE, Effects())
 
 
 def test_rule_15_a_leave_intent_of_an_unlisted_name_is_stored_and_ends_the_wait_for_it():
@@ -253,15 +253,13 @@ def test_rule_15_a_leave_intent_of_an_unlisted_name_is_stored_and_ends_the_wait_
 
 
 @pytest.mark.parametrize(
-    ("age", "announced", "options"),
-    [(0, False, {"is_forced": True}), (0, False, {"prune": True}), (31, False, {}), (0, True, {})],
-    ids=["forced here", "pruned", "late", "second"],
+    ("age", "options"),
+    [(0, {"is_forced": True}), (0, {"prune": True}), (31, {})],
+    ids=["forced here", "pruned", "late"],
 )
-def test_rule_16_a_force_leave_ends_a_departure_but_the_members_own_intent_does_not(
-    age, announced, options
-):
+def test_rule_16_a_force_leave_ends_a_departure_but_the_members_own_intent_does_not(age, options):
     def left():
-        return ann(LEFT, 5, departure(5, age), announced=announced)
+        return ann(LEFT, 5, departure(5, age))
 
     held = leave(left(), 6, **options)
     assert (held.entry, held.effects.is_removal) == (end(6), True)
@@ -272,11 +270,24 @@ def test_rule_16_a_force_leave_ends_a_departure_but_the_members_own_intent_does_
     assert (own.entry, own.effects.is_removal) == (departure(5, age=30), False)
 
 
-def test_rule_16_needs_to_know_of_the_first_intent_to_outrank_a_stale_failure():
+def test_rule_16_an_intent_that_follows_the_members_own_is_a_force_leave():
     left = after(rules.farewell, leave(ann(ALIVE, 3), 5))
+
     forced = leave(left, 8)  # soon afterwards, at another node
 
-    assert forced.entry.version > failure(7).version
+    assert (forced.entry, forced.effects.is_removal) == (end(8), True)
+
+
+def refuted_force_leave():
+    return after(rules.join_intent, leave(ann(ALIVE, 3), 4), JoinIntent(5, "ann"))
+
+
+def test_rule_16_a_refuted_force_leave_does_not_make_a_voluntary_leave_look_forced():
+    held = refuted_force_leave()
+
+    leave(after(rules.farewell, held), 6)  # its farewell has overtaken its intent
+
+    assert (held.entry.departed, held.effects.is_removal) == (ANN, False)
 
 
 def test_rule_17_a_prune_forgets_a_member_unless_it_still_answers():
@@ -325,8 +336,8 @@ def test_rule_21_a_reported_leave_of_a_failed_member_does_not_outrank_its_depart
     assert held.effects.event is MemberLeft
     assert held.entry.version < departure(6).version  # so the witnesses' tags reach us
 
-    announced = ann(FAILED, 3, failure(3), announced=True)
-    assert after(rules.reported_leave, announced, 6).entry == end(6)
+    once_forced = after(rules.verdict, refuted_force_leave())
+    assert after(rules.reported_leave, once_forced, 6).entry == end(5)
     assert after(rules.reported_leave, ann(FAILED, 7, failure(7)), 6).status is FAILED
 
 
@@ -395,6 +406,12 @@ def test_rule_25_a_failure_that_shows_no_return_after_a_leave_becomes_an_end():
     assert state(hear_failure(ann(), failure(6), stored_intent=stored)) == (NONE, 0, end(6))
     assert hear_failure(ann(), failure(7), stored_intent=stored).status is FAILED
     assert hear_failure(ann(FAILED, 5), failure(6), stored_intent=stored).entry == failure(6)
+
+
+def test_rule_25_a_stale_failure_does_not_make_a_voluntary_leave_look_forced():
+    held = hear_failure(ann(LEFT, 5, departure(5, age=20)), failure(6))
+
+    assert state(held) == (LEFT, 5, departure(6, age=20))
 
 
 def test_rule_26_a_failure_that_we_missed_is_listed_if_it_is_admitted_and_not_expired():

@@ -1,0 +1,393 @@
+"""A newcomer skips the pool's past and gets all later events, also if its join tells too little.
+
+Events are named ``old`` or ``new`` by whether they were fired before the newcomer's join.
+"""
+
+from __future__ import annotations
+
+from random import Random
+
+import pytest
+
+from gossip.events import EventsMissed, UserEvent
+from gossip.serf.event_log import suspected_past
+from gossip.serf.event_log.past import CLOCK_TEST_TIME
+from gossip.wire.messages import Ping
+from simulations.campaign.seeds import SeedName
+from simulations.world.disk import EPOCH, Disk
+from simulations.world.network import Rejection
+from simulations.world.world import World
+
+HOUR = 3600.0
+FOUNDERS = "abc"
+MTU = 1200
+"""Bytes of the largest packet that passes a black hole."""
+
+both_sizes = pytest.mark.parametrize("large", [False, True], ids=["small", "large"])
+
+
+class Story(World):
+    """Founders that have joined through a name which lists every running member."""
+
+    behind_black_hole = ""
+
+    def __init__(self, seed=1, founders=FOUNDERS):
+        super().__init__(seed, coordinates=False)
+        self.network.in_pieces = False
+        self.seeds = SeedName(self, "")
+        self.fired = []
+        self.start(*founders)
+        self.run(4)
+
+    def start(self, *names, clock_error=0.0):
+        hosts = [self.add(name, disk=Disk()) for name in names]
+        self.seeds.change([host.address for host in self.running()])
+        for host in hosts:
+            self.set_clock(host, clock_error)
+            self.seeds.retry_join(host)
+
+    def start_apart(self, *names, clock_error=0.0):
+        self.network.partition("late", [names])
+        self.start(*names, clock_error=clock_error)
+
+    def event(self, sender, kind, *, large=False, size=1, clock_error=0.0):
+        host, name = self.hosts[sender], f"{kind} {len(self.fired)}"
+        payload = Random(name).randbytes(3000 if large else size)
+        at = EPOCH + self.now + clock_error
+        host.node.user_event(name, payload, self.time_of(host), at=at, coalesce=False, large=large)
+        self.drain(host)
+        self.fired.append(name)
+
+    def past(self, **options):
+        for sender in "aabaab":
+            self.event(sender, "old", **options)
+        self.run(20)
+
+    def sleep(self, name, meanwhile, *, is_frozen=False, clock_error=0.0):
+        """A machine's monotonic clock stands still. If it is frozen, its wall clock does too."""
+        host, since = self.hosts[name], self.now
+        self.network.partition("sleep", [[name]])
+        self.pause(host, 1e6)
+        meanwhile()
+        host.skew -= round(self.now - since)
+        host.wake_at = None
+        if not is_frozen:
+            self.set_clock(host, clock_error)
+        self.network.mend()
+        self.resume(host)
+        self.drain(host)
+
+    def _wake(self, host, due):
+        if host.skew < 0:
+            self.now += 1e-9  # or rounding would keep its timer from coming due
+        super()._wake(host, due)
+
+    def _send(self, source, data, address):
+        if not self._swallows(self.by_address.get(address), data):
+            super()._send(source, data, address)
+
+    def opened(self, exchange):
+        """A stream towards the black hole stops for good at its first large write."""
+        receive = exchange.receive_data
+        is_stuck = False
+
+        def receive_small(data, now):
+            nonlocal is_stuck
+            is_stuck = is_stuck or self._swallows(self._owner_of(exchange), data)
+            if not is_stuck:
+                receive(data, now)
+
+        def end(close):
+            return lambda *arguments: None if is_stuck else close(*arguments)
+
+        exchange.receive_data = receive_small
+        exchange.receive_eof, exchange.fail = end(exchange.receive_eof), end(exchange.fail)
+
+    def _owner_of(self, exchange):
+        links = (link for host in self.running() for link in host.connections)
+        ends = (end for link in links for end in (link.near, link.far))
+        return next((end.host for end in ends if end.exchange is exchange), None)
+
+    def _swallows(self, target, data):
+        return target is not None and target.name == self.behind_black_hole and len(data) > MTU
+
+    def outcome(self, *names, wait=45):
+        """Mend the network, and return each member's events. A notice of a loss counts as one."""
+        self.network.mend()
+        self.behind_black_hole = ""
+        self.run(wait)
+        hosts = [self.hosts[name] for name in names]
+        return [
+            sorted(event.name for event in host.told(UserEvent)) + host.told(EventsMissed)
+            for host in hosts
+        ]
+
+    def assert_right(self, *names, wait=45):
+        new = sorted(name for name in self.fired if name.startswith("new"))
+        assert self.outcome(*names, wait=wait) == [new] * len(names)
+
+    def skip_notices(self, name):
+        return [line for line in self.hosts[name].notices if line.startswith("skipping events")]
+
+
+# Two new machines meet each other first
+
+
+@both_sizes
+@pytest.mark.parametrize("late", [3, 15])
+def test_two_newcomers_skip_the_past_and_get_the_same_senders_later_events(late, large):
+    story = Story()
+    story.past(large=large)
+    story.start_apart("n", "m")
+    story.run(late / 2)
+    story.event("a", "new", large=large)
+    story.run(late / 2)
+
+    story.assert_right("n", "m")
+
+
+def test_the_log_names_each_sender_whose_events_the_clock_test_skips():
+    story = Story()
+    story.past()
+    story.start_apart("n", "m")
+    story.run(15)
+
+    story.assert_right("n", "m")
+
+    for name in "nm":
+        named = [line.rpartition(": ")[2].split(", ") for line in story.skip_notices(name)]
+        assert sorted(sender for line in named for sender in line) == ["a", "b"]
+
+
+def test_a_newcomer_that_joins_a_pool_with_events_in_the_ordinary_way_uses_no_clock():
+    story = Story()
+    story.past()
+    story.start("n", clock_error=HOUR)
+    story.run(1)
+
+    assert not story.hosts["n"].node.past.has_clock_test
+    story.event("c", "new")
+    story.assert_right("n", wait=1)
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize("seed", range(4))
+def test_four_newcomers_skip_the_past_despite_loss(seed):
+    story = Story(seed)
+    story.past()
+    story.event("c", "old", large=True)
+    story.run(3)
+    story.start_apart(*"nmop")
+    story.network.weather.loss = 0.1
+    story.run(15)
+
+    story.assert_right(*"nmop")
+
+
+def test_newcomers_skip_the_events_that_a_lone_seed_still_gossips():
+    story = Story(founders="a")
+    story.event("a", "old")
+    story.event("a", "old", large=True)
+    story.run(5)
+    story.start_apart("n", "m")
+    story.run(15)
+
+    story.assert_right("n", "m")
+
+
+def test_newcomers_whose_clocks_are_ahead_still_get_new_events():
+    story = Story()
+    story.past()
+    story.start_apart("n", "m", clock_error=HOUR)
+    story.run(5)
+    story.event("a", "new")
+    story.event("c", "new", large=True)
+    story.run(10)
+
+    story.assert_right("n", "m")
+
+
+def test_a_skipped_event_does_not_return_through_serf_without_its_stamp():
+    story = Story()
+    serf = story.add("serf", plain=True)
+    story.join(serf, story.hosts["a"])
+    story.run(3)
+    story.past()
+    story.start_apart("n", "m")
+    story.run(15)
+    story.assert_right("n", "m", wait=20)
+
+    story.join(story.hosts["n"], serf, ignore_old=False)
+
+    story.assert_right("n", "m", wait=10)
+
+
+def test_a_program_that_asks_for_old_events_gets_them():
+    story = Story()
+    story.past()
+    story.start_apart("n", "m")
+    story.run(15)
+
+    story.hosts["n"].node.want_old_events(story.now)
+
+    assert story.outcome("n", "m") == [sorted(story.fired), []]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("margin", "runs_past"), [(-90, False), (10, True)])
+def test_the_clock_test_ends_after_ten_minutes(margin, runs_past):
+    story = Story()
+    story.past()
+    story.start_apart("n", "m")
+    story.run(CLOCK_TEST_TIME + margin)
+
+    assert story.outcome("n", "m", wait=80) == [sorted(story.fired) if runs_past else []] * 2
+
+
+# The answer to the join is lost
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize(
+    ("seconds", "clock_error"), [(25, 0), (25, HOUR), (25, -HOUR), (HOUR, 0)], ids=str
+)
+def test_a_member_behind_a_black_hole_gets_the_events_since_it_was_listed(seconds, clock_error):
+    story = Story()
+    story.past(size=400)
+    story.behind_black_hole = "n"
+    story.start("n", clock_error=clock_error)
+    story.run_until(lambda: "n" in story.hosts["a"].statuses(), 5)
+    story.run(0.05)
+    story.event("a", "new")
+    story.run(seconds - 20)
+    story.event("c", "new", large=True)
+    story.event("b", "new")
+    story.run(20)
+    assert not story.hosts["n"].node.past.is_known
+
+    story.assert_right("n", wait=70)
+
+
+@pytest.mark.slow
+def test_the_ten_minutes_begin_when_a_black_hole_of_an_hour_ends():
+    """No state shows a large event, so only the clock test tells that the last one is old."""
+    story = Story()
+    story.past(size=400)
+    story.event("c", "old", large=True)
+    story.run(20)
+    story.behind_black_hole = "n"
+    story.start("n")
+    story.run(HOUR - 200)  # within the retention
+    assert story.hosts["n"].node.has_joined  # by a brief state, which is no whole answer
+    story.event("b", "new", large=True)
+
+    story.assert_right("n", wait=100)
+    assert story.skip_notices("n")[-1].endswith("c")
+
+
+def test_a_join_that_reaches_only_itself_does_not_move_the_past_of_a_listed_member():
+    story = Story()
+    story.past(size=400)
+    story.behind_black_hole = "n"
+    story.start("n")
+    story.run(5)
+    story.event("c", "new", large=True)
+    story.run(6)
+    host = story.hosts["n"]
+    host.node.witness_event_time(100, story.now)  # as gossip between two attempts does
+
+    story.join(host, host, ignore_old=True)
+
+    story.assert_right("n", wait=70)
+
+
+def test_a_join_that_reached_nobody_does_not_count_even_if_a_tool_pings():
+    story = Story()
+    story.start_apart("n")
+    story.run(30)
+    story.hosts["n"].node.receive_packet(Ping(1, "n").encode(), ("10.9.9.9", 1), story.now)
+    story.past()
+
+    story.assert_right("n", wait=70)
+
+
+# The clock test must lose nothing. These pools had no event at the join, so it applies.
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize(
+    ("sender", "sender_error", "own_error", "is_frozen"),
+    [
+        ("p", 0, 0, True),
+        ("c", 0, HOUR, True),
+        ("p", -HOUR, 0, False),
+        ("p", 0, HOUR, False),
+    ],
+    ids=["needs the date", "needs met", "needs the wall clock", "needs the age"],
+)
+def test_a_machine_that_slept_gets_the_events_of_that_time(
+    sender, sender_error, own_error, is_frozen
+):
+    story = Story()
+    story.start("n", clock_error=own_error)
+    story.run(3)
+
+    def meanwhile():
+        story.start("p")
+        story.run(6)
+        story.event(sender, "new", clock_error=sender_error)
+        story.run(60)
+
+    story.sleep("n", meanwhile, is_frozen=is_frozen, clock_error=own_error)
+
+    story.assert_right("n")
+
+
+def test_a_frozen_machine_loses_the_event_of_a_stranger_with_a_slow_clock_and_logs_that():
+    """The manual states this limit."""
+    story = Story()
+    story.start("n")
+    story.run(3)
+
+    def meanwhile():
+        story.start("p")
+        story.run(6)
+        story.event("p", "new", clock_error=-HOUR)
+        story.run(60)
+
+    story.sleep("n", meanwhile, is_frozen=True)
+
+    assert story.outcome("n") == [[]]
+    assert story.skip_notices("n")[0].endswith(": p")
+
+
+def start_unmet_sender(story):
+    """Start ``p``, with which ``b`` exchanges no state."""
+    host = story.add("p", disk=Disk())
+    story.join(host, story.hosts["a"])
+    story.run(0.1)
+
+
+def test_an_event_of_a_slow_clock_waits_only_for_a_pull():
+    story = Story()
+    start_unmet_sender(story)
+
+    story.event("p", "new", clock_error=-HOUR)
+
+    story.assert_right(*FOUNDERS, wait=1)
+
+
+@pytest.mark.parametrize("room", [3, 1])
+def test_an_event_of_a_slow_clock_runs_after_five_seconds_without_tcp(room, monkeypatch):
+    monkeypatch.setattr(suspected_past, "MAX_BUFFERED_EVENTS", room)
+    story = Story()
+    start_unmet_sender(story)
+    story.network.firewall = lambda _source, _target: Rejection.ICMP
+    for _ in range(3):
+        story.event("p", "new", clock_error=-HOUR)
+    story.run(4)
+    assert story.hosts["b"].told(UserEvent) == []
+
+    story.run(2)
+
+    assert [event.name for event in story.hosts["b"].told(UserEvent)] == story.fired

@@ -4,6 +4,7 @@ Keys and payloads become serial numbers of the same length. Equal ones get equal
 the core finds duplicates by their bytes. Unlike a hash, a number cannot confirm a guess. Messages
 that do not parse are blanked, and bytes in a field that is not listed here count as a payload.
 A handler's standard error is a payload too. It must stay text, so it becomes a row of ``x``.
+The digest of a payload becomes the digest of its number, so that a replay still matches the two.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from gossip.errors import GossipError, RecordError, WireError
 from gossip.recording.format import ADDRESS_INPUTS
+from gossip.serf.event_log.twins import digest_of, payload_size
 from gossip.serf.queries.views import is_view_payload
 from gossip.wire import serf
 from gossip.wire.body import BodyReader
@@ -76,6 +78,8 @@ class Cleaner:
             return self._stand_in(data)
         if place == "PushPull.user_state":
             return self._serf(data)
+        if place == "Twins._digests":
+            return data if self._keep_payloads else digest_of(self._stand_in_by_digest(data))
         return self._message(data) if place in MESSAGES else self._payload(data)
 
     def step(self, step: Step) -> Step:
@@ -101,8 +105,12 @@ class Cleaner:
         return kind, content, *rest
 
     def _stand_in(self, secret: bytes) -> bytes:
-        numbers = self._numbers[len(secret)]
-        return numbers.setdefault(secret, len(numbers)).to_bytes(len(secret))
+        return self._stand_in_by_digest(digest_of(secret))
+
+    def _stand_in_by_digest(self, digest: bytes) -> bytes:
+        size = payload_size(digest)
+        numbers = self._numbers[size]
+        return numbers.setdefault(digest, len(numbers)).to_bytes(size)
 
     def _message(self, data: bytes) -> bytes:
         try:

@@ -3,10 +3,13 @@
 Serf, Consul and release 0.2.0 strip the stamp from their push/pulls. Such a copy cannot be told
 from an event that they fired. It therefore waits, while a pull looks for its stamped *twin*: the
 event with the same Lamport time, name and payload. A twin that comes later is logged as hidden.
+
+A delivered event is remembered by a digest of its payload, so the payloads' size costs no memory.
 """
 
 from __future__ import annotations
 
+from hashlib import blake2b
 from typing import TYPE_CHECKING, TypeAlias
 
 from gossip.events import UserEvent
@@ -17,7 +20,7 @@ if TYPE_CHECKING:
 
     from gossip.swim.runtime.timers import Timers
 
-__all__ = ["MAX_TWINS", "Twins"]
+__all__ = ["MAX_TWINS", "Twins", "digest_of", "payload_size"]
 
 WAIT = 5.0
 """Seconds that an event without a stamp from a push/pull waits for its twin."""
@@ -25,6 +28,18 @@ MAX_TWINS = 16384
 """Delivered events without a stamp that are remembered."""
 
 _Key: TypeAlias = tuple[int, str, bytes]
+"""An event's Lamport time and name, and its payload or the digest of that."""
+_SIZE_BYTES = 4
+
+
+def digest_of(payload: bytes) -> bytes:
+    """Return a payload's size and hash. A flight record needs the size to replace the hash."""
+    return len(payload).to_bytes(_SIZE_BYTES) + blake2b(payload, digest_size=16).digest()
+
+
+def payload_size(digest: bytes) -> int:
+    """Return the size of the payload that has this digest."""
+    return int.from_bytes(digest[:_SIZE_BYTES])
 
 
 class Twins:
@@ -33,7 +48,7 @@ class Twins:
     def __init__(self, timers: Timers, deliver: Callable[[UserEvent, float], None]) -> None:
         self._timers = timers
         self._deliver = deliver
-        self._delivered: dict[_Key, None] = {}
+        self._digests: dict[_Key, None] = {}  # the delivered events, oldest first
         self._waiting: dict[_Key, float] = {}  # since when
         self._is_timed = False
 
@@ -59,12 +74,15 @@ class Twins:
 
     def is_repeat(self, event: UserEvent) -> bool:
         """Note the delivery of an event. Return whether it was delivered before without its stamp."""
-        key, delivered = (event.ltime, event.name, event.payload), self._delivered
+        delivered = self._digests
+        if event.run is not None and not delivered:
+            return False  # a pool without Serf and Consul hashes nothing
+        key = event.ltime, event.name, digest_of(event.payload)
         if event.run is None:
             delivered[key] = None
             if len(delivered) > MAX_TWINS:
                 del delivered[next(iter(delivered))]
-        elif delivered and key in delivered:
+        elif key in delivered:
             del delivered[key]  # a second one is from another sender
             return True
         return False

@@ -143,7 +143,7 @@ class EventLimits(Checker):
             "advertised runs": (len(log.runs.advertised), MAX_ADVERTISED),
             "runs": (len(log.runs), 2 * MAX_ADVERTISED),
             "digests": (len(log.runs._known_digests), KNOWN_DIGESTS),
-            "twins": (len(events.twins._delivered), MAX_TWINS),
+            "twins": (len(events.twins._digests), MAX_TWINS),
             "pulls": (len(events.pulls._running), 2),
             "large answers": (events.answers._sending, MAX_SENDING),
         }

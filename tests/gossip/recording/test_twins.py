@@ -1,0 +1,84 @@
+"""The table of delivered events without a stamp, in memory and in records."""
+
+import zlib
+
+import pytest
+
+from gossip.recording.checkpoint import capture, restore
+from gossip.recording.export import export
+from gossip.recording.format import MAGIC, packer
+from gossip.recording.recorder import Recorder
+from gossip.serf.event_log import twins
+from gossip.wire.user_event import Stamp, UserEvent, stamped
+from simulations.replay.player import Player
+from simulations.replay.replay import Replay
+from tests.support.rigs import NodeRig
+
+SECRET, OTHER = b"pin 1234", b"pin 5678"
+
+
+def twin(payload, seq=1):
+    return stamped(2, "deploy", payload, False, Stamp(b"a series", seq, 0.0, "ann"))
+
+
+def has_delivered(payload):
+    """Return a rig whose ring has forgotten the event, so that only the table knows it."""
+    rig = NodeRig(event_buffer=4)
+    rig.events()
+    rig.hear_serf(UserEvent(2, "deploy", payload, coalesce=False))
+    rig.hear_serf(UserEvent(6, "later", b"", coalesce=False))
+    assert len(rig.events()) == 2
+    rig.advance(1)
+    return rig
+
+
+def recorded(rig, *events, **option):
+    recorder = Recorder(1 << 20)
+    recorder.attach(rig.node, rig.now)
+    for event in events:
+        rig.hear_serf(event)
+    options = {"payloads": False, "anonymous": False} | option
+    return export(recorder.chunks(), epoch=0.0, paused="", **options)
+
+
+def test_the_table_holds_no_payload():
+    table = has_delivered(SECRET).node.user_events.twins
+    kept = packer()([value for value in vars(table).values() if isinstance(value, dict)])
+
+    assert b"deploy" in kept
+    assert SECRET not in kept
+
+
+@pytest.mark.parametrize("option", [{}, {"anonymous": True}])
+def test_a_record_cannot_confirm_a_guessed_payload(option):
+    one, other = (recorded(has_delivered(payload), **option) for payload in (SECRET, OTHER))
+
+    assert one == other
+    assert twins.digest_of(SECRET) not in zlib.decompress(one[len(MAGIC) + 1 :])
+
+
+@pytest.mark.parametrize("option", [{}, {"payloads": True}, {"anonymous": True}])
+def test_a_replay_hides_the_same_twin(option):
+    rig = has_delivered(SECRET)
+    replay = Replay(recorded(rig, twin(OTHER), twin(SECRET, 2), **option))
+    player = Player(replay.record.checkpoint, {})
+
+    for step in replay.record.steps():
+        player.play(step)
+    replay.run()
+
+    assert replay.difference is None
+    assert [event.seq for event in rig.events()] == [1]
+    assert [event.seq for event in player.node.take_events()] == [1]
+
+
+def test_the_payloads_of_an_earlier_release_become_digests():
+    node = NodeRig().node
+    fields = vars(node.user_events.twins)
+    fields.pop("_digests", None)
+    fields["_delivered"] = {(2, "deploy", SECRET): None}
+
+    (node,) = restore(capture([node]), {})
+
+    assert not node.user_events.twins.is_repeat(twin(OTHER))
+    assert node.user_events.twins.is_repeat(twin(SECRET))

@@ -14,7 +14,7 @@ from string import ascii_letters, digits
 from typing import TYPE_CHECKING, Any
 
 from gossip.errors import RecordError, WireError
-from gossip.recording.cleaning import MESSAGES, blank, stream_message
+from gossip.recording.cleaning import MESSAGES, blank, is_look_up, stream_message
 from gossip.recording.format import ADDRESS_INPUTS
 from gossip.serf.queries.incoming import IN_THE_CLEAR, INTERNAL_PREFIX
 from gossip.serf.queries.outgoing import KEY_QUERIES
@@ -61,6 +61,9 @@ class Anonymizer:
         """Replace the names and addresses in a step."""
         name, number, values, effects = step
         values = self._value("addr" if name in ADDRESS_INPUTS else "", values)
+        if is_look_up(step):
+            now, query, member, *options = values
+            values = now, query, self._encoded_name(member), *options
         return name, number, values, tuple(map(self._effect, effects))
 
     def _effect(self, effect: Effect) -> Effect:
@@ -98,7 +101,7 @@ class Anonymizer:
             case UserMessage(payload=payload) | serf.Relay(payload=payload):
                 changes["payload"] = self._recoded(serf.decode_serf, payload)
             case serf.Query(name="_serf_conflict", payload=name):
-                changes["payload"] = self._text(name.decode("utf-8", "surrogateescape")).encode()
+                changes["payload"] = self._encoded_name(name)
             case serf.QueryResponse(payload=payload) if payload[:1] in {b"\x06", b"\x08"}:
                 changes["payload"] = self._recoded(serf.decode_serf, payload)
             case serf.KeyResponse(message=text):
@@ -106,6 +109,9 @@ class Anonymizer:
                 text = text if text == IN_THE_CLEAR else own + colon + self._text(detail)
                 changes = {"message": text}
         return replace(message, **changes)
+
+    def _encoded_name(self, name: bytes) -> bytes:
+        return self._text(name.decode("utf-8", "surrogateescape")).encode()
 
     def _bytes(self, name: str, data: bytes) -> bytes:
         if name in _ADDRESSES:

@@ -29,7 +29,7 @@ from gossip.wire.receipt import Receipt, ReceiptAnswer, ReceiptQuestion
 if TYPE_CHECKING:
     from gossip.recording.format import Effect, Step
 
-__all__ = ["MESSAGES", "Cleaner", "blank", "stream_message"]
+__all__ = ["MESSAGES", "Cleaner", "blank", "is_look_up", "stream_message"]
 
 _KEYS = {"Config.keys", "Keyring.keys", "_Request.key"}
 MESSAGES = {
@@ -59,6 +59,12 @@ def stream_message(data: bytes) -> Message:
     raise RecordError("the record is damaged: a TCP message is incomplete")
 
 
+def is_look_up(step: Step) -> bool:
+    """Whether a step asks the members about a name. That name is the query's payload."""
+    name, _, values, _ = step
+    return name == "query" and values[1] == "_serf_conflict"
+
+
 class Cleaner:
     """Replaces the secrets of one record. With `payloads`, it replaces only keys.
 
@@ -85,7 +91,7 @@ class Cleaner:
     def step(self, step: Step) -> Step:
         """Clean a step."""
         name, number, values, effects = step
-        if name not in ADDRESS_INPUTS:
+        if name not in ADDRESS_INPUTS and not is_look_up(step):
             values = tuple(self._payload(v) if isinstance(v, bytes) else v for v in values)
         return name, number, values, tuple(map(self._effect, effects))
 

@@ -80,7 +80,10 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} keeps receiving gossip that it cannot decrypt."
-          description: Run `gossip keyring -list` and look for a key that some members lack.
+          description: >-
+            Search its log for "cannot be decrypted", which names the sender. If that is a member,
+            run `gossip keyring -list` and look for a key that some members lack. Otherwise
+            correct the sender's key, or keep it away from the gossip port if it is a scraper.
 
       # An agent may miss events before its first scrape, which increase() would not see.
       - alert: GossipEventsMissed

@@ -266,3 +266,18 @@ def test_r47_undecryptable_packets_are_logged_once_a_minute() -> None:
     )
     assert len(rig.node.take_notices()) == 1
     assert rig.stats["packets_refused_encrypt"] == 101
+
+
+@pytest.mark.parametrize("caller", ["another key", "HTTP"])
+def test_undecryptable_connections_are_logged_once_a_minute(caller: str) -> None:
+    rig = Rig(OLD)
+    data = b"GET /metrics HTTP/1.1\r\n\r\n"
+    if caller == "another key":
+        data = NodeRig(keys=(NEW,)).m.stream_codec.encode(b"\x00", dialer=True)
+
+    for _ in range(3):
+        rig.node.accept(("10.1.2.3", 40000), rig.now).receive_data(data, rig.now)
+
+    (line,) = rig.node.take_notices()
+    assert line.startswith("a connection from 10.1.2.3:40000 cannot be decrypted: ")
+    assert rig.stats["streams_refused_encrypt"] == 3

@@ -93,7 +93,10 @@ class _Cause(Enum):
     )
     REJECTED = (
         "its port accepted TCP but rejected the ping",
-        "Check which program has the gossip port of {name}, and its keys and label.",
+        (
+            "Check that {name} runs: a proxy may accept TCP in its place. "
+            "Then check which program has its gossip port, and its keys and label."
+        ),
         "",
     )
     FILTERED = (

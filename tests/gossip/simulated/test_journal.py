@@ -143,6 +143,12 @@ def test_bursts_single_victims_and_old_mistakes_blame_nobody():
     assert (len(accusers.refuted), accusers.refuted[""]) == (MAX_ACCUSERS + 1, 9)
 
 
+def test_a_closed_connection_may_be_a_proxy_before_a_dead_member():
+    change = Change(2, 0.0, "ann", State.SUSPECT, State.FAILED, probe=Probe(1.0, Tcp.CLOSED))
+
+    assert tell(change).next.startswith("Check that ann runs: a proxy")
+
+
 def test_every_change_has_a_text_that_can_hide_names():
     secret = ("secret",)
     for before, after, tcp in product(State, State, Tcp):

@@ -42,9 +42,8 @@ async def force_leave(cluster: Cluster, name: str, log: logging.Logger, *, prune
     """
     member = find_member(cluster, name)
     name = member.name if member else name
-    is_known = bool(member or cluster.internals.departure(name)) or await _others_know(
-        cluster, name
-    )
+    is_stored = bool(cluster.internals.departure(name)) or name in cluster.internals.awaited()
+    is_known = member is not None or is_stored or await _others_know(cluster, name)
     try:
         status = await cluster.force_leave(name, prune=prune)
     except TimeoutError:

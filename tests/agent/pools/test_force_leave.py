@@ -53,3 +53,16 @@ async def test_a_name_is_unknown_as_soon_as_all_members_have_said_so():
         assert not await a.agent.force_leave("nobody")
 
         assert time.monotonic() - started < TIMEOUT
+
+
+async def test_a_member_that_is_awaited_after_our_restart_is_known(tmp_path):
+    async with running("web") as web, running("a", data_dir=str(tmp_path)) as a:
+        await web.agent.join(a.gossip)
+        await eventually(lambda: a.agent.cluster.member("web"))
+
+    async with running("a", data_dir=str(tmp_path)) as a:
+        assert a.agent.cluster.internals.awaited() == ["web"]
+
+        assert await a.agent.force_leave("web")
+
+        assert a.agent.cluster.internals.awaited() == []

@@ -30,6 +30,7 @@ _OWN_FLAGS = {
     "import": (),
 }
 _DETAILS = ("CreateIndex", "Flags", "Key", "LockIndex", "ModifyIndex", "Session")
+_MAX_VALUE = 64 * 1024 * 1024  # bytes; the server has its own limit, which Consul can raise
 _MISSING_KEY = "Error! Missing KEY argument"
 _CAS_FAILED = "CAS failed; `gossip kv get -detailed` shows the current ModifyIndex"
 
@@ -91,9 +92,9 @@ def _put(context: Context, kv: KvClient, key: str = "", data: str = "") -> None:
         failure = f"Did not {verb} lock; `gossip kv get -detailed` shows the session that holds it"
     try:
         value = (
-            decode_base64(read_text(context, data))
+            decode_base64(read_text(context, data, _MAX_VALUE))
             if flags.on("base64")
-            else read_data(context, data)
+            else read_data(context, data, _MAX_VALUE)
         )
     except ValueError as error:
         raise UsageError([f"Error! Cannot base 64 decode data: {error}"]) from None

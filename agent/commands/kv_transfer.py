@@ -38,7 +38,7 @@ def import_keys(context: Context, kv: KvClient, source: str = "") -> None:
     """Validate a whole export, then write its keys one by one."""
     if not source:
         raise UsageError(["Error! Missing DATA argument: give @file, or - for stdin"])
-    entries = _parse(read_text(context, source))
+    entries = _parse(read_text(context, source, limit=None))  # a store has no size limit
     # "Imported:" lines on a terminal already show the progress.
     progress = sys.stderr.isatty() and (context.json or not sys.stdout.isatty())
     try:

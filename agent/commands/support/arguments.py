@@ -12,10 +12,14 @@ from agent.secrets.in_flags import STDIN
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
+    from typing import BinaryIO
 
     from agent.commands.support.base import Context
 
 __all__ = ["command_line", "read_data", "read_text", "subcommand"]
+
+MAX_INPUT = 1024 * 1024
+"""Bytes of the largest event's payload. Rules, token IDs and passwords are far smaller."""
 
 
 def subcommand(
@@ -41,19 +45,22 @@ def command_line(context: Context, words: Sequence[str]) -> Sequence[str]:
     return [os.environ.get("SHELL") or "/bin/sh", "-c", " ".join(words)]
 
 
-def read_data(context: Context, argument: str) -> bytes:
-    """Return the bytes of a file (``@path``), of stdin (``-``) or of the argument itself."""
+def read_data(context: Context, argument: str, limit: int | None = MAX_INPUT) -> bytes:
+    """Return the bytes of a file (``@path``), of stdin (``-``) or of the argument itself.
+
+    An input beyond `limit` bytes is refused without reading it all, because it may never end.
+    """
     if argument == STDIN:
         if context.flags.text("token") == STDIN:
             raise UsageError(["stdin cannot carry both the token and the data; use -token-file"])
         if not sys.stdin:
             raise CommandError("Error! Failed to read stdin: it is closed")
-        return sys.stdin.buffer.read()
+        return _read(sys.stdin.buffer, "stdin", limit)
     if not argument.startswith("@"):
         return os.fsencode(argument)
     try:
         with open(argument[1:], "rb") as file:  # noqa: PTH123 - pathlib costs 3 ms
-            return file.read()
+            return _read(file, argument[1:], limit)
     except OSError as error:
         raise CommandError(
             f"Error! Failed to read file: {argument[1:]}: {error.strerror}; "
@@ -61,11 +68,21 @@ def read_data(context: Context, argument: str) -> bytes:
         ) from None
 
 
-def read_text(context: Context, argument: str) -> str:
+def read_text(context: Context, argument: str, limit: int | None = MAX_INPUT) -> str:
     """Like `read_data`, for text in UTF-8 or UTF-16 with any line endings."""
     from gossip.system.texts import decode_text  # noqa: PLC0415 - keeps `gossip` out of short commands
 
     try:
-        return decode_text(read_data(context, argument))
+        return decode_text(read_data(context, argument, limit))
     except ValueError as error:
         raise CommandError(f"Error! Cannot read the text: {error}") from None
+
+
+def _read(file: BinaryIO, name: str, limit: int | None) -> bytes:
+    try:
+        data = file.read(-1 if limit is None else limit + 1)
+    except MemoryError:
+        raise CommandError(f"Error! {name} does not fit in memory") from None
+    if limit is not None and len(data) > limit:
+        raise CommandError(f"Error! {name} exceeds the limit of {limit} bytes")
+    return data

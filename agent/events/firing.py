@@ -19,7 +19,7 @@ from agent.events.answers import NOT_JOINED, UNKNOWN_MEMBER, repeat_fields
 from agent.events.recent import new_event
 from agent.events.rendering import render_event
 from agent.events.retained import retain, sole_payload, unretained_warning
-from agent.events.retries import ID_OF_ROLLOUT
+from agent.events.retries import ID_OF_ROLLOUT, in_parts
 from agent.events.selection import select
 from agent.events.sending import Fired, Refusal, RefusedError
 from agent.join_advice import IF_LAST, join_advice
@@ -28,6 +28,7 @@ from gossip.errors import GossipError, LimitError
 from gossip.serf.event_log.receipts import Receipts
 from gossip.serf.event_log.verdict import reason_at
 from gossip.wire.receipt import Receipt, ReceiptState
+from gossip.wire.report import InLog
 from gossip.wire.retained import RetainedEvent
 
 if TYPE_CHECKING:
@@ -250,13 +251,15 @@ class Firing:
             raise RefusedError(Refusal.TOO_EARLY, f"{not_joined(self.cluster)}; nothing was fired")
         keeper = self.cluster.internals.keeper
         await keeper.up_to_date()
-        first_ltime = await self._first_ltime(request, selection, selector)
+        first = await self._first_event(request, selection, selector)
+        if selection and first.parts:
+            selection = in_parts(selection, first.parts)
         with ExitStack() as room:
             try:
                 room.enter_context(keeper.room_for(request.name, request.payload, selector))
             except LimitError as error:
                 raise RefusedError(Refusal.IMPOSSIBLE, f"{error}; nothing was fired") from None
-            fired = await self._send(request, selection, first_ltime)
+            fired = await self._send(request, selection, first.ltime)
             notes = _repeat_notes(fired)
             if fired.repeat:
                 notes["Differs"] = self._differences(request, fired, selection)
@@ -273,11 +276,11 @@ class Firing:
                     )
         return Outcome(fired, notes, selection, self.is_joining)
 
-    async def _first_ltime(
+    async def _first_event(
         self, request: Request, selection: Selection | None, selector: EventSelector
-    ) -> int:
+    ) -> InLog:
         if request.options.serf or not request.options.ident:
-            return 0
+            return InLog()
         nodes = selection.filters if selection else [request.filters["node"]]
         event = new_event(
             request.name,
@@ -286,7 +289,7 @@ class Firing:
             tag_selector=selection.tag_selector if selection else None,
             **(request.filters | {"node": nodes[0]}),
         )
-        return await self.retries.first_ltime(event, selector, len(nodes))
+        return await self.retries.first_event(event, selector)
 
     def _retained_with_id(self, request: Request) -> RetainedEvent | None:
         """Return the entry with the request's name and ID. Prefer one with its selector too."""

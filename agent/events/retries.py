@@ -8,6 +8,9 @@ Its log lacks the ID, so it asks a few members about theirs:
 
 Older members drop the copy, and give the receipts of the first event. A newer member's `latest`
 handler sees by that time that it has already run the event as the retained one.
+
+A selection may need more parts by now, but no member knows the IDs of further ones. The copy's last
+part therefore gets their filters too. It has room, because a copy is sent as a large event.
 """
 
 from __future__ import annotations
@@ -21,16 +24,18 @@ from agent.events.sending import Refusal, RefusedError
 from gossip.api.retained.table import checksum_of
 from gossip.consul_events import meant_for
 from gossip.events import MemberStatus
+from gossip.patterns import MAX_PATTERN
 from gossip.system.machine import machine_of
 from gossip.wire.report import InLog, Question, Report
 
 if TYPE_CHECKING:
+    from agent.events.selection import Selection
     from agent.events.sending import EventSender
     from gossip.aio import Cluster
     from gossip.consul_events import FiredEvent
     from gossip.wire.retained import EventSelector, RetainedEvent
 
-__all__ = ["ID_OF_ROLLOUT", "Retries"]
+__all__ = ["ID_OF_ROLLOUT", "Retries", "in_parts"]
 
 WITNESSES = 4
 """Members that are asked."""
@@ -59,21 +64,19 @@ class Retries:
         parts = 1 + len(self._sender.logged_parts(found.event))
         return report._replace(in_log=InLog(found.ltime, _checksum(found.event), parts))
 
-    async def first_ltime(self, event: FiredEvent, selector: EventSelector, parts: int) -> int:
-        """Return the Lamport time for a copy of `event`, or 0 if the request needs no copy.
+    async def first_event(self, event: FiredEvent, selector: EventSelector) -> InLog:
+        """Return the Lamport time and the number of parts for a copy of `event`.
 
-        `parts` counts the events that its selection needs. Raise `RefusedError`.
+        The time is 0 if the request needs no copy, and the number is 0 if it is unknown.
+        Raise `RefusedError`.
         """
         has_skipped_events = self._cluster.first_event_time > 1
         if not (has_skipped_events and self._entries(event)) or self._has_logged(event):
-            return 0
+            return InLog()
         first = await self._find(event)
         if first is None or self._has_logged(event):  # it may have arrived meanwhile
-            return 0
-        ltime = self._compare(event, selector, first)
-        if first.parts and parts > first.parts:  # no member would know the IDs of the further ones
-            raise _refusal(_OUTGROWN)
-        return ltime
+            return InLog()
+        return first._replace(ltime=self._compare(event, selector, first))
 
     def _compare(self, event: FiredEvent, selector: EventSelector, first: InLog) -> int:
         """Return the first event's Lamport time, unless it differs or was replaced."""
@@ -143,6 +146,17 @@ class Retries:
 
     def _has_logged(self, event: FiredEvent) -> bool:
         return self._sender.logged(event.name, event.id) is not None
+
+
+def in_parts(selection: Selection, parts: int) -> Selection:
+    """Return the selection with at most `parts` filters. Raise `RefusedError` if that is too few."""
+    if len(selection.filters) <= parts:
+        return selection
+    last = "|".join(selection.filters[parts - 1 :])
+    if len(last.encode()) > MAX_PATTERN:
+        raise _refusal(_OUTGROWN)
+    filters = [*selection.filters[: parts - 1], last]
+    return selection._replace(filters=filters, awaited=min(selection.awaited, parts))
 
 
 def _checksum(event: FiredEvent) -> int:

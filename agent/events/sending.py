@@ -122,9 +122,13 @@ class EventSender:
         first_ltime: int = 0,
     ) -> Fired:
         """`fire` a valid event. `is_new` spares the search for an ID that was made just now."""
-        name, body = EVENT_PREFIX + event.name, self.encode(event, large=large)
-        if first_ltime:  # its key can make an event too large for gossip
+        name = EVENT_PREFIX + event.name
+        if first_ltime:
+            # A copy's key and its joined node filters can make it too large for gossip.
+            self.encode(replace(event, node_filter=""), large=large)  # the rest must fit
             body, large = encode_event(event, first_ltime=first_ltime), True
+        else:
+            body = self.encode(event, large=large)
         key = name, event.id
         with self._counted():
             while earlier := self._named.get(key):

@@ -102,8 +102,17 @@ def test_the_id_of_a_rollout_is_refused():
     played(*deploy("v2", batch=1), *JOIN, Fire(b"v2", 409))
 
 
-def test_a_selection_that_needs_more_events_now_is_refused(monkeypatch):
+@pytest.mark.quick
+def test_a_selection_that_needs_more_events_now_runs_once_everywhere(monkeypatch):
     monkeypatch.setattr("agent.events.selection.filter_room", lambda *_: len("^m0$"))
+    retry = Fire(b"v2", 200, "where=app=web")
+    stage = played(*deploy("v2", "web"), *JOIN, retry, retry)
+    assert (ran(stage, "m0"), ran(stage, "m1"), ran(stage)) == (["v2"], [], ["v2"])
+
+
+def test_a_selection_that_outgrows_a_pattern_is_refused(monkeypatch):
+    monkeypatch.setattr("agent.events.selection.filter_room", lambda *_: len("^m0$"))
+    monkeypatch.setattr("agent.events.retries.MAX_PATTERN", len("^m0$|^m2$") - 1)
     played(*deploy("v2", "web"), *JOIN, Fire(b"v2", 409, "where=app=web"))
 
 

@@ -4,6 +4,7 @@ Keys and payloads become serial numbers of the same length. Equal ones get equal
 the core finds duplicates by their bytes. Unlike a hash, a number cannot confirm a guess. Messages
 that do not parse are blanked, and bytes in a field that is not listed here count as a payload.
 A handler's standard error is a payload too. It must stay text, so it becomes a row of ``x``.
+The digest of a payload becomes the digest of its number, so that a replay still matches the two.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from gossip.errors import GossipError, RecordError, WireError
 from gossip.recording.format import ADDRESS_INPUTS
+from gossip.serf.event_log.twins import digest_of, payload_size
 from gossip.serf.queries.views import is_view_payload
 from gossip.wire import serf
 from gossip.wire.body import BodyReader
@@ -27,7 +29,7 @@ from gossip.wire.receipt import Receipt, ReceiptAnswer, ReceiptQuestion
 if TYPE_CHECKING:
     from gossip.recording.format import Effect, Step
 
-__all__ = ["MESSAGES", "Cleaner", "blank", "stream_message"]
+__all__ = ["MESSAGES", "Cleaner", "blank", "is_look_up", "stream_message"]
 
 _KEYS = {"Config.keys", "Keyring.keys", "_Request.key"}
 MESSAGES = {
@@ -57,6 +59,12 @@ def stream_message(data: bytes) -> Message:
     raise RecordError("the record is damaged: a TCP message is incomplete")
 
 
+def is_look_up(step: Step) -> bool:
+    """Whether a step asks the members about a name. That name is the query's payload."""
+    name, _, values, _ = step
+    return name == "query" and values[1] == "_serf_conflict"
+
+
 class Cleaner:
     """Replaces the secrets of one record. With `payloads`, it replaces only keys.
 
@@ -76,12 +84,14 @@ class Cleaner:
             return self._stand_in(data)
         if place == "PushPull.user_state":
             return self._serf(data)
+        if place == "Twins._digests":
+            return data if self._keep_payloads else digest_of(self._stand_in_by_digest(data))
         return self._message(data) if place in MESSAGES else self._payload(data)
 
     def step(self, step: Step) -> Step:
         """Clean a step."""
         name, number, values, effects = step
-        if name not in ADDRESS_INPUTS:
+        if name not in ADDRESS_INPUTS and not is_look_up(step):
             values = tuple(self._payload(v) if isinstance(v, bytes) else v for v in values)
         return name, number, values, tuple(map(self._effect, effects))
 
@@ -101,8 +111,12 @@ class Cleaner:
         return kind, content, *rest
 
     def _stand_in(self, secret: bytes) -> bytes:
-        numbers = self._numbers[len(secret)]
-        return numbers.setdefault(secret, len(numbers)).to_bytes(len(secret))
+        return self._stand_in_by_digest(digest_of(secret))
+
+    def _stand_in_by_digest(self, digest: bytes) -> bytes:
+        size = payload_size(digest)
+        numbers = self._numbers[size]
+        return numbers.setdefault(digest, len(numbers)).to_bytes(size)
 
     def _message(self, data: bytes) -> bytes:
         try:

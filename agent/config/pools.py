@@ -11,7 +11,7 @@ from agent.version import BUILD, PROTOCOL_MAX, PROTOCOL_MIN
 from gossip.config import Config
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
 
     from agent.config.blocks import GossipTuning
     from agent.config.derived import UncheckedConfig
@@ -20,11 +20,19 @@ __all__ = ["lan_config", "member_tags", "wan_config"]
 
 
 def member_tags(
-    config: UncheckedConfig, node_id: str, wan_port: int, server_port: int | None
+    config: UncheckedConfig,
+    node_id: str,
+    wan_port: int,
+    server_port: int | None,
+    user_tags: Mapping[str, str] | None = None,
 ) -> dict[str, str]:
-    """Return the configured tags plus those by which Consul 1.8 recognises an agent."""
-    tags = dict(config.tags) | {
-        "role": "consul" if config.server else config.role or "node",
+    """Return the user's tags plus those by which Consul 1.8 recognises an agent.
+
+    `user_tags` replace the configured tags, and may give a client its role.
+    """
+    given = config.tags if user_tags is None else user_tags
+    tags = dict(given) | {
+        "role": "consul" if config.server else given.get("role", config.role or "node"),
         "dc": config.datacenter,
         "segment": "",
         "id": node_id,

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import ipaddress
 import re
+import unicodedata
 import uuid
 from collections import Counter
 from dataclasses import fields
@@ -32,16 +33,26 @@ from agent.version import PROTOCOL_MAX, PROTOCOL_MIN
 from gossip.config import MAX_EVENT_LOG_SIZE, MAX_RECORD_SIZE
 from gossip.errors import ConfigError
 from gossip.serf.status.short_timeouts import LONG_ABSENCE
-from gossip.serf.tags import encode_own_tags
+from gossip.serf.tags import encode_own_tags, encoded_size
 from gossip.system.discovery.forms import Source, check_seed, split_seed
 from gossip.wire.keyring import KeyringError, decode_key
+from gossip.wire.limits import META_MAX
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterable, Iterator, Mapping
 
     from agent.config.derived import UncheckedConfig
 
-__all__ = ["find_problems", "find_warnings", "reconnect_warning", "reserved_tags", "role_problem"]
+__all__ = [
+    "find_problems",
+    "find_warnings",
+    "reconnect_warning",
+    "report_room_problem",
+    "reserved_tags",
+    "role_problem",
+    "tag_size_problem",
+    "tag_text_problem",
+]
 
 LOG_LEVELS = ("TRACE", "DEBUG", "INFO", "WARN", "ERR")
 MIN_RECONNECT_TIMEOUT = 60.0
@@ -222,25 +233,60 @@ def _tag_problems(config: UncheckedConfig) -> Iterator[tuple[str, str]]:
         if name in reserved_tags(config):
             advice = '; a client takes it from "role" in a file' if name == "role" else ""
             yield "tags", f'"{name}" is a tag that the agent sets itself{advice}'
-        elif not name or not name.isprintable() or not value.isprintable():
-            yield "tags", f"{name!r} or its value is empty or has control characters"
-    # Assume the longest port numbers, because some ports are chosen at start.
-    tags = member_tags(config, _NO_NODE_ID, wan_port=65535, server_port=65535)
-    tags |= {LEAD_TAG: LONGEST_TAG} if config.leads else {}
-    try:
-        encode_own_tags(tags)
-    except ConfigError as error:
-        yield "tags", str(error)
-    else:
-        yield from _report_room_problems(tags) if config.report_checks else ()
+        elif problem := tag_text_problem(name, value):
+            yield "tags", problem
+    if problem := report_room_problem(config, config.tags):  # first, because it leaves less room
+        yield "report_checks", problem
+    elif problem := tag_size_problem(config, config.tags):
+        yield "tags", problem
 
 
-def _report_room_problems(tags: dict[str, str]) -> Iterator[tuple[str, str]]:
-    """A failure that did not fit into the tags would be told to nobody."""
+def tag_text_problem(name: str, value: str) -> str:
+    """Return why a tag cannot have this name or value, or an empty string if it can."""
+    if not name:
+        return "a tag's name is empty"
+    for what, text in ((f"the name {name!r}", name), (f"the value of {name!r}", value)):
+        for character in text:
+            if unicodedata.category(character) == "Cs":  # how Python keeps an undecodable byte
+                return f"{what} is not UTF-8"
+            if not character.isprintable():
+                known = unicodedata.name(character, "")  # control characters have no name
+                code = f"U+{ord(character):04X}" + (f" ({known})" if known else "")
+                return f"{what} has the unprintable character {code}"
+    return ""
+
+
+def tag_size_problem(
+    config: UncheckedConfig, user_tags: Mapping[str, str], passing: Mapping[str, str] | None = None
+) -> str:
+    """Return why the user's tags do not fit beside the agent's own, or an empty string.
+
+    Args:
+        config: decides which tags the agent always has.
+        user_tags: the configured tags, or those that replace them.
+        passing: tags that the agent has only at times, such as that of a hold.
+    """
+
+    def longest(given: Mapping[str, str]) -> dict[str, str]:
+        # Assume the longest port numbers, because some ports are chosen at start.
+        tags = member_tags(config, _NO_NODE_ID, 65535, 65535, given) | dict(passing or {})
+        return tags | {LEAD_TAG: LONGEST_TAG} if config.leads else tags
+
     try:
-        encode_own_tags(tags | _LONGEST_ABSENCE | {FAIL_TAG: LONGEST_FAIL_TAG})
+        encode_own_tags(longest(user_tags))
     except ConfigError as error:
-        yield "report_checks", f"needs room in the tags, so shorten them: at worst, {error}"
+        own = encoded_size(longest({}))
+        room = max(META_MAX - own, 0)
+        return f"{error}; the agent's own tags take {own} bytes, which leaves {room} for yours"
+    return ""
+
+
+def report_room_problem(config: UncheckedConfig, user_tags: Mapping[str, str]) -> str:
+    """Return why `report_checks` lacks room, if so. Nobody hears of a failure that does not fit."""
+    worst = _LONGEST_ABSENCE | {FAIL_TAG: LONGEST_FAIL_TAG}
+    if config.report_checks and (problem := tag_size_problem(config, user_tags, worst)):
+        return f"needs room in the tags, so shorten them: at worst, {problem}"
+    return ""
 
 
 def _meta_problems(config: UncheckedConfig) -> Iterator[tuple[str, str]]:

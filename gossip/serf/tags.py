@@ -30,6 +30,7 @@ __all__ = [
     "UNHEARD",
     "announces_restart",
     "encode_own_tags",
+    "encoded_size",
     "is_capable",
     "is_our_kind",
     "is_worker",
@@ -57,13 +58,22 @@ def encode_own_tags(tags: Mapping[str, str], *, marked: bool = True, worker: boo
     Raises:
         ConfigError: it exceeds 512 bytes.
     """
-    plain = encode_tags(dict(tags))
-    header = 2 if len(tags) < FIXMAP_LIMIT else 4  # magic and fixmap, or magic and map 16
-    meta = OUR_HEADER + len(tags).to_bytes(4, "big") + plain[header:]
+    meta = _unmarked(tags)
     if len(meta) > META_MAX:
         raise ConfigError(f"tags of {len(meta)} bytes, encoded, exceed the limit of {META_MAX}")
     marks = MARK + WORKER_MARK if worker else MARK
     return (meta + marks)[:META_MAX] if marked else meta
+
+
+def encoded_size(tags: Mapping[str, str]) -> int:
+    """Return the bytes that these tags take of the 512 that a member has."""
+    return len(_unmarked(tags))
+
+
+def _unmarked(tags: Mapping[str, str]) -> bytes:
+    plain = encode_tags(dict(tags))
+    header = 2 if len(tags) < FIXMAP_LIMIT else 4  # magic and fixmap, or magic and map 16
+    return OUR_HEADER + len(tags).to_bytes(4, "big") + plain[header:]
 
 
 def tags_of(meta: bytes) -> dict[str, str]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import re
 import socket
 import tomllib
 from dataclasses import FrozenInstanceError, fields, is_dataclass
@@ -471,8 +472,11 @@ def test_configured_tags_are_added_to_the_agents_own(tmp_path: Path) -> None:
     [
         ("dc=x", '"dc" is a tag that the agent sets itself'),
         ("gapi=1", '"gapi" is a tag that the agent sets itself'),
-        ("a\tb=1", "or its value is empty or has control characters"),
-        ("=1", "or its value is empty or has control characters"),
+        ("a\tb=1", "the name 'a\\tb' has the unprintable character U+0009"),
+        ("a=b\xa0c", "the value of 'a' has the unprintable character U+00A0 (NO-BREAK SPACE)"),
+        ("a=\U0001f469\u200d\U0001f4bb", "character U+200D (ZERO WIDTH JOINER)"),
+        ("a=caf\udce9", "the value of 'a' is not UTF-8"),
+        ("=1", "a tag's name is empty"),
         (f"long={'x' * 512}", "encoded, exceed the limit of 512"),
         ("lonely", "is not an object of strings (as a flag: name=value)"),
     ],
@@ -481,6 +485,23 @@ def test_invalid_tags_are_rejected(tag: str, problem: str) -> None:
     with pytest.raises(AgentConfigError, match="tag") as refused:
         parse([DATA, f"-tag={tag}"])
     assert problem in str(refused.value)
+
+
+@pytest.mark.parametrize("flags", [[], ["-server", "-bootstrap"], ["-report-checks=1m"]])
+def test_the_size_error_says_how_much_room_the_agents_own_tags_leave(flags: list[str]) -> None:
+    def with_tag_of(size: int) -> list[str]:
+        return [DATA, *flags, "-tag=k=" + "x" * (size - 5)]  # 5 for the name and the lengths
+
+    with pytest.raises(AgentConfigError) as refused:
+        parse(with_tag_of(420))
+
+    found = re.search(r"own tags take (\d+) bytes, which leaves (\d+)", str(refused.value))
+    assert found
+    own, room = map(int, found.groups())
+    assert own + room == 512
+    parse(with_tag_of(room))
+    with pytest.raises(AgentConfigError, match="tags of 513 bytes"):
+        parse(with_tag_of(room + 1))
 
 
 # Serf's RPC

@@ -46,6 +46,7 @@ from agent.pools.pool import Pool
 from agent.pools.seeds import SeedSettings
 from agent.pools.servers import Servers, raft_may_lead, server_of
 from agent.pools.unhealthy import UnhealthyMembers
+from agent.pools.user_tags import UserTags
 from agent.process.file_limit import SpareFiles
 from gossip.api.handlers.outcomes import RECEIVED
 from gossip.consul_events import FiredEvent, Step
@@ -62,7 +63,7 @@ from gossip.serf.queries.outgoing import MAX_OPEN_QUERIES
 from gossip.system.tasks import Tasks
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterator
+    from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
 
     from agent.config.schema import AgentConfig
     from agent.forward.cache import Cache
@@ -115,6 +116,7 @@ class Agent:
         wan: the WAN pool; None on clients and when it is disabled.
         cluster: this agent's member of the LAN pool.
         seeds: the seeds of the LAN pool.
+        user_tags: the tags that the user has given; `change_tags` changes them.
         user_events: fires user events, and adds the received ones to `events`.
         rollouts: the recent rollouts of the LAN pool.
         answering: predicates on a query name, true if a client of the RPC may answer the query.
@@ -178,9 +180,11 @@ class Agent:
             has_late_tags=bool(config.rpc_addr),
         )
         troubles = restore(config)  # here, because a pool takes its first tags with its settings
+        pool = with_restored_keys(pool or config.gossip_config(node_id), troubles)
+        self.user_tags = UserTags(lambda: self.config, self._announce_user_tags, pool.tags)
         self.lan = Pool(
             "lan",
-            self._claiming(with_restored_keys(pool or config.gossip_config(node_id), troubles)),
+            self._with_first_tags(pool),
             rule=self._lan_rule,
             node_id=node_id,
             snapshot=config.snapshot_path("local"),
@@ -197,12 +201,7 @@ class Agent:
             self.cluster, self.rollouts, self.lan.absences.is_retired, self.lan.absences.is_removed
         )
         self.coordinate_table = self._new_coordinate_table()
-        self.wan: WanPool | None = None
-        if config.runs_wan:
-            from agent.pools.wan import WanPool  # noqa: PLC0415 - only servers
-
-            wan_pool = self._claiming(wan_pool or config.wan_gossip_config(node_id))
-            self.wan = WanPool(config, wan_pool, self.cluster, give_up=self._give_up)
+        self.wan = self._new_wan(wan_pool)
         self.pools: list[Pool] = [self.lan, *([self.wan] if self.wan else [])]
         self._server_port: int | None = None
         self.local = LocalState(config, config.local_dir)
@@ -255,6 +254,14 @@ class Agent:
         self.local.on_service_change = self.cluster.internals.keeper.recheck
         self.cluster.internals.keeper.services = self._services
         self.cluster.internals.reports.sources += (self.rollouts.report, self._report)
+
+    def _new_wan(self, pool: Config | None) -> WanPool | None:
+        if not self.config.runs_wan:
+            return None
+        from agent.pools.wan import WanPool  # noqa: PLC0415 - only servers
+
+        pool = self._with_first_tags(pool or self.config.wan_gossip_config(self.node_id))
+        return WanPool(self.config, pool, self.cluster, give_up=self._give_up)
 
     def _new_coordinate_table(self) -> CoordinateTable | None:
         if not self.store:
@@ -459,22 +466,39 @@ class Agent:
             member, config.datacenter, strict=config.strict_merge
         )
 
-    async def announce(self, config: AgentConfig) -> None:
-        """Publish the configured tags and the bound ports in both pools.
+    async def announce(
+        self, config: AgentConfig, user_tags: Mapping[str, str] | None = None
+    ) -> None:
+        """Publish the agent's own tags in both pools, with these or the present tags of the user.
 
         Raises:
             ConfigError: the tags are too long. Nothing was published, because the LAN pool comes
                 first and has the longest tags.
         """
+        if user_tags is None:
+            user_tags = self.user_tags.tags
         for pool in self.pools:
             wan_port = max(self.wan_port, 0) if pool is self.lan else 0
             tags = config.member_tags(
-                self.node_id, wan_port=wan_port, server_port=self._server_port
+                self.node_id, wan_port=wan_port, server_port=self._server_port, user_tags=user_tags
             )
             tags |= self.absence.tags
             if pool is self.lan and config.report_checks:
                 tags |= self.check_reporter.tags
             await pool.cluster.set_tags(tags | (self.leading.tags if self.leading else {}))
+
+    async def change_tags(
+        self, wanted: Mapping[str, str], deleted: Collection[str], *, lenient: bool = False
+    ) -> None:
+        """Delete and set tags; see `agent.pools.user_tags.UserTags.change`."""
+        await self.user_tags.change(wanted, deleted, lenient=lenient)
+        if self.config.rpc_addr:  # no other agent waits for late tags
+            self.cluster.internals.directory.note_late_tags((*wanted, *deleted))
+
+    async def _announce_user_tags(self, tags: Mapping[str, str]) -> None:
+        if self.leaving:
+            raise GossipError("the agent is leaving")
+        await self.announce(self.config, tags)
 
     @property
     def wan_port(self) -> int:
@@ -569,9 +593,11 @@ class Agent:
         """The store, if this agent answers from it: as the leader, or as any server on etcd."""
         return self.store if self.shared or self.leads else None
 
-    def _claiming(self, pool: Config) -> Config:
-        """Add the leadership tag to a pool's settings, so that the first packet carries it."""
-        return pool.replace(tags={**pool.tags, **self.leading.tags}) if self.leading else pool
+    def _with_first_tags(self, pool: Config) -> Config:
+        """Add the stored tags and the leadership tag, so that the first packet carries them."""
+        stored = self.user_tags.tags if self.user_tags.path else {}
+        claim = self.leading.tags if self.leading else {}
+        return pool.replace(tags={**pool.tags, **stored, **claim})
 
     async def _follow_leader(self) -> None:
         """Publish our leadership tag and schedule a full sync with the new leader."""

@@ -31,6 +31,7 @@ JOBS = {
         "leave": "Make the agent leave its cluster and stop",
         "force-leave": "Put a failed member into the left state",
         "maint": "Take the node or a service out of service, or bring it back",
+        "tags": "Set or delete tags of the agent",
         "reload": "Make the agent read its configuration again",
     },
     "Keys, certificates and tokens": {

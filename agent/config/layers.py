@@ -16,7 +16,7 @@ from agent.config.declaration import Kind
 from agent.config.dns import is_dns_key
 from agent.config.files import MAX_FILE, DocumentError, read_document
 from agent.config.http_tokens import http_token
-from agent.config.serf_files import DEFAULTS, WITHOUT_EFFECT, is_serf_file, names_serf, translate
+from agent.config.serf_files import DEFAULTS, WITHOUT_EFFECT, is_serf_file, serf_keys, translate
 from agent.config.spellings import SETTINGS
 from agent.decode import Body
 from agent.durations import parse_duration
@@ -44,6 +44,8 @@ _BLOCKS = frozenset(
     for end, character in enumerate(key)
     if character == "."
 )
+_OURS = ("data_dir", "dev")
+"""With one of these settings, the agent is probably not meant to behave like Serf's."""
 _UNSERVED = ("ports.rpc",)
 """Settings that are reported and otherwise do nothing."""
 _DOTTED = "telemetry.disable_compat_1.9"
@@ -66,6 +68,8 @@ class Layers:
         errors: one sentence per value that could not be used.
         notes: one sentence per value that could not be used, but is no reason not to start.
         secret_files: files that have secrets.
+        serf_keys: the keys that made a file certainly Serf's.
+        has_serf_tags: a file of Serf has ``tags``, even if only those that become settings.
     """
 
     values: dict[str, Any] = field(default_factory=dict)
@@ -76,6 +80,8 @@ class Layers:
     errors: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     secret_files: list[Path] = field(default_factory=list)
+    serf_keys: set[str] = field(default_factory=set)
+    has_serf_tags: bool = False
 
     def add_flags(self, given: Mapping[str, Any]) -> None:
         """Merge parsed flags, keyed by the flag's name."""
@@ -116,7 +122,7 @@ class Layers:
         Returns:
             The ignored keys. Rejected keys are added to `errors`.
         """
-        is_ours = not self.values.keys().isdisjoint({"data_dir", "dev"})
+        is_ours = not self.values.keys().isdisjoint(_OURS)
         self.values = (self.defaults or ({} if is_ours else self.guesses)) | self.values
         problems, idle = judge(self.others)
         self.errors += [f"{self.origins[key]}: {reason}" for key, reason in problems]
@@ -134,10 +140,40 @@ class Layers:
         elif name:
             self.notes.append(f"ignored: {origin}: {problem}")
 
+    def check_tags_file(self, is_configuration: Callable[[str], bool]) -> None:
+        """Drop a ``tags_file`` that must not be used. The agent starts, as when the key was ignored.
+
+        Args:
+            is_configuration: whether the next start would read a file of that path as settings.
+        """
+        if not (path := self.values.get("tags_file")):
+            return
+        origin = self.origins["tags_file"]
+        if self.serf_keys == {"tags_file"} and not self.values.keys().isdisjoint(_OURS):
+            self.notes.append(
+                "the key tags_file marks its file as Serf's, so the defaults are port 7946 and"
+                " Serf's RPC at 127.0.0.1:7373. If that is not meant, use the flag -tags-file, or"
+                " move the key into a file with a key that Serf lacks, such as datacenter"
+            )
+        if self.values.get("tags") or self.has_serf_tags:
+            reason = "tags or -tag is set too; move those tags into the file"
+        elif "\0" in path:
+            reason = "its path has a null character"
+        elif is_configuration(path):
+            reason = "it would be read as configuration; choose a path in the data directory"
+        else:
+            return
+        del self.values["tags_file"]
+        self.notes.append(
+            f"ignored: {origin}: the file is neither read nor written, because {reason}"
+        )
+
     def _add_serf(self, document: Mapping[str, Any], source: str, path: Path | None) -> None:
         values, names, errors = translate(document)
         self.errors += [f"{source}: {error}" for error in errors]
-        if names_serf(document):
+        self.has_serf_tags |= any(key.lower() == "tags" and document[key] for key in document)
+        if keys := serf_keys(document):
+            self.serf_keys |= keys
             self.defaults = dict(DEFAULTS)
         else:
             self.guesses = dict(DEFAULTS)
@@ -173,7 +209,7 @@ class Layers:
                 self._reject(key, f"{origin}: expects an object")
 
     def _reject(self, key: str, reason: str) -> None:
-        if is_dns_key(key):
+        if is_dns_key(key) or key == "tags_file":  # earlier releases started with any value
             self.notes.append(f"ignored: {reason}")
         else:
             self.errors.append(reason)

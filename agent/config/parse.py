@@ -8,6 +8,7 @@ from __future__ import annotations
 import socket
 from dataclasses import replace
 from itertools import chain
+from os.path import realpath
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -128,6 +129,7 @@ def parse(argv: Sequence[str], secrets: SecretFlags | None = None) -> AgentConfi
     secrets.files += (token.secret_file for token in layers.values.get("http_tokens", ()))
     layers.add_flags(parsed.values)
     layers.check_discover()
+    layers.check_tags_file(lambda path: _is_configuration(path, parsed.given, form))
     notes = skipped + layers.notes
     if lines := secrets.further_lines.get("notify"):
         from agent.config.receivers import with_further_lines  # noqa: PLC0415 - often off
@@ -181,6 +183,14 @@ def _files(
             if skipped:
                 why = "only names that end in .json or .hcl are, unless -config-format is given"
                 notes.append(f"files in {name} that are not read: {', '.join(skipped)} ({why})")
+
+
+def _is_configuration(path: str, given: Sequence[tuple[str, Any]], form: str) -> bool:
+    """Whether `_files` would yield a file at this path, which need not exist yet."""
+    sources = {realpath(name) for flag, name in given if flag in {"config-file", "config-dir"}}
+    file = Path(path)
+    has_known_name = bool(form) or file.suffix.removeprefix(".") in FORMATS
+    return realpath(file) in sources or (has_known_name and realpath(file.parent) in sources)
 
 
 def _origin(layers: Layers, key: str, *, only_flags: bool) -> str:

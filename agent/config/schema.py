@@ -15,7 +15,7 @@ from agent.config.rules import find_problems, find_warnings
 from gossip.errors import ConfigError
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
 
     from gossip.config import Config
 
@@ -63,7 +63,12 @@ class AgentConfig(UncheckedConfig):
         return replace(self, **changes)
 
     def member_tags(
-        self, node_id: str, *, wan_port: int = 0, server_port: int | None = None
+        self,
+        node_id: str,
+        *,
+        wan_port: int = 0,
+        server_port: int | None = None,
+        user_tags: Mapping[str, str] | None = None,
     ) -> dict[str, str]:
         """Return Consul 1.8's member tags, the forwarding tag and the configured tags.
 
@@ -72,8 +77,9 @@ class AgentConfig(UncheckedConfig):
             wan_port: WAN gossip port to announce in the LAN pool; 0 omits it.
             server_port: the actual port if the configured one is 0. Other agents do not recognise a
                 server without a port.
+            user_tags: replace the configured tags, and may give a client its role.
         """
-        return pools.member_tags(self, node_id, wan_port, server_port)
+        return pools.member_tags(self, node_id, wan_port, server_port, user_tags)
 
     def gossip_config(
         self, node_id: str, *, keys: Sequence[bytes] | None = None, **settings: Any

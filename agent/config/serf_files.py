@@ -18,7 +18,7 @@ __all__ = [
     "TRANSLATED",
     "WITHOUT_EFFECT",
     "is_serf_file",
-    "names_serf",
+    "serf_keys",
     "translate",
 ]
 
@@ -47,6 +47,7 @@ SAME = (
     "rpc_auth",
     "skip_leave_on_interrupt",
     "start_join",
+    "tags_file",
 )
 """Keys with the same name and meaning here."""
 
@@ -69,7 +70,6 @@ WITHOUT_EFFECT = (
     "statsd_addr",
     "statsite_addr",
     "syslog_facility",
-    "tags_file",
     "tombstone_timeout",
     "user_event_size_limit",
 )
@@ -150,7 +150,7 @@ _SHARED = {
 }
 _ONLY_SERF = (
     TRANSLATED.keys() | set(WITHOUT_EFFECT) | {"event_handlers", "retry_max_attempts"}
-) - _SHARED | {"discover"}  # Consul lacks it, and it may be the only key of a Serf file
+) - _SHARED | {"discover", "tags_file"}  # Consul lacks them, and each may be a Serf file's only key
 _ADDED = {"data_dir", "event_handler_send_stderr", "event_handler_timeout", "pid_file"}
 """Our settings that a Serf file may also contain."""
 
@@ -169,9 +169,9 @@ def is_serf_file(document: Mapping[str, Any], ours: Collection[str]) -> bool:
     return keys.isdisjoint(set(ours) - _ONLY_SERF - _SHARED - _ADDED)
 
 
-def names_serf(document: Mapping[str, Any]) -> bool:
-    """Whether a file has a Serf-only key. Tags are no proof, as our files may set them too."""
-    return not _ONLY_SERF.isdisjoint(key.lower() for key in document)
+def serf_keys(document: Mapping[str, Any]) -> set[str]:
+    """Return a file's Serf-only keys. Tags are no proof, as our files may set them too."""
+    return _ONLY_SERF & {key.lower() for key in document}
 
 
 def translate(document: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, str], list[str]]:

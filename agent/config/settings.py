@@ -112,6 +112,13 @@ class AgentSettings:
         value="name=value",
         reloadable=True,
     )
+    tags_file: str = setting(
+        "",
+        "File that keeps the tags of `gossip tags` across restarts. It has Serf's format, and is"
+        " ignored beside `tags`.",
+        flag="tags-file",
+        value="path",
+    )
     role: str = setting(
         "",
         "Role that a client announces to Serf agents. Only a gossip-agent server lists a member with"

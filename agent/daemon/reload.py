@@ -101,6 +101,8 @@ async def take_over(agent: Agent, config: AgentConfig) -> list[str]:
     if agent.leaving:
         raise GossipError("the agent is leaving")
     old = agent.config
+    if config.tags and old.tags_file:  # beside tags, the file is no longer written
+        old = old.replace(tags_file="")
     changed = list(_changed(old, config))
     reloadable = RELOADABLE if old.runs_wan else RELOADABLE - _WAN_SEEDS
     applied = old.replace(**{key: getattr(config, key) for key in reloadable})
@@ -108,8 +110,7 @@ async def take_over(agent: Agent, config: AgentConfig) -> list[str]:
     applied, kept = _keep_closed(old, applied)
     restart += kept
     agent.local.check_references(applied)
-    if (applied.tags, applied.expect_back) != (old.tags, old.expect_back):
-        await agent.announce(applied)
+    await _announce(agent, old, applied)
     agent.config = applied
     agent.own_tokens.follow(applied.http_tokens)
     if applied.http_config.trusts_local_tcp != old.http_config.trusts_local_tcp:
@@ -125,6 +126,15 @@ async def take_over(agent: Agent, config: AgentConfig) -> list[str]:
     if agent.wan is not None:
         agent.wan.follow(SeedSettings.of(applied, "_wan"), applied.reconnect_timeout_wan)
     return restart
+
+
+async def _announce(agent: Agent, old: AgentConfig, new: AgentConfig) -> None:
+    """Publish changed tags. Those that a script has set stay, unless ``tags`` itself has changed."""
+    if new.tags != old.tags:
+        await agent.announce(new, new.tags)
+        agent.user_tags.reset(new)
+    elif new.expect_back != old.expect_back:
+        await agent.announce(new)
 
 
 def _keep_closed(old: AgentConfig, new: AgentConfig) -> tuple[AgentConfig, list[str]]:

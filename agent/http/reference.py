@@ -34,6 +34,7 @@ OURS = frozenset(
         "/v1/agent/ready",
         "/v1/agent/record",
         "/v1/agent/stream",
+        "/v1/agent/tags",
         "/v1/event/feed",
         "/v1/event/receipts/",
         "/v1/event/aside/adopt",

@@ -7,12 +7,9 @@ error.
 from __future__ import annotations
 
 import asyncio
-import logging
 import time
 from typing import TYPE_CHECKING, Any
 
-from agent.config.rules import reserved_tags, role_problem
-from agent.logs.lines import Value
 from agent.process.runtime import runtime_stats
 from agent.rpc.command_error import RpcError
 from gossip.errors import JoinError
@@ -20,7 +17,7 @@ from gossip.patterns import Budget, PatternError, compile_pattern, searches
 from gossip.wire.codec import boolean, raw, text, text_map, texts
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Mapping, Sequence
+    from collections.abc import Awaitable, Callable, Mapping
     from typing import TypeAlias
 
     from agent.rpc.session import Session
@@ -30,8 +27,6 @@ if TYPE_CHECKING:
     Body: TypeAlias = Mapping[str, Any] | None
 
 __all__ = ["COMMANDS"]
-
-log = logging.getLogger(__name__)
 
 SLICE = 0.005
 """Seconds of matching members before other work gets a turn."""
@@ -115,27 +110,10 @@ async def event(session: Session, request: Request) -> Body:
 
 
 async def tags(session: Session, request: Request) -> Body:
-    """Set and delete this node's tags, until a restart or a reload that changes the tags.
-
-    The tags that identify Consul agents are protected. Without ``dc``, for example, a member would
-    be admitted to any datacenter. A client may set its ``role``, as in its configuration.
-    """
-    agent = session.agent
+    """Set and delete this node's tags; see `agent.pools.user_tags`."""
     wanted, deleted = text_map(request.body, b"Tags"), texts(request.body, b"DeleteTags")
-    changed = [tag for tag in wanted if tag != "role" or agent.config.server] + list(deleted)
-    if reserved := [tag for tag in changed if tag in reserved_tags(agent.config)]:
-        raise RpcError(f"tag {reserved[0]!r} belongs to the agent and cannot be changed")
-    if problem := role_problem(wanted.get("role", "")):
-        raise RpcError(f"tag 'role': {problem}")
-    kept = {k: v for k, v in agent.cluster.local_member().tags.items() if k not in deleted}
-    await agent.cluster.set_tags(kept | wanted)
-    agent.cluster.internals.directory.note_late_tags((*wanted, *deleted))
-    log.info("tags changed set=%s deleted=%s", Value(_list(wanted)), Value(_list(deleted)))
+    await session.agent.change_tags(wanted, deleted, lenient=True)
     return None
-
-
-def _list(names: Sequence[str] | Mapping[str, str]) -> str:
-    return ",".join(names)
 
 
 async def stats(session: Session, _request: Request) -> Body:

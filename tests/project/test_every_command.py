@@ -74,6 +74,7 @@ WITH_AN_AGENT = [
     "info",
     "top",
     "reload",
+    "tags -set stage=live -delete canary",
     "services register -name=web",
     "services list",
     "services deregister -id=web",

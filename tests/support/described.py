@@ -29,10 +29,10 @@ def closed(schema):
 STRICT = closed(document(ROUTES))
 
 
-async def checked(agent, template, query="", **names):
+async def checked(agent, template, query="", body=None, **names):
     """Send a request that has to succeed, and validate its response."""
     [(method, operation)] = STRICT["paths"][template].items()
-    answer = await agent.ask(method.upper(), f"{template.format(**names)}?{query}")
+    answer = await agent.ask(method.upper(), f"{template.format(**names)}?{query}", body=body)
     assert answer.status == 200, answer.body
     content = operation["responses"]["200"].get("content")
     if content is None:

@@ -25,6 +25,7 @@ MODULES: dict[str, tuple[str, ...]] = {
     "ui": ("/ui",),
     "changes": ("/v1/agent/changes", "/v1/agent/members/"),
     "history": ("/v1/agent/history",),
+    "tags": ("/v1/agent/tags",),
     "tokens": ("/v1/agent/token",),
     "checks": ("/v1/agent/check", "/v1/agent/maintenance"),
     "services": ("/v1/agent/service",),

@@ -27,10 +27,9 @@ _ERRORS = {
     "500": "The operation failed. As in Consul, some invalid requests get this status too.",
     "503": "The agent has not joined its pool yet. Try again later.",
 }
-_PAYLOAD_ERRORS = {
-    "408": "The body arrived too slowly.",
+_BODY_ERRORS = {"408": "The body arrived too slowly.", "413": "The body is too large."}
+_PAYLOAD_ERRORS = _BODY_ERRORS | {
     "409": "The ID belongs to a rollout, or to an older event that differs or was replaced.",
-    "413": "The body is too large.",
     "501": "The request needs a feature that only Consul has.",
 }
 _SECURITY = {
@@ -78,6 +77,9 @@ def _operation(route: Route, operation: Operation) -> Schema:
     if route.body:
         payload = {"application/octet-stream": TEXT | {"format": "binary"}}
         described["requestBody"] = {"content": _content(payload)}
+    elif operation.request:
+        content = _content({JSON: operation.request})
+        described["requestBody"] = {"required": True, "content": content}
     return described
 
 
@@ -110,6 +112,8 @@ def _responses(route: Route, operation: Operation) -> Schema:
     if operation.rest:
         responses["301"] = {"description": "The path has empty or dot segments."}
     errors = _ERRORS | _PAYLOAD_ERRORS if route.body else _ERRORS
+    if operation.request:
+        errors = errors | _BODY_ERRORS
     for status, text in errors.items():
         responses[status] = {"description": text, "content": _content({"text/plain": TEXT})}
     if operation.partial_failure:

@@ -20,6 +20,7 @@ GROUPS = {
         "/v1/agent/force-leave",
         "/v1/agent/history",
         "/v1/agent/changes",
+        "/v1/agent/tags",
     ),
 }
 """The beginnings of the described paths. Each such route needs an entry in `OPERATIONS`."""
@@ -38,6 +39,7 @@ class Operation:
         content: the schemas of a successful response, by media type.
         headers: the descriptions of its headers, by name.
         partial_failure: the meaning of a 502 that has the same JSON as a success.
+        request: the schema of the JSON body that the request must have.
     """
 
     name: str
@@ -46,6 +48,7 @@ class Operation:
     rest: str = ""
     headers: dict[str, str] = field(default_factory=dict)
     partial_failure: str = ""
+    request: Schema | None = None
 
 
 def parameter(name: str, schema: Schema, description: str, place: str = "query") -> Schema:
@@ -196,6 +199,9 @@ OPERATIONS: dict[str, list[Operation]] = {
             (_in_path("address", "A member's host, or `host:port`."), _WAN),
             rest="{address}",
         )
+    ],
+    "/v1/agent/tags": [
+        Operation("changeTags", (), {JSON: ref("UserTags")}, request=ref("TagChange"))
     ],
     "/v1/agent/leave": [Operation("leave")],
     "/v1/agent/force-leave/": [

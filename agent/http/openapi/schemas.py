@@ -103,6 +103,13 @@ _SHAPES: dict[str, Schema] = {
             "DelegateCur": COUNT,
         }
     ),
+    "TagChange": _object({}, Tags=_by_name(TEXT), DeleteTags=TEXTS),
+    "UserTags": _object(
+        {
+            "Tags": _by_name(TEXT) | {"description": "Without those that the agent sets itself."},
+            "Persistent": BOOLEAN | {"description": "Whether `tags_file` keeps them."},
+        }
+    ),
     "Event": _object(_EVENT),
     "FiredEvent": _object(
         _EVENT,

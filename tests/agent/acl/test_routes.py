@@ -66,7 +66,7 @@ CASES = [
     *(Case(f"HEAD {path}/stream", "filtered") for path in ("agent/members", "event")),
     *(
         Case(f"PUT agent/{path}", "agent:write", body={})
-        for path in ("join/", "leave", "notify/test", "reload", "token/agent")
+        for path in ("join/", "leave", "notify/test", "reload", "tags", "token/agent")
     ),
     Case("GET agent/metrics", "agent:read"),
     Case("GET internal/store", "open"),

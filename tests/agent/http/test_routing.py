@@ -208,6 +208,7 @@ METHODS = {
     "/v1/coordinate/update": "PUT",
     "/v1/agent/monitor": "GET,HEAD",
     "/v1/agent/reload": "PUT",
+    "/v1/agent/tags": "PUT",
     "/v1/agent/token/": "PUT",
     "/v1/coordinate/node/": "GET,HEAD",
     "/v1/operator/keyring": "GET,POST,PUT,DELETE",

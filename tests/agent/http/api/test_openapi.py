@@ -57,6 +57,7 @@ async def test_ordinary_requests_get_described_responses(agent):
     assert (await checked(agent, "/v1/event/receipts/{name}", "expect=v2", name="deploy"))["Expect"]
     assert (await checked(agent, "/v1/event/retained"))["Events"]
     await checked(agent, "/v1/event/retained/{name}", name="deploy")
+    await checked(agent, "/v1/agent/tags", body=b'{"Tags": {"a": "b"}, "DeleteTags": ["c"]}')
     await checked(agent, "/v1/event/aside/adopt")
     await checked(agent, "/v1/event/aside/discard")
     assert await checked(agent, "/v1/event/list")

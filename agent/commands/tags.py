@@ -1,0 +1,96 @@
+"""``gossip tags``: set and delete the tags of a running agent."""
+
+from __future__ import annotations
+
+import json
+
+from agent.commands.support.base import HTTP_FLAGS, Command, CommandError, no_args, printable
+from agent.commands.support.client import ApiError
+from agent.commands.support.requests import heading
+from agent.flags import Flag, UsageError
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from agent.commands.support.base import Context
+
+__all__ = ["COMMAND"]
+
+_UNSET = "is a shell variable unset?"
+_NO_ROUTE = (
+    "Error changing tags: only a gossip-agent from 0.9.2 on has this command. On an older one,"
+    " edit tags in its configuration and run `gossip reload`, or use `serf tags` with -rpc-addr"
+)
+_TEMPORARY = (
+    "Warning: this change lasts until a restart, or a reload that changes the configured tags."
+    " To keep changes, start the agent with -tags-file, and without tags or -tag"
+)
+
+
+def run(context: Context) -> int:
+    """Send all changes in one request, and print the user's tags that result."""
+    pairs, deleted = context.flags.list("set"), context.flags.list("delete")
+    if errors := list(_mistakes(pairs, deleted)):
+        raise UsageError(errors)
+    no_args(context)
+    if not pairs and not deleted:
+        raise UsageError(["give -set or -delete; `gossip members -detailed` shows the tags"])
+    body = {"Tags": dict(pair.split("=", 1) for pair in pairs), "DeleteTags": deleted}
+    with heading("Error changing tags"):
+        try:
+            response = context.client().put("/v1/agent/tags", body=json.dumps(body).encode())
+        except ApiError as error:
+            if error.status != 404:
+                raise
+            raise CommandError(_NO_ROUTE, Status=404) from None
+        answer = response.json()
+        if not isinstance(answer, dict) or not isinstance(answer.get("Tags"), dict):
+            raise ApiError(f"the answer of {response.address} has no Tags")
+    if context.json:
+        context.print_json(answer)
+    else:
+        shown = ", ".join(f"{name}={value}" for name, value in answer["Tags"].items())
+        context.print(printable(f"Tags are now: {shown or '(none)'}"))
+    if not answer.get("Persistent"):
+        context.note(_TEMPORARY)
+    return 0
+
+
+def _mistakes(pairs: list[str], deleted: list[str]) -> Iterator[str]:
+    """Find what an unset variable leaves: an empty word, or the next flag in the value's place."""
+    for flag, words in (("set", pairs), ("delete", deleted)):
+        for word in words:
+            name, equals, value = word.partition("=")
+            problem = ""
+            if not name or name.startswith("-"):
+                problem = f"has no tag's name; {_UNSET}"
+            elif any("\ud800" <= character <= "\udfff" for character in word):
+                problem = "is not UTF-8"
+            elif flag == "delete" and equals:
+                problem = "has a value; give only the name"
+            elif flag == "set" and not equals:
+                problem = "is not name=value"
+            elif flag == "set" and not value:
+                problem = f"has no value; {_UNSET} To remove the tag, use -delete"
+            if problem:
+                yield f"flag -{flag}: {word!r} {problem}"
+
+
+COMMAND = Command(
+    "tags",
+    "[options]",
+    "Sets and deletes tags of the agent, and prints those that you have given it. All changes "
+    "apply together, or none does. They survive a restart only if the agent has -tags-file. The "
+    "tags that the agent sets itself are protected, but a client may set its role.",
+    flags=(
+        Flag("set", "Tag to add or change.", value="name=value", many=True),
+        Flag("delete", "Tag to remove, if the agent has it.", value="name", many=True),
+        *HTTP_FLAGS,
+    ),
+    examples=(
+        ("gossip tags -set app=web", "Let events with -where app=web select this machine."),
+        ("gossip tags -set stage=live -delete canary", "Make two changes at once."),
+    ),
+    run=run,
+)

@@ -1,0 +1,216 @@
+"""The tags that the user gives this agent, and their changes while it runs.
+
+They start as ``tags``, or as the content of ``tags_file``. ``gossip tags``, the HTTP API and Serf's
+RPC all change them through `UserTags.change`, one change at a time:
+
+    check --> write the file --> announce
+                  ^-- undo ----------' if the agent's own tags have taken the room meanwhile
+
+The agent adds its own tags whenever it announces, so a change of those never loses the user's.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from agent.config.rules import (
+    report_room_problem,
+    reserved_tags,
+    role_problem,
+    tag_size_problem,
+    tag_text_problem,
+)
+from agent.logs.lines import Value
+from agent.model.fail_tag import FAIL_TAG
+from agent.model.tags import GRACE_TAG
+from agent.pools.tags_file import TagsFileError, read_tags, tidy, write_tags
+from gossip.api.calls.member_data import DATA_TAG
+from gossip.arguments import checked_tags
+from gossip.errors import GossipError
+from gossip.serf.tags import BACK_TAG, HOLD_TAG, encoded_size
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Collection, Mapping
+
+    from agent.config.schema import AgentConfig
+
+__all__ = ["TagError", "UserTags"]
+
+log = logging.getLogger(__name__)
+
+_ALSO_PROTECTED = frozenset({BACK_TAG, HOLD_TAG, GRACE_TAG, DATA_TAG})
+"""The agent sets these too, but a configuration that has them still starts."""
+
+
+class TagError(GossipError):
+    """A change of tags is invalid. Nothing was changed."""
+
+
+class UserTags:
+    """The user's tags. The constructor reads the file, so that the first packet has its tags.
+
+    Args:
+        config: returns the agent's present settings.
+        announce: publishes these tags beside the agent's own, or raises `GossipError`.
+        first_tags: the agent's tags at this start. A check that still fails needs room there too.
+
+    Attributes:
+        tags: the tags in force. A client's ``role`` is among them once the user has changed it.
+    """
+
+    def __init__(
+        self,
+        config: Callable[[], AgentConfig],
+        announce: Callable[[Mapping[str, str]], Awaitable[None]],
+        first_tags: Mapping[str, str],
+    ) -> None:
+        self._config = config
+        self._announce = announce
+        self._changing = asyncio.Lock()
+        self.tags = dict(config().tags)
+        if path := self.path:
+            failing = {name: value for name, value in first_tags.items() if name == FAIL_TAG}
+            self.tags = self._load(path, failing)
+        self._saved = self.tags  # differs once a lenient change could not be written
+
+    @property
+    def path(self) -> Path | None:
+        """The file that keeps the tags, if one is in use."""
+        name = self._config().tags_file
+        return Path(name) if name else None
+
+    def _load(self, path: Path, passing: Mapping[str, str]) -> dict[str, str]:
+        try:
+            found = read_tags(path)
+        except TagsFileError as error:
+            log.warning("starting without the stored tags error=%s", Value(error))
+            return {}
+        tidy(path)
+        tags = self._permitted(found, "ignoring a tag of tags_file")
+        if problem := tag_size_problem(self._config(), tags, passing):
+            reason = f"tags_file {path} is unusable: {problem}"
+            log.warning("starting without the stored tags error=%s", Value(reason))
+            return {}
+        return tags
+
+    def reset(self, config: AgentConfig) -> None:
+        """Take the tags of a reloaded configuration. Call this before it is in force."""
+        before = self._config().tags
+        if lost := _differing(before, self.tags):
+            log.warning("the configured tags replace those set earlier names=%s", _listed(lost))
+        self.tags = dict(config.tags)
+
+    async def change(
+        self, wanted: Mapping[str, str], deleted: Collection[str], *, lenient: bool = False
+    ) -> None:
+        """Delete some tags, and then set others.
+
+        Args:
+            wanted: the tags to set.
+            deleted: the names to delete. They need not exist.
+            lenient: for Serf's RPC, whose callers rely on what it has always accepted: any name
+                and character, the room of ``report_checks``, and a file that cannot be written.
+
+        Raises:
+            TagError: a tag is protected or malformed, or the tags do not fit.
+            GossipError: the file cannot be written, or the agent is leaving. Nothing was changed.
+        """
+        self._check_names(wanted, deleted, lenient=lenient)
+
+        def changed() -> dict[str, str]:
+            return {k: v for k, v in self.tags.items() if k not in deleted} | dict(wanted)
+
+        async with self._changing:
+            self._check_room(changed(), lenient=lenient)
+            path = self.path
+            former = None
+            if path is not None:
+                try:
+                    former = await self._save(path, changed(), {*wanted, *deleted})
+                except TagsFileError as error:
+                    if not lenient:
+                        raise
+                    log.warning("a restart will lose this change of tags error=%s", Value(error))
+            tags = changed()  # again, because a reload may have come during the write
+            try:
+                await self._announce(tags)
+            except GossipError:
+                if path is not None and former is not None:
+                    await asyncio.to_thread(write_tags, path, former)
+                raise
+            self.tags = tags
+            if former is not None:
+                self._saved = tags
+        log.info("tags changed set=%s deleted=%s", _listed(wanted), _listed(deleted))
+
+    async def _save(self, path: Path, tags: Mapping[str, str], named: set[str]) -> dict[str, str]:
+        """Write a change into the file, and return what the file held before.
+
+        The file is read again, and only the changed tags are replaced. So an edit that waits for
+        the next start survives, and a file that has become unusable is not overwritten.
+        """
+        former = await asyncio.to_thread(read_tags, path)
+        names = named | _differing(self._saved, tags)
+        kept = {name: value for name, value in former.items() if name not in names}
+        content = self._permitted(kept, "dropping a tag from tags_file")
+        content |= {name: value for name, value in tags.items() if name in names}
+        if problem := tag_size_problem(self._config(), content):
+            raise TagsFileError(f"tags_file {path} would be unusable: {problem}")
+        await asyncio.to_thread(write_tags, path, content)
+        return former
+
+    def _permitted(self, tags: Mapping[str, str], warning: str) -> dict[str, str]:
+        """Return the tags that the user may set, and log a warning for each other one."""
+        permitted = {}
+        for name, value in tags.items():
+            if problem := self._protection(name, value):
+                log.warning("%s path=%s reason=%s", warning, Value(self.path), Value(problem))
+            else:
+                permitted[name] = value
+        return permitted
+
+    def _protection(self, name: str, value: str | None) -> str:
+        """Return why the user may not set a tag, or delete it if `value` is None; else "".
+
+        The tags that identify Consul agents are protected. Without ``dc``, for example, a member
+        would be admitted to any datacenter. A client may set its ``role``, as in its configuration.
+        """
+        config = self._config()
+        if name == "role" and value is not None and not config.server:
+            problem = role_problem(value)
+            return problem and f"tag 'role': {problem}"
+        if name in reserved_tags(config) or name in _ALSO_PROTECTED:
+            advice = "; it follows the setting datacenter" if name == "dc" else ""
+            return f"tag {name!r} belongs to the agent and cannot be changed{advice}"
+        return ""
+
+    def _check_names(
+        self, wanted: Mapping[str, str], deleted: Collection[str], *, lenient: bool
+    ) -> None:
+        for name, value in (*wanted.items(), *((name, None) for name in deleted)):
+            if problem := self._protection(name, value):
+                raise TagError(problem)
+            # A tag that exists can be deleted, whatever name Serf's RPC or the file gave it.
+            is_exempt = lenient or (value is None and name in self.tags)
+            if not is_exempt and (problem := tag_text_problem(name, value or "")):
+                raise TagError(problem)
+        checked_tags("tags", wanted)  # bytes that are not UTF-8 fit neither the file nor the meta
+
+    def _check_room(self, tags: Mapping[str, str], *, lenient: bool) -> None:
+        config = self._config()
+        grows = encoded_size(tags) > encoded_size(self.tags)
+        if grows and not lenient and (problem := report_room_problem(config, tags)):
+            raise TagError(f"report_checks {problem}")
+        if problem := tag_size_problem(config, tags):
+            raise TagError(problem)
+
+
+def _differing(one: Mapping[str, str], other: Mapping[str, str]) -> set[str]:
+    return {name for name, _ in one.items() ^ other.items()}
+
+
+def _listed(names: Collection[str]) -> Value:
+    return Value(",".join(sorted(names)))

@@ -1,0 +1,53 @@
+"""``gossip tags``."""
+
+import json
+
+import pytest
+
+from tests.agent.commands.fake_agent import Answer
+
+PATH = "/v1/agent/tags"
+
+
+@pytest.mark.parametrize("is_kept", [True, False])
+def test_all_changes_go_in_one_request_and_a_temporary_one_is_named(gossip, fake, is_kept):
+    fake.answer(PATH, Answer.of({"Tags": {"a": "1", "b": "x=y"}, "Persistent": is_kept}))
+
+    code, out, err = gossip("tags", "-set", "a=1", "-set=b=x=y", "-delete", "c")
+
+    assert (code, out) == (0, "Tags are now: a=1, b=x=y\n")
+    assert ("lasts until a restart, or a reload" in err) != is_kept
+    [request] = fake.requests
+    assert json.loads(request.body) == {"Tags": {"a": "1", "b": "x=y"}, "DeleteTags": ["c"]}
+
+
+@pytest.mark.parametrize(
+    ("flags", "error"),
+    [
+        ([], "give -set or -delete"),
+        (["-set", ""], "is a shell variable unset?"),
+        (["-set", "=web"], "is a shell variable unset?"),
+        (["-set", "app="], "is a shell variable unset?"),
+        (["-set", "-http-addr=127.0.0.1:1"], "is a shell variable unset?"),
+        (["-set", "a=1", "-delete", ""], "is a shell variable unset?"),
+        (["-delete", "-set", "a=1"], "is a shell variable unset?"),
+        (["-set", "app"], "is not name=value"),
+        (["-delete", "app=web"], "give only the name"),
+        (["-set", "a=caf\udce9"], "is not UTF-8"),
+    ],
+)
+def test_a_mistake_sends_nothing(gossip, fake, flags, error):
+    code, out, err = gossip("tags", *flags)
+
+    assert code != 0
+    assert (out, fake.requests) == ("", [])
+    assert error in err
+
+
+def test_an_older_agent_is_named(gossip, fake):
+    fake.answer(PATH, Answer(404))
+
+    code, _, err = gossip("tags", "-set", "a=1")
+
+    assert code == 1
+    assert "from 0.9.2 on" in err

@@ -51,3 +51,13 @@ def test_an_older_agent_is_named(gossip, fake):
 
     assert code == 1
     assert "from 0.9.2 on" in err
+
+
+def test_a_file_without_permission_is_not_blamed_on_the_token(gossip, fake):
+    fake.answer(PATH, Answer(500, b"tags_file /x cannot be written: Permission denied"))
+
+    code, _, err = gossip("tags", "-set", "a=1")
+
+    assert code == 1
+    assert "token" not in err
+    assert "no tag was changed" in err

@@ -57,10 +57,11 @@ class Verdict:
         fired = [one for one in history.deployments if one.ltime]
         # A problem is certain if it holds for all events, and for the fewest that may be known.
         visible = [one for one in fired if self._is_visible(one)]
+        owed = [one for one in visible if self._is_visible(one, despite_moves=False)]
         self.wrong = {
             one.name: reason
             for one in asked
-            if (reason := self._problem(one, visible))
+            if (reason := self._problem(one, owed))
             and self._problem(one, fired)
             and is_noticeable(history, one, now)
         }
@@ -99,12 +100,19 @@ class Verdict:
             return False
         return run.deployment.rank > rollout.rank and run.version != rollout.flags.version
 
-    def _is_visible(self, event: Deployment) -> bool:
-        """Whether the pool must know of an event, even after it has expired."""
+    def _is_visible(self, event: Deployment, *, despite_moves: bool = True) -> bool:
+        """Whether the pool must know of an event, even after it has expired.
+
+        A run from before a move may be another pool's, so it shows no event that others owe.
+        """
         running = (one for one in self._history.machines.values() if one.status is Status.UP)
         last_runs = filter(None, map(self._history.last_run, running))
         runs = (run for run in last_runs if not may_be_lost(self._history, run))
-        return event in self._retained or any(run.deployment is event for run in runs)
+        witnesses = (run for run in runs if despite_moves or not self._is_before_move(run))
+        return event in self._retained or any(run.deployment is event for run in witnesses)
+
+    def _is_before_move(self, run: Run) -> bool:
+        return run.began_at < self._history.moved_at.get(run.machine.name, 0.0)
 
     # What is wrong
 
@@ -184,8 +192,8 @@ class Verdict:
             return machine.handler == "user" and any(
                 self._may_owe(machine, one) for one in selecting
             )
-        if run.began_at < self._history.moved_at.get(machine.name, 0.0):
-            return True  # a run from before a move counts only while the pool knows its event
+        if self._is_before_move(run):
+            return True  # such a run confirms a deployment only while the pool knows its event
         gated = (one for one in events if one.is_unfinished and one.flags.healthy)
         is_gated = any(one.flags.version == run.version for one in gated)
         is_well = self._healths(machine) in ([Health.PASSING], [Health.NO_CHECK])

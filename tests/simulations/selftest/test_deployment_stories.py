@@ -4,6 +4,7 @@ import pytest
 
 from simulations.selftest.deployments.machines import (
     Calm,
+    Days,
     FailOnce,
     FillDisk,
     Join,
@@ -102,6 +103,13 @@ STORIES = {
     "the ID of a canary is used for all": Story([*deployed("v1", to="m0", retain=True), ReuseId()]),
     "a machine misses a deployment and a rotation": Story(
         [Stop("m1"), Wait(6), *deployed("v1"), Rotate()], is_encrypted=True
+    ),
+    "only a moved machine recalls an event that a new one lacks": Story(
+        [
+            *(*deployed("v1", to="web"), *deployed("v2", to="^m[01]$"), Days(4)),
+            *(Join("m3"), Wait(10), Stop("m2"), Wait(6), Rotate()),
+        ],
+        is_encrypted=True,
     ),
     "a second member turns critical while the rollout waits for the first": Story(
         [

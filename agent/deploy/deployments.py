@@ -9,6 +9,11 @@ now, and has *addressed* those that it was sent to. The two differ for a new or 
 3. The members that a target or a current retained event selects must agree on their payload. So a
    canary is right when it is judged alone, but not beside the others. The same holds for an older
    deployment, if the question has just its selector.
+
+A member that has moved may have *brought* a run whose event this pool does not know. The event may be
+another pool's, or one of ours that has expired, since a missed rotation of the key is a move too. So
+its Lamport time means nothing here, and no other member owes it. But the member still has that payload,
+which can break rules 2 and 3.
 """
 
 from __future__ import annotations
@@ -23,7 +28,7 @@ from gossip.api.handlers.ids import part_id
 from gossip.wire.retained import EventSelector
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Collection, Iterable, Mapping
 
     from gossip.events import Member
     from gossip.wire.report import Report, Rollout, Run, Turn
@@ -33,6 +38,7 @@ __all__ = [
     "Deployment",
     "MemberDeployments",
     "Version",
+    "drifted_by_moves",
     "drifted_members",
     "version_of",
 ]
@@ -155,15 +161,23 @@ class MemberDeployments:
     Attributes:
         report: None if it gave none.
         selecting: the deployments that select it, newest first.
+        brought: the event of a run that it has brought, if its selector is known.
     """
 
     member: Member
     report: Report | None
     selecting: list[Deployment]
+    brought: Deployment | None = None
+
+    @cached_property
+    def installed(self) -> Version | None:
+        """What it ran last, in whichever pool. Only `last` has a rank that can be compared."""
+        run = (self.report.last or self.report.before_move) if self.report else None
+        return version_of(run) if run else None
 
     @cached_property
     def last(self) -> Version | None:
-        """What it ran last."""
+        """What it ran last, unless it has brought that run."""
         return version_of(self.report.last) if self.report and self.report.last else None
 
     @property
@@ -214,10 +228,10 @@ def drifted_members(members: Iterable[MemberDeployments], asked: EventSelector) 
     groups: dict[Deployment, dict[str, Version]] = {}
     current: set[Deployment] = set()
     for one in members:
-        if one.last is not None:
+        if one.installed is not None:
             current.update(one.targets, filter(None, [one.retained]))
             for deployment in one.selecting:
-                groups.setdefault(deployment, {})[one.member.name] = one.last
+                groups.setdefault(deployment, {})[one.member.name] = one.installed
     current.update(one for one in groups if one.has_selector and one.selector == asked)
     names = set()
     for deployment in current:
@@ -226,3 +240,28 @@ def drifted_members(members: Iterable[MemberDeployments], asked: EventSelector) 
         if not all(map(first.has_payload_of, others)):
             names |= {name for name in group if not group[name].has_payload_of(deployment.version)}
     return names
+
+
+def drifted_by_moves(members: Collection[MemberDeployments], asked: EventSelector) -> set[str]:
+    """Return the members that break rule 3 under the selector of a run that they have brought.
+
+    That event is not the pool's, so a difference counts against them, and not against the others.
+    """
+    bringers: dict[Deployment, list[str]] = {}
+    for one in members:
+        event = one.brought
+        if event is None or not event.selects(one.member):
+            continue
+        if not one.selecting or (event.has_selector and event.selector == asked):
+            bringers.setdefault(event, []).append(one.member.name)
+    drifted = set()
+    for event, names in bringers.items():
+        if any(event.selects(one.member) and _differs(one, event.version) for one in members):
+            drifted.update(names)
+    return drifted
+
+
+def _differs(one: MemberDeployments, version: Version) -> bool:
+    if one.installed is not None:
+        return not one.installed.has_payload_of(version)
+    return one.report is not None and one.report.wants_latest

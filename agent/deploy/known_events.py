@@ -19,7 +19,7 @@ from agent.deploy.deployments import (
     Version,
     version_of,
 )
-from agent.events.absence import known_members
+from agent.events.absence import known_members, status_of
 from agent.events.parts import part_id
 from agent.events.rollouts.records import MAX_REPORTED
 from gossip.consul_events import EVENT_PREFIX, fired_event, meant_for
@@ -81,7 +81,8 @@ class KnownEvents:
         found += self._unexplained_runs({one.version.id for one in found})
         self._count_runs_before_moves({one.version.id for one in found})
         turns = dict(self._last_turns())
-        await self._apply_service_filters([*found, *turns.values()])
+        brought = dict(self._brought())
+        await self._apply_service_filters([*found, *turns.values(), *brought.values()])
         members = {member.name: member for member in known_members(self._cluster)}
         for deployment in _newest_first(found):
             if not (deployment.is_unfinished and self._is_withdrawn(deployment, members)):
@@ -90,7 +91,8 @@ class KnownEvents:
         for name, member in self._selected.items():
             candidates = [*self.deployments, *filter(None, [turns.get(name)])]
             selecting = _newest_first([one for one in candidates if one.selects(member)])
-            by_member[name] = MemberDeployments(member, self._reports.get(name), selecting)
+            report = self._reports.get(name)
+            by_member[name] = MemberDeployments(member, report, selecting, brought.get(name))
             await asyncio.sleep(0)
         return by_member
 
@@ -123,10 +125,19 @@ class KnownEvents:
                     self._reports[member] = self._reports[member]._replace(last=placed)
 
     def _count_runs_before_moves(self, known: set[str]) -> None:
-        """Let a run from another pool count if this pool has the same event. It will not run again."""
+        """Let a run from another pool count if this pool has the same event. It will not run again.
+
+        Any other remains a brought run, unless the machine has come from elsewhere for another job:
+        it has no handler now, and the event's sender is no member. No deployment could mend it.
+        """
         for member, report in self._reports.items():
-            if report.before_move and report.before_move.rank[1] in known:
-                self._reports[member] = report._replace(last=report.before_move)
+            run = report.before_move
+            if run is None:
+                continue
+            if run.rank[1] in known:
+                self._reports[member] = report._replace(last=run, before_move=None)
+            elif not (report.has_handler or status_of(self._cluster, run.origin)):
+                self._reports[member] = report._replace(before_move=None)
 
     def _rollouts(self) -> Iterator[Deployment]:
         retained = {one.version.id: one.selector for one in self._retained()}
@@ -224,6 +235,16 @@ class KnownEvents:
         for member, run in self._runs.items():
             if run.rollout and run.selector:
                 yield member, Deployment(version_of(run), run.selector._replace(node=""))
+
+    def _brought(self) -> Iterator[tuple[str, Deployment]]:
+        """Yield the event of each run that a selected member has brought. Equal ones are shared."""
+        found: dict[object, Deployment] = {}
+        for member, report in self._reports.items():
+            run = report.before_move
+            if member in self._selected and run and run.selector:
+                selector = run.selector._replace(node="") if run.rollout else run.selector
+                event = Deployment(version_of(run), selector)
+                yield member, found.setdefault((run.rank, selector), event)
 
     # Which members they select
 

@@ -14,7 +14,7 @@ from contextlib import suppress
 from math import inf
 from typing import TYPE_CHECKING, NamedTuple
 
-from agent.deploy.deployments import drifted_members
+from agent.deploy.deployments import drifted_by_moves, drifted_members, version_of
 from agent.deploy.quoting import quoted
 from agent.deploy.undone import undone_run
 from agent.deploy.verdict import MISSING, NEVER_RAN, NO_HANDLER, DesiredState, ObservedState, judge
@@ -49,6 +49,7 @@ SPREAD = 1.0
 NOBODY = "no member is selected"
 LEFT_IN_ROLLOUT = "it left after its turn in the rollout"
 DRIFTED = "other members under the same selector have another payload"
+DRIFTED_BY_MOVE = "it ran this before a move, and other members under that selector differ"
 UNDONE = "a successful deployment was replaced by one that was made before it"
 OUTRANKED = "its event was made after the retained one, which outranks it; deploy again"
 _UNKNOWN_GATE = RolloutOptions(size=1, healthy=0.001)
@@ -239,6 +240,7 @@ def health_gate(deployments: MemberDeployments) -> HealthGate | None:
 def judge_last_runs(findings: Findings) -> LastRuns:
     """Return the verdict on each selected member."""
     drifted = drifted_members(findings.members.values(), findings.asked)
+    drifted_by_move = drifted_by_moves(findings.members.values(), findings.asked)
     targets: set[Deployment] = set()
     replaced: set[Deployment] = set()  # at all of their members that have handlers
     for name, deployments in findings.members.items():
@@ -255,6 +257,9 @@ def judge_last_runs(findings: Findings) -> LastRuns:
             last = _judge_without_handler(deployments, replaced)
         else:
             last = _judge_report(findings, deployments, deployments.report, drifted)
+        if last.verdict.is_right:
+            is_drifted = name in drifted or name in drifted_by_move
+            last = _fault_before_move(deployments, is_drifted=is_drifted) or last
         members[name] = last._replace(critical=findings.answers[name].critical)
 
     stopped = [one for one in findings.deployments if one.is_unfinished and one in targets]
@@ -305,7 +310,7 @@ def _judge_report(
         mismatch = _mismatch(wanted, deployments)
     elif report.is_behind:  # it may know a retained event that this agent does not
         mismatch = "a handler has yet to finish the retained event"
-    elif name in drifted:
+    elif run and name in drifted:
         mismatch = DRIFTED
 
     receipt = {"State": run.state if run else NEVER_RAN}
@@ -324,6 +329,22 @@ def _judge_report(
         is_undone=undone is not None,
         is_not_reached=is_not_reached and verdict.state in _WITHOUT_FAULT,
     )
+
+
+def _fault_before_move(deployments: MemberDeployments, *, is_drifted: bool) -> LastRun | None:
+    """Object to a run that a member has brought. Such a run can show a fault, but no success."""
+    run = deployments.report.before_move if deployments.report else None
+    if run is None:
+        return None
+    target = next(iter(deployments.selecting), None)
+    mismatch = ""
+    if target is not None and not version_of(run).has_payload_of(target.version):
+        mismatch = _mismatch(target, deployments)
+    elif is_drifted:
+        mismatch = DRIFTED_BY_MOVE
+    observed = ObservedState(MemberStatus.ALIVE, {"State": run.state})
+    verdict = judge(observed, DesiredState(mismatch=mismatch))
+    return None if verdict.is_right else LastRun(verdict, run)
 
 
 def _has_not_reached(wanted: Deployment, name: str) -> bool:

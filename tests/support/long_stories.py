@@ -76,9 +76,9 @@ class Pool:
             self.run(action(name))
         self.wait(6)
 
-    def deploy(self, version, **flags):
+    def deploy(self, version, at="m0", **flags):
         """Return the exit status."""
-        self.run(self.stage.commands.deploy(Flags(version, **flags), "m0"))
+        self.run(self.stage.commands.deploy(Flags(version, **flags), at))
         self.take(AwaitCommands())
         return self.stage.history.commands[-1].status
 

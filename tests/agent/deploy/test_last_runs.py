@@ -104,6 +104,12 @@ RULES = {  # the deployments, what "a" says, and its state, rightness and proble
     "a new member owes no earlier event": ([V2], says(), "none", True, ""),
     "unless its handler is latest": ([V2], says(wants_latest=True), "none", False, LACKS_V2),
     "or the event is retained": ([RETAINED], says(), "none", False, LACKS_V2),
+    "it has brought another payload": (
+        [V2], says(before_move=run(9, "v1")), "handled", False, LACKS_V2),
+    "it has brought the same payload": ([V2], says(before_move=run(1, "v2")), "none", True, ""),
+    "which does not excuse a latest handler": (
+        [V2], says(before_move=run(9, "v2"), wants_latest=True), "none", False, LACKS_V2),
+    "it has brought a failure": ([], says(before_move=run(1, "v1", "failed")), "failed", False, ""),
     "it knows another retained event": (
         [V2], says(run(5, "v2"), is_behind=True), "handled", False,
         "a handler has yet to finish the retained event"),
@@ -245,6 +251,7 @@ def test_an_unlisted_member_counts_only_after_an_unconfirmed_turn():
         ([V2], {}, "no member is selected"),
         ([V2], {"a": says()}, "no member has run this event"),
         ([], {"a": HAS_V2}, "the members ran only events that no longer select them"),
+        ([V2], {"a": says(before_move=run(1, "v2"))}, "no member has run this event"),
         ([RETAINED], {"a": HAS_V1}, "some members are behind the retained event"),
         ([V2], {"a": says(run(5, "v2"), set_aside="copied")}, "aside"),
     ],

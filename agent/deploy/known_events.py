@@ -271,11 +271,23 @@ class KnownEvents:
             if name in members and not self._lacks_handler(name)
         ]
         remaining = [member for member in reached if not self._is_retired(member.name)]
-        for member in remaining or reached:
-            newer = next((one for one in self.deployments if one.selects(member)), None)
-            if newer is None or newer.version.has_payload_of(rollout.version):
-                return False
-        return bool(reached)
+        return bool(reached) and all(
+            self._has_moved_on(member, rollout.version) for member in remaining or reached
+        )
+
+    def _has_moved_on(self, member: Member, rollout: Version) -> bool:
+        """Whether a newer event with another payload selects a member, or was its last run.
+
+        The run still counts after the member has lost the tag or service that it was selected by.
+        """
+        newer = next((one.version for one in self.deployments if one.selects(member)), rollout)
+        if not newer.has_payload_of(rollout):
+            return True
+        run = self._runs.get(member.name)
+        if run is None or run.payload is None:
+            return False
+        last = version_of(run)
+        return newer.is_before(last) and not last.has_payload_of(rollout)
 
 
 def _newest_first(deployments: list[Deployment]) -> list[Deployment]:

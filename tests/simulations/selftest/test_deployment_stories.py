@@ -100,6 +100,13 @@ STORIES = {
         event_retention=15,
         seed=283,
     ),
+    "the only machine that a stopped rollout reached is deployed to and retagged": Story(
+        [
+            *(*deployed("v1"), *deployed("v2-broken", batch=1), *deployed("v3", to="web")),
+            Retag("m0", "api"),
+        ],
+        apps=TWO_APPS,
+    ),
     "the ID of a canary is used for all": Story([*deployed("v1", to="m0", retain=True), ReuseId()]),
     "a machine misses a deployment and a rotation": Story(
         [Stop("m1"), Wait(6), *deployed("v1"), Rotate()], is_encrypted=True

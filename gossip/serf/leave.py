@@ -6,6 +6,9 @@ The farewell is a dead message about ourselves. A Serf agent that receives it be
 reports a failure. Serf forwards intents only on gossip ticks, so with a Serf agent in the pool we
 wait for all copies of the intent to be sent. Nodes of this library forward immediately and accept a
 farewell alone, so a short delay is enough.
+
+Both messages are datagrams. So the node also exchanges its state with a few of the members that its
+probes reach only over TCP, which would otherwise announce a crash. A healthy pool has no such member.
 """
 
 from __future__ import annotations
@@ -28,6 +31,8 @@ __all__ = ["Departure", "Lifecycle"]
 
 INTENT_LEAD = 0.02
 """Seconds between intent and farewell when all members run this library."""
+TCP_FAREWELLS = 3
+"""Most state exchanges of one leave. The leave does not wait for them."""
 
 
 class Lifecycle(Enum):
@@ -86,6 +91,13 @@ class Departure:
             return  # both the last copy of the intent and the timeout lead here
         membership.timers.cancel(self._timer)
         membership.leave(now)
+        self._tell_over_tcp(now)
         alone = membership.table.alive == 0
         delay = 0.0 if alone else self._node.config.leave_propagate_delay
         membership.timers.call_at(now + delay, self._on_left)
+
+    def _tell_over_tcp(self, now: float) -> None:
+        """Send our state, which now lists this node as left."""
+        membership = self._node.membership
+        for record in membership.prober.tcp_only.choose(TCP_FAREWELLS):
+            membership.state_exchange.dial(record.info.address, now, join=False)

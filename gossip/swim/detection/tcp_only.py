@@ -1,7 +1,8 @@
 """Tracks members that answer over TCP but not UDP, which suggests a firewall problem.
 
 memberlist logs this on every probe. We report each member once, in at most one line per
-`NOTICE_INTERVAL`, and list them in the statistics.
+`NOTICE_INTERVAL`, and list them in the statistics. A leave reaches a few of them over TCP
+(`gossip.serf.leave`).
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from gossip.swim.members import Status
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from gossip.swim.members import Record
     from gossip.swim.membership import Membership
 
 __all__ = ["NOTICE_INTERVAL", "TcpOnly", "some_of"]
@@ -37,6 +39,12 @@ class TcpOnly:
         table = self._membership.table
         records = ((name, table.get(name)) for name in self._names)
         return sorted(name for name, r in records if r is not None and r.status <= Status.SUSPECT)
+
+    def choose(self, count: int) -> list[Record]:
+        """Return up to `count` of these members at random. Without any, no random number is drawn."""
+        names = self.names()
+        chosen = self._membership.rng.sample(names, min(count, len(names)))
+        return [record for name in chosen if (record := self._membership.table.get(name))]
 
     def add(self, name: str, now: float) -> None:
         """A member answered over TCP, after its direct and indirect pings over UDP failed."""

@@ -5,10 +5,12 @@ from __future__ import annotations
 import random
 from math import inf
 from typing import TYPE_CHECKING
+from unittest.mock import patch
 
 import pytest
 
-from gossip.events import MemberFailed, MemberStatus
+from gossip.events import MemberFailed, MemberLeft, MemberStatus
+from gossip.serf.leave import INTENT_LEAD
 from gossip.swim.detection import stall_clock
 from tests.support.pools import Host, Pool
 
@@ -156,6 +158,46 @@ def test_r04_a_member_reachable_over_tcp_only_stays_alive_with_one_notice() -> N
     pool.udp_cut = lambda _a, _b: False
     pool.run(30)
     assert all(not tcp_only(host) for host in hosts)
+
+
+def leave(pool: Pool, host: Host) -> float:
+    """Return the seconds until a member has left and stopped."""
+    pool.leave(host)
+    return pool.run_until(lambda: not host.running, 30, every=0.01)
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize("nobody_has_udp", [False, True])
+@pytest.mark.parametrize("seconds", [3, 20])
+def test_r04_a_leave_without_udp_is_no_failure(seconds: float, nobody_has_udp: bool) -> None:
+    pool = Pool(seed=7)
+    leaver, *others = pool.joined(6)
+    pool.udp_cut = lambda a, b: nobody_has_udp or leaver in (a, b)
+    pool.run(seconds)
+
+    leave(pool, leaver)
+    pool.run(60)
+
+    assert failures(others) == []
+    assert [len(host.told(MemberLeft)) for host in others] == [1] * 5
+
+
+@pytest.mark.parametrize(("has_udp", "exchanges"), [(True, 0), (False, 3)])
+def test_r04_a_leave_uses_tcp_only_where_udp_fails_and_does_not_wait_for_it(
+    has_udp: bool, exchanges: int
+) -> None:
+    pool = Pool(seed=7, push_pull_interval=0)
+    leaver, *_ = pool.joined(6)
+    pool.udp_cut = lambda a, b: not has_udp and leaver in (a, b)
+    pool.run(20)
+    pool.cut = lambda a, b: leaver in (a, b)  # no exchange can end
+    state_exchange = leaver.node.membership.state_exchange
+
+    with patch.object(state_exchange, "dial", wraps=state_exchange.dial) as dial:
+        took = leave(pool, leaver)
+
+    assert dial.call_count == exchanges
+    assert took == pytest.approx(INTENT_LEAD + leaver.node.config.leave_propagate_delay, abs=0.02)
 
 
 @pytest.mark.slow

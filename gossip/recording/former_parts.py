@@ -16,6 +16,8 @@ from gossip.serf.status.judge import Judge
 from gossip.serf.status.standing import NO_FAREWELL
 from gossip.serf.user_events.brief import BriefStates
 from gossip.serf.user_events.neighbors import Neighbors
+from gossip.swim.detection.repeated_accusation import RepeatedAccusations
+from gossip.swim.detection.tcp_only import TcpOnly
 from gossip.swim.runtime.sliced_jobs import Slices
 
 if TYPE_CHECKING:
@@ -26,6 +28,7 @@ if TYPE_CHECKING:
     from gossip.serf.status.failure_table import Entry
     from gossip.serf.status.members import SerfMember
     from gossip.serf.status.standing import Standing
+    from gossip.swim.members import Record
     from gossip.swim.runtime.sliced_jobs import Job
     from gossip.wire.address import Address
     from gossip.wire.state import StateSync
@@ -38,6 +41,8 @@ __all__ = [
     "NoFailures",
     "NoNeighbors",
     "SilentJudge",
+    "SingleAccusations",
+    "TcpOnlyForDiagnosis",
     "UnpacedSlices",
 ]
 
@@ -119,6 +124,21 @@ class NoNeighbors(Neighbors):
     def forward(self, message: bytes, source: Address | None, now: float) -> bool:
         """Return False."""
         return False
+
+
+class SingleAccusations(RepeatedAccusations):
+    """Repeats no accusation, like releases up to 0.9.1."""
+
+    def schedule(self, record: Record, now: float) -> None:
+        """Plan nothing."""
+
+
+class TcpOnlyForDiagnosis(TcpOnly):
+    """Names no member that a leave must reach over TCP, like releases up to 0.9.1."""
+
+    def choose(self, count: int) -> list[Record]:
+        """Return nobody."""
+        return []
 
 
 class UnpacedSlices(Slices):

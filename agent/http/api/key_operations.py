@@ -216,8 +216,10 @@ def _require_pool_without_servers(agent: Agent) -> None:
             "If it is gone for good, remove it with gossip force-leave -prune"
         )
     if awaited := agent.cluster.internals.awaited():  # it may be a server
+        grace = agent.cluster.config.silence_grace
+        wait = f"{60 + grace:.0f} s" if grace else "a minute"
         raise GossipError(
-            f"this agent has just restarted, and has no news of {awaited[0]}; try again in a minute"
+            f"this agent has just restarted, and has no news of {awaited[0]}; try again in {wait}"
         )
     if agent.seeds.is_joining or agent.cluster.internals.has_former_pool:
         raise GossipError(f"{NOT_JOINED}, so it cannot tell who else has its keys")

@@ -6,8 +6,10 @@ It does not know Serf, and does no I/O.
     witnesses       what the rest of the pool says before such a verdict
     verdict_check   pings a member before believing another member's verdict
     final_ping      pings a suspect just before its suspicion ends
+    repeated_accusation
+                    sends an unconfirmed accusation to its subject again, in case a cut swallowed it
     reminders       tells a dead member of its status, so that it can refute it
     stall_clock     keeps a pause of this process from counting against others
     false_accusers  counts refuted accusations, for diagnosis only
-    tcp_only        lists members that answer only over TCP, for diagnosis only
+    tcp_only        lists members that answer only over TCP, for diagnosis and for a leave
 """

@@ -83,8 +83,9 @@ FULL: dict[str, Any] = {
         "probe_timeout": "1s",
         "suspicion_mult": 5,
         "retransmit_mult": 6,
+        "silence_grace": "30s",
     },
-    "gossip_wan": {"probe_interval": "7s", "retransmit_mult": 3},
+    "gossip_wan": {"probe_interval": "7s", "retransmit_mult": 3, "silence_grace": "2m"},
     "http_config": {
         "allow_write_http_from": ["10.0.0.0/8", "::1/128"],
         "allow_origins": ["http://localhost:3000"],
@@ -111,6 +112,8 @@ def test_every_key_of_a_file_is_applied(tmp_path: Path) -> None:
     assert (config.retry_interval, config.reconnect_timeout) == (10.0, 8 * 3600)
     assert (config.gossip_lan.probe_interval, config.gossip_lan.retransmit_mult) == (2.0, 6)
     assert (config.gossip_wan.probe_interval, config.gossip_wan.retransmit_mult) == (7.0, 3)
+    assert (config.gossip_lan.silence_grace, config.gossip_wan.silence_grace) == (30.0, 120.0)
+    assert config.gossip_config("").silence_grace == 30.0
     assert (config.gossip_wan.probe_timeout, config.gossip_wan.gossip_nodes) == (3.0, 4)
     assert (config.start_join_wan, config.retry_join_wan) == (("c",), ("d",))
     assert (config.retry_interval_wan, config.reconnect_timeout_wan) == (20.0, 9 * 3600)

@@ -66,6 +66,15 @@ def test_wan_suspicions_are_longer_and_want_more_confirmations() -> None:
     assert suspicion_bounds(Config.wan("me"), 5) == (0, 30.0, 180.0)
 
 
+@pytest.mark.parametrize(("members", "longest"), [(10, 50.0), (100, 70.0), (1000, 90.0)])
+def test_the_grace_holds_at_any_size_and_does_not_scale_the_wait_for_confirmations(
+    members: int, longest: float
+) -> None:
+    bounds = suspicion_bounds(Config.lan("me", silence_grace=30.0), members)
+
+    assert bounds == pytest.approx((2, 30.0, longest), abs=0.03)
+
+
 def test_a_small_multiplier_wants_no_confirmations() -> None:
     assert suspicion_bounds(Config.lan("me", suspicion_mult=1), 10) == (0, 1.0, 6.0)
 

@@ -40,7 +40,13 @@ def detection_time() -> float:
 
 def settings(folder: Path) -> Path:
     file = folder / "hurry.json"
-    durations = ("probe_interval", "probe_timeout", "gossip_interval", "restart_grace")
+    durations = (
+        "probe_interval",
+        "probe_timeout",
+        "gossip_interval",
+        "restart_grace",
+        "silence_grace",
+    )
     tuning = asdict(HURRY) | {key: f"{getattr(HURRY, key)}s" for key in durations}
     file.write_text(json.dumps({"gossip_lan": tuning}))
     return file

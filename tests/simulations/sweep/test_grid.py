@@ -39,6 +39,12 @@ def test_every_combination_has_its_own_plan_in_the_order_of_the_keys(tmp_path):
     assert all(plan.settings == PLAN["settings"] | {"suspicion_mult": 7} for plan in plans)
 
 
+def test_the_silence_grace_can_be_varied(tmp_path):
+    plans = plans_of(tmp_path, "settings.silence_grace=3,30")
+
+    assert [plan.settings["silence_grace"] for plan in plans] == [3, 30]
+
+
 def test_a_key_that_the_file_lacks_and_a_step_by_its_position_can_be_varied(tmp_path):
     [plan] = plans_of(tmp_path, "encrypted=true", "steps[2].machine=true")
 

@@ -97,4 +97,4 @@ print(digest(3))
 @pytest.mark.slow
 def test_g05_a_seed_has_one_history_on_every_version_of_python() -> None:
     """`make newest` runs this too. A change of the protocol needs a new hash, from Python 3.11."""
-    assert run_seed(0, 0.5).digest == "685aa8b222331f756848e507e63d6730"
+    assert run_seed(0, 0.5).digest == "005c116358ebddccdeaf25f386096e88"

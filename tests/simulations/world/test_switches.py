@@ -194,6 +194,20 @@ def test_warning_wait():
     assert waits == pytest.approx((0.5, 0.0), abs=0.01)
 
 
+def test_repeated_accusation():
+    def suspects_after_a_cut(world, _seen, accuser, *_):
+        world.network.partition("cut", [{accuser.name}])
+        world.run(3)
+        world.network.mend()
+        world.run(1.1)
+        return len(accuser.node.membership.suspicions)
+
+    also = {Component.DIRECT_REFUTATION, Component.SUSPICION, Component.AWARENESS}
+    none, some = compare(Component.REPEATED_ACCUSATION, suspects_after_a_cut, size=16, also=also)
+
+    assert some > none == 0
+
+
 def test_direct_refutation():
     def answered_at_once(world, seen, accused, accuser, *_):
         world.inject(accused, Suspect(1, accused.name, accuser.name).encode(), accuser.address)

@@ -1,0 +1,47 @@
+"""Repeats this node's accusation to its subject, once per probe interval, until others confirm it.
+
+A short cut of the accuser swallows the gossip of its accusation. The suspect then has nothing to
+refute, and the suspicion stays open until the warning (`gossip.swim.suspicion`). If the suspect
+pauses meanwhile, new accusers confirm the *old* suspicion. Its timeout counts from the old start, so
+the member is declared dead almost at once, although either trouble alone would have passed.
+
+A confirmed suspicion needs no repetition: several members hold it, and each ping of theirs carries
+it. A pause that begins within one probe interval of the repair can still be announced.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING
+
+from gossip.wire.messages import Suspect
+
+if TYPE_CHECKING:
+    from gossip.swim.members import Record
+    from gossip.swim.membership import Membership
+    from gossip.swim.suspicion import Suspicion
+
+__all__ = ["RepeatedAccusations"]
+
+
+class RepeatedAccusations:
+    """The repetitions of one `Membership`: one timer for each suspicion that it began itself."""
+
+    def __init__(self, membership: Membership) -> None:
+        self._membership = membership
+
+    def schedule(self, record: Record, now: float) -> None:
+        """Plan the next repetition for a member that this node has just accused."""
+        membership = self._membership
+        repeat = partial(self._repeat, record, membership.suspicions[record.info.name])
+        membership.timers.call_at(now + membership.config.probe_interval, repeat)
+
+    def _repeat(self, record: Record, suspicion: Suspicion, now: float) -> None:
+        membership = self._membership
+        name = record.info.name
+        # A later suspicion of the same member has its own timer, or another accuser.
+        is_open = name in membership.suspicions and membership.suspicions[name] is suspicion
+        if is_open and suspicion.unconfirmed:
+            accusation = Suspect(record.incarnation, name, membership.config.name)
+            membership.send_to(record, [accusation.encode()])
+            self.schedule(record, now)

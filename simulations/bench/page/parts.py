@@ -29,7 +29,8 @@ class Part:
         command: a module of `simulations.bench`, and its arguments.
         systems: what it measures.
         quick: further arguments for a trial run. They shorten it, and change no size.
-        together: run all systems at once, each in its own network. Only for pools that mostly wait.
+        together: run all systems at once, each in its own network. Only for pools that mostly wait,
+            or that run in virtual time.
         separate: its table names its own conditions, so it may be measured on another machine.
     """
 
@@ -97,6 +98,7 @@ PARTS = {
     ),
     "power": Part("peers -figures power -n 20 -trials 5", "agent,serf", "-trials 1", together=True),
     "cut": Part("peers -figures cut -n 9 -trials 6", "agent,serf", "-trials 1", together=True),
+    "silence": Part("silence", "grace,lifeguard", "-share 0.1", together=True, separate=True),
     "http": Part(
         "http -cases members,health,fire,kv-get,kv-put,wake-health -rounds 3",
         _API,

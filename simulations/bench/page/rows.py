@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
+from simulations.bench.silence import DEATHS
+
 __all__ = ["NAMES", "OURS", "PER_CPU", "SPREAD", "TABLES", "Row", "Table"]
 
 NAMES = {
@@ -11,8 +13,10 @@ NAMES = {
     "agent": "the agent",
     "serf": "Serf",
     "consul": "Consul",
+    "grace": "ours, with a grace of 3 s",
+    "lifeguard": "`lifeguard`",
 }
-OURS = ("node", "agent")
+OURS = ("node", "agent", "grace")
 
 
 @dataclass(frozen=True)
@@ -86,6 +90,14 @@ _OUTAGES = (
     Row("all of up to 20 members announce a machine without power, s", "power", "power.all"),
     Row("healed partitions that caused a false failure, %", "cut", "cut.cuts"),
     Row("false failures, summed over all members and partitions", "cut", "cut.false"),
+)
+_SILENCE = tuple(
+    Row(label, "silence", f"silence at {size}.{quantity}", above=quantity == "tolerated")
+    for size, deaths in DEATHS.items()
+    for label, quantity in (
+        (f"{size:,} members: all announce it (median of {deaths} runs), s", "all"),
+        (f"{size:,} members: tolerated silence, s", "tolerated"),
+    )
 )
 _STRESS = (
     Row("10 % loss: p99 of delivery, ms", "loss", "loss10.p99"),
@@ -161,6 +173,7 @@ TABLES = {
     "news": Table("in a healthy pool", _GOSSIP, _NEWS),
     "stress": Table("under stress", _GOSSIP, _STRESS),
     "outages": Table("in an outage", ("agent", "serf"), _OUTAGES),
+    "silence": Table("one machine loses power", ("grace", "lifeguard"), _SILENCE),
     "requests": Table("answers per CPU second", _API, PER_CPU),
     "list": Table("the list of 256 events: answers per CPU second", _API, _LIST),
     "waiting": Table("blocking queries", _API, _WAITING),

@@ -23,6 +23,7 @@ from gossip.swim.runtime.sliced_jobs import Slices
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from gossip.serf.event_log.past import Moment
     from gossip.serf.node import Node
     from gossip.serf.snapshot import Snapshot
     from gossip.serf.status.failure_table import Entry
@@ -88,9 +89,9 @@ class SilentJudge(Judge):
 class ClockPast(Past):
     """Ends the past at the clock of each answer to a join, like releases up to 0.9.0."""
 
-    def begin_join(self, now: float, at: float, *, ignore_old: bool) -> None:
+    def begin_join(self, now: float, at: float, *, ignore_old: bool) -> Moment | None:
         """Note a join. Gossip may overtake its answer."""
-        super().begin_join(now, at, ignore_old=False)
+        return super().begin_join(now, at, ignore_old=False)
 
     def _end(self, state: StateSync, at: float) -> int:
         return state.event_ltime

@@ -35,8 +35,9 @@ Two joins tell too little about the past:
 
 * The first contact has seen no event. It may be new itself, as when the network is late and two new
   machines meet first. The pool's past then comes afterwards, above the floor.
-* The answer was lost, as behind a path that drops large packets, but the pool has probed us since.
-  So we have been a member since that request, which counts as an earlier answer that listed all.
+* A seed took our request, and the pool probed us, but the answer never came. That happens on a path
+  that drops large packets. We have been a member since that request, so it counts as an earlier
+  answer that listed all. A probe alone proves nothing: it may be meant for an earlier start.
   A brief state may pass such a path. It lacks the ring, so we wait for a whole one.
 
 For `CLOCK_TEST_TIME` after such a join, the *clock test* also skips a stamped event whose age and
@@ -52,6 +53,7 @@ from enum import Enum, auto
 from math import inf
 from typing import TYPE_CHECKING, NamedTuple
 
+from gossip.swim.exchange import PushPullExchange
 from gossip.wire.limits import PUSH_PULL_NODES_MAX
 
 if TYPE_CHECKING:
@@ -60,10 +62,11 @@ if TYPE_CHECKING:
     from gossip.config import Config
     from gossip.serf.event_log.log import EventLog
     from gossip.serf.user_events.ring import EventRing
+    from gossip.swim.exchange import Exchange
     from gossip.wire.state import StateSync
     from gossip.wire.user_event import Stamp
 
-__all__ = ["Era", "Past"]
+__all__ = ["Era", "Moment", "Past"]
 
 PROMPT = 0.25
 """Seconds within which seeds answer together. A large event that only one of them has is then old."""
@@ -118,9 +121,9 @@ class Past:
         self._skips_at_join = False
         self._join_deadline = 0.0
         self._listed_at: dict[str, float] = {}  # when an answer first listed each member
-        self._request: Moment | None = None  # the join that may have made us a member
-        self._request_deadline = inf
-        self._is_probed = False  # since that request
+        self._request: Moment | None = None  # the start of the latest attempt to join
+        self._probed_at = -inf
+        self._lost_request: Moment | None = None
         self._awaits_whole_answer = False
         self._joined: Moment | None = None  # set while the clock test applies
         self._test_deadline = inf
@@ -210,19 +213,33 @@ class Past:
         """Treat the first contact like a join with ``ignore_old``, whichever side dials."""
         self._skips_at_first_contact = skip
 
-    def begin_join(self, now: float, at: float, *, ignore_old: bool) -> None:
-        """Note that this node dials seeds, at local time `now` and the driver's time `at`."""
+    def begin_join(self, now: float, at: float, *, ignore_old: bool) -> Moment | None:
+        """Note that this node dials seeds, at local time `now` and the driver's time `at`.
+
+        Returns:
+            The request's time for `note_join_ended`, or None without the Unix time.
+        """
         self._join_deadline = now + self._config.tcp_timeout
         self._skips_at_join = ignore_old and not self._is_floor_final
-        has_failed = at >= self._request_deadline and not self._is_probed
-        if self.epoch is not None and (self._request is None or has_failed):
-            self._request = Moment(at, at + self.epoch)
-            self._request_deadline = at + self._config.tcp_timeout
-            self._is_probed = False
+        if self.epoch is None:
+            return None
+        request = Moment(at, at + self.epoch)
+        if not self._has_open_request(at):  # or that one may still be answered
+            self._request = request
+        return request
 
-    def note_probe(self) -> None:
-        """Note a ping for this node, which shows that a member lists it."""
-        self._is_probed = True
+    def note_probe(self, at: float) -> None:
+        """Note another member's ping for this node, at the driver's time `at`."""
+        self._probed_at = at
+
+    def note_join_ended(self, request: Moment, exchange: Exchange, _now: float) -> None:
+        """Note the end of a join's exchange, whose answer may have been lost."""
+        is_lost = isinstance(exchange, PushPullExchange) and exchange.is_unanswered
+        if is_lost and self._probed_at >= request.at and self._lost_request is None:
+            self._lost_request = request
+
+    def _has_open_request(self, at: float) -> bool:
+        return self._request is not None and at < self._request.at + self._config.tcp_timeout
 
     def merge(self, state: StateSync, at: float, *, ignore_old: bool, has_peer: bool) -> None:
         """Move the end of the past, before the events of a state are delivered.
@@ -239,10 +256,12 @@ class Past:
         is_due = ignore_old or is_first or (has_peer and self._awaits_whole_answer)
         skips_past = is_due and not self._is_floor_final
         is_whole = has_peer and (not state.brief or state.digest == self._log.runs.digest)
-        if skips_past and not is_whole and self._was_answer_lost(at):
+        if skips_past and not is_whole and self._lost_request and not self._listed_at:
             self._awaits_whole_answer = True
-            self._joined = self._request
+            self._joined = self._lost_request
         elif skips_past:
+            if has_peer and not self._listed_at:
+                self._note_first_answer(state, at, is_requested=ignore_old)
             end = self._end(state, at) if has_peer else state.event_ltime
             self.skip_before(end)
             if has_peer and end > self.floor:
@@ -262,8 +281,6 @@ class Past:
 
     def _end(self, state: StateSync, at: float) -> int:
         """Note an answer, and return the Lamport time before which its events are the past."""
-        if not self._listed_at:
-            self._note_first_answer(state, at)
         joined_at = self._listed_at.get(state.sender)
         known = {self._config.name, *self._listed_at, *state.left_members}
         if len(self._listed_at) < PUSH_PULL_NODES_MAX:
@@ -311,21 +328,19 @@ class Past:
         self._awaits_whole_answer = False
         self._met.clear()
 
-    def _was_answer_lost(self, at: float) -> bool:
-        """Whether the pool lists us because of a request that has had no whole answer in time."""
-        return not self._listed_at and self._is_probed and at >= self._request_deadline
-
-    def _note_first_answer(self, state: StateSync, at: float) -> None:
+    def _note_first_answer(self, state: StateSync, at: float, *, is_requested: bool) -> None:
         """At the first whole answer, begin the clock test if this join tells too little about the past."""
         if self.epoch is None:
             return
         self._test_deadline = at + CLOCK_TEST_TIME
         self._awaits_whole_answer = False
-        if self._request and self._was_answer_lost(at):
-            self._joined = self._request
-            self._listed_at = dict.fromkeys(state.status_ltimes, self._request.at)
+        if self._lost_request:
+            self._joined = self._lost_request
+            self._listed_at = dict.fromkeys(state.status_ltimes, self._lost_request.at)
         elif state.event_ltime <= 1:
-            self._joined = Moment(at, at + self.epoch)
+            # The contact has listed us since our request, however late we read its answer.
+            request = self._request if is_requested or self._has_open_request(at) else None
+            self._joined = request or Moment(at, at + self.epoch)
             for name in state.status_ltimes:  # had they fired, our contact would know
                 self.meet(name)
 

@@ -97,11 +97,11 @@ class Story(World):
             if not is_stuck:
                 receive(data, now)
 
-        def end(close):
-            return lambda *arguments: None if is_stuck else close(*arguments)
+        def receive_eof(now, close=exchange.receive_eof):
+            if not is_stuck:
+                close(now)
 
-        exchange.receive_data = receive_small
-        exchange.receive_eof, exchange.fail = end(exchange.receive_eof), end(exchange.fail)
+        exchange.receive_data, exchange.receive_eof = receive_small, receive_eof
 
     def _owner_of(self, exchange):
         links = (link for host in self.running() for link in host.connections)
@@ -311,6 +311,28 @@ def test_a_join_that_reached_nobody_does_not_count_even_if_a_tool_pings():
     story.assert_right("n", wait=70)
 
 
+@pytest.mark.parametrize("is_offline", [False, True], ids=["quick restart", "offline"])
+def test_a_rebuilt_seed_that_the_pool_still_probes_has_lost_no_answer(is_offline):
+    story = Story()
+    story.event("b", "old", large=True, clock_error=30)
+    story.run(10)
+    seed = story.restart(story.hosts["a"])
+    story.join(seed, seed, ignore_old=True)
+    seed.node.skip_old_events(True, story.now)
+    if is_offline:
+        story.network.partition("off", [["a"]])
+    story.run(12)
+    if is_offline:
+        story.event("b", "old")
+        story.run(30)
+        seed.node.past.note_probe(story.now)  # a ping comes just before the first state
+        story.network.mend()
+
+    story.join(story.hosts["b"], seed)
+
+    story.assert_right("a")
+
+
 # The clock test must lose nothing. These pools had no event at the join, so it applies.
 
 
@@ -359,6 +381,22 @@ def test_a_frozen_machine_loses_the_event_of_a_stranger_with_a_slow_clock_and_lo
 
     assert story.outcome("n") == [[]]
     assert story.skip_notices("n")[0].endswith(": p")
+
+
+@pytest.mark.parametrize("stall", [0.5, 30])
+def test_a_founder_that_reads_its_answer_late_gets_the_events_since_its_request(stall):
+    story = Story(founders="a")
+    late = story.add("b", disk=Disk())
+    story.join(late, story.hosts["a"], ignore_old=True)
+    story.run_until(lambda: "b" in story.hosts["a"].statuses(), 1, every=0.00001)
+    assert not late.node.has_joined
+    story.pause(late, stall)
+    story.join(story.add("c", disk=Disk()), story.hosts["a"], ignore_old=True)
+    story.run(0.1)
+
+    story.event("c", "new")
+
+    story.assert_right("b", wait=stall + 45)
 
 
 def start_unmet_sender(story):

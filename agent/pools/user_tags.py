@@ -154,6 +154,8 @@ class UserTags:
         """
         former = await asyncio.to_thread(read_tags, path)
         names = named | _differing(self._saved, tags)
+        if not await asyncio.to_thread(path.exists):  # deleted, as is advised for an unusable one
+            names |= tags.keys()
         kept = {name: value for name, value in former.items() if name not in names}
         content = self._permitted(kept, "dropping a tag from tags_file")
         content |= {name: value for name, value in tags.items() if name in names}
@@ -184,6 +186,8 @@ class UserTags:
             return problem and f"tag 'role': {problem}"
         if name in reserved_tags(config) or name in _ALSO_PROTECTED:
             advice = "; it follows the setting datacenter" if name == "dc" else ""
+            if name == "role" and not config.server:
+                advice = " by deleting it; set it to node, which is the default"
             return f"tag {name!r} belongs to the agent and cannot be changed{advice}"
         return ""
 

@@ -79,7 +79,7 @@ async def test_a_change_reaches_other_members_and_keeps_the_other_tags():
     [
         ({"Tags": {"a": "1", "dc": "x"}}, "tag 'dc' belongs to the agent"),
         ({"Tags": {"ghold": "9.9"}}, "tag 'ghold' belongs to the agent"),
-        ({"Tags": {"a": "1"}, "DeleteTags": ["role"]}, "tag 'role' belongs to the agent"),
+        ({"Tags": {"a": "1"}, "DeleteTags": ["role"]}, "by deleting it; set it to node"),
         ({"Tags": {"role": "consul"}}, "reserved for servers"),
         ({"Tags": {"": "1"}}, "name is empty"),
         ({"DeleteTags": [""]}, "name is empty"),
@@ -306,6 +306,16 @@ async def test_a_protected_tag_in_the_file_is_ignored_with_a_warning(file, caplo
 
     assert stored(file) == {"app": "web", "rack": "7"}
     assert "dropping a tag from tags_file" in caplog.text
+
+
+async def test_a_deleted_file_gets_all_tags_back_at_the_next_change(file):
+    async with running(tags_file=str(file)) as one:
+        await change(one, app="web")
+        file.unlink()
+
+        answer = await change(one, rack="7")
+
+    assert stored(file) == answer.json["Tags"] == {"app": "web", "rack": "7"}
 
 
 async def test_a_change_keeps_an_edit_that_waits_for_the_next_start(file):

@@ -237,6 +237,7 @@ class Past:
         is_lost = isinstance(exchange, PushPullExchange) and exchange.is_unanswered
         if is_lost and self._probed_at >= request.at and self._lost_request is None:
             self._lost_request = request
+            self._met.clear()  # an earlier contact may be as stuck as we are, and know no events
 
     def _has_open_request(self, at: float) -> bool:
         return self._request is not None and at < self._request.at + self._config.tcp_timeout
@@ -281,7 +282,8 @@ class Past:
 
     def _end(self, state: StateSync, at: float) -> int:
         """Note an answer, and return the Lamport time before which its events are the past."""
-        joined_at = self._listed_at.get(state.sender)
+        lost = self._lost_request
+        joined_at = lost.at if lost else self._listed_at.get(state.sender)
         known = {self._config.name, *self._listed_at, *state.left_members}
         if len(self._listed_at) < PUSH_PULL_NODES_MAX:
             self._listed_at = dict.fromkeys(state.status_ltimes, at) | self._listed_at
@@ -289,13 +291,16 @@ class Past:
             return state.event_ltime
         recent = [ltime for ltime, age in _least_ages(state) if age <= at - joined_at]
         limit = min([state.event_ltime, *recent])
+        after_ring = max((ltime + 1 for ltime, _ in state.events if ltime < limit), default=0)
+        if lost:
+            # The sender may be stuck too, with new events in its clock that its ring lacks.
+            return after_ring
         if at - joined_at < PROMPT:
             return limit
         if not state.digest or not known.issuperset(state.status_ltimes):
             # The sender may have just joined others, whose past is in its clock but not in its ring.
             return limit
-        # Otherwise, a time that the ring lacks may be that of a recent large event.
-        return max((ltime + 1 for ltime, _ in state.events if ltime < limit), default=0)
+        return after_ring  # a time that the ring lacks may be that of a recent large event
 
     # The clock test
 
@@ -336,7 +341,6 @@ class Past:
         self._awaits_whole_answer = False
         if self._lost_request:
             self._joined = self._lost_request
-            self._listed_at = dict.fromkeys(state.status_ltimes, self._lost_request.at)
         elif state.event_ltime <= 1:
             # The contact has listed us since our request, however late we read its answer.
             request = self._request if is_requested or self._has_open_request(at) else None

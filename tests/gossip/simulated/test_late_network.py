@@ -30,6 +30,7 @@ class Story(World):
     """Founders that have joined through a name which lists every running member."""
 
     behind_black_hole = ""
+    """The names, one letter each, of the members that no large packet reaches."""
 
     def __init__(self, seed=1, founders=FOUNDERS):
         super().__init__(seed, coordinates=False)
@@ -109,7 +110,7 @@ class Story(World):
         return next((end.host for end in ends if end.exchange is exchange), None)
 
     def _swallows(self, target, data):
-        return target is not None and target.name == self.behind_black_hole and len(data) > MTU
+        return target is not None and target.name in self.behind_black_hole and len(data) > MTU
 
     def outcome(self, *names, wait=45):
         """Mend the network, and return each member's events. A notice of a loss counts as one."""
@@ -266,6 +267,33 @@ def test_a_member_behind_a_black_hole_gets_the_events_since_it_was_listed(second
     assert not story.hosts["n"].node.past.is_known
 
     story.assert_right("n", wait=70)
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize("meet_at", [12, 1, 3, 25])
+@pytest.mark.parametrize("seed", range(2))
+def test_newcomers_that_meet_each_other_behind_a_black_hole_lose_nothing(seed, meet_at):
+    story = Story(seed)
+    story.past(size=400)
+    story.behind_black_hole = "nm"
+    first, second = story.add("n", disk=Disk()), story.add("m", disk=Disk())
+    story.seeds.change([story.hosts["a"].address])
+    for host in (first, second):
+        story.seeds.retry_join(host)
+    # Gossip can name the other one. Their states are small enough to pass.
+    story.at(story.now + meet_at, lambda: story.join(first, second, ignore_old=False))
+    story.run(2)
+    story.event("b", "new")
+    story.event("b", "new", large=True)
+    story.run(9)
+    story.event("a", "new")
+    story.run(19)
+    story.behind_black_hole = ""
+
+    for host in (first, second):  # the call that began at the start still skips the past
+        story.join(host, story.hosts["a"], ignore_old=True)
+
+    story.assert_right("n", "m", wait=70)
 
 
 @pytest.mark.slow

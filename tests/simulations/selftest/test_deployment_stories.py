@@ -142,6 +142,24 @@ def test_no_rule_is_broken_when(story):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize(
+    ("before", "arrival"),
+    [((), Join("m3")), ((Join("m3"), Calm(), Stop("m3"), Wait(6)), Start("m3"))],
+    ids=["new", "restarted"],
+)
+@pytest.mark.parametrize("seconds", [3, 4])
+def test_an_agent_that_joins_during_a_suspicion_selects_the_suspect(before, arrival, seconds):
+    steps = Kill("m1"), Wait(seconds), arrival, Wait(0.5), *deployed("v1", to="web", at="m3")
+
+    stage = play(Story([*before, *steps]))
+
+    command = stage.history.commands[0]
+    assert (command.status, stage.violations) == (2, [])
+    assert "  m1  down" in command.lines
+    assert [run.version for run in stage.history.runs if run.machine.name == "m1"] == ["v1"]
+
+
+@pytest.mark.slow
 def test_a_rollout_ends_although_a_machine_joins_in_every_turn():
     steps = [Deploy("v1", to="web", batch=3, healthy=3, retain=True)]
     for number in range(2, 7):

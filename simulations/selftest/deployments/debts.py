@@ -70,7 +70,18 @@ def _is_owed(history: History, machine: Machine, event: Deployment) -> bool:
     )
     if any(one.is_retired for one in states):
         return False
-    return has_joined and is_chosen and machine.status is Status.UP
+    is_owed = has_joined and is_chosen and machine.status is Status.UP
+    return is_owed and not _may_be_left_out(history, machine, event)
+
+
+def _may_be_left_out(history: History, machine: Machine, event: Deployment) -> bool:
+    """Whether a single event was selected by tag when the pool may have forgotten a machine."""
+    flags, at = event.flags, event.began_at
+    if flags.batch or flags.to != machine.app or is_promised(history, event, machine.name):
+        return False
+    if flags.retain and machine.handler == "latest":
+        return False
+    return history.may_be_forgotten(history.during(machine.name, at, at)[0], at)
 
 
 def _is_known(history: History, event: Deployment) -> bool:

@@ -129,6 +129,9 @@ STORIES = {
         expects_back=True,
         seed=51,
     ),
+    "a deployment by tag leaves out a forgotten machine": Story(
+        [Kill("m1"), Days(4), *deployed("v1", to="web")]
+    ),
 }
 
 

@@ -131,8 +131,18 @@ class Verdict:
             demands = [*self._retained, newest] if newest.flags.batch else self._retained
             is_chosen = any(one.flags.to and machine.matches(one.flags.to) for one in demands)
             return "has no handler" if is_chosen else ""
-        needs_it = machine.handler == "latest" or self._was_there(machine, newest)
-        return f"has not run {newest}" if needs_it else ""
+        is_owed = self._was_there(machine, newest) and not self._is_new_by_move(machine, newest)
+        return f"has not run {newest}" if machine.handler == "latest" or is_owed else ""
+
+    def _is_new_by_move(self, machine: Machine, event: Deployment) -> bool:
+        """Whether a machine without a run looks like one that came from another pool after an event.
+
+        That one owes no single event, unless the sender has listed its name.
+        """
+        flags = event.flags
+        is_open = not flags.to or flags.to.startswith("^")
+        has_moved = event.began_at < self._history.moved_at.get(machine.name, 0.0)
+        return has_moved and is_open and not (flags.batch or flags.retain)
 
     def _problem_of_run(self, machine: Machine, run: Run, newest: Deployment | None) -> str:
         event = run.deployment

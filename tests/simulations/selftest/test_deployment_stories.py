@@ -111,6 +111,10 @@ STORIES = {
     "a machine misses a deployment and a rotation": Story(
         [Stop("m1"), Wait(6), *deployed("v1"), Rotate()], is_encrypted=True
     ),
+    "a plain handler without a run misses an event for all, and moves": Story(
+        [Join("m3", handler="user"), Calm(), Stop("m3"), Wait(6), *deployed("v1"), Rotate()],
+        is_encrypted=True,
+    ),
     "only a moved machine recalls an event that a new one lacks": Story(
         [
             *(*deployed("v1", to="web"), *deployed("v2", to="^m[01]$"), Days(4)),

@@ -12,6 +12,7 @@ from agent.commands.rollout.plan import in_groups
 from agent.commands.support.client import ApiError, segment
 from agent.commands.support.proxies import LOST_QUERY, needed_parameters
 from agent.deploy.verdict import ObservedState
+from agent.events.rollouts.records import can_store
 from gossip.consul_events import FiredEvent
 from gossip.system.records import to_data
 
@@ -125,10 +126,11 @@ class Remote:
     ) -> Waiting[list[str]]:
         """Fire the events of some members. Return those that had one, although the plan said no."""
         repeats = []
+        options = json.dumps(to_data(self.options)) if can_store(self.options) else ""
         for group in in_groups(names, MAX_MEMBERS):
             excused = [name for name in group if name in in_maintenance]
             answer = yield from self._step(
-                "send", Members=group, Absent=absent, Maintenance=excused
+                "send", Members=group, Absent=absent, Maintenance=excused, Options=options
             )
             repeats += answer["Repeats"]
         return repeats

@@ -14,7 +14,7 @@ from uuid import uuid4
 
 from agent.events.absence import AWAY, status_of
 from agent.events.parts import filter_for, part_id
-from agent.events.rollouts.records import Note, checksum_of
+from agent.events.rollouts.records import Note, can_store, checksum_of
 from agent.events.rollouts.rivals import Winner, find_winner, rivals_of
 from agent.logs.lines import Value
 from gossip.api.reports import MAX_ASKED, NoReport
@@ -132,6 +132,15 @@ class Steps:
         known = self._records.get(self._event.name, self._event.id)
         if options != (known and known.options):
             await self._announce(Note(sets_options=True, options=options))
+
+    async def restore(self, options: RolloutOptions | None) -> None:
+        """Store the options again if this agent has lost them, as in a restart with a full disk.
+
+        All others may have lost them too. Receipts then could not tell whom the rollout selects.
+        """
+        known = self._records.get(self._event.name, self._event.id)
+        if options and can_store(options) and not (known and known.options_at):
+            await self.store(options)
 
     async def finish(self) -> None:
         """Announce that all turns have gone well."""

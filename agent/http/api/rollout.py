@@ -246,6 +246,7 @@ async def _take(call: Call, body: Body) -> dict[str, Any]:
             return await _look(call, steps, body, question)
         case "send":
             kind = Step.ABSENT if body.truth("Absent") else Step.TURN
+            await steps.restore(_options(body))
             repeats = await steps.send(
                 members, kind, tag_selector_of(call), body.texts("Maintenance")
             )
@@ -261,7 +262,7 @@ async def _take(call: Call, body: Body) -> dict[str, Any]:
 
 
 def _options(body: Body) -> RolloutOptions | None:
-    """Return the options of a start. The command of 0.5.0 sends none."""
+    """Return the options of a step. The command of 0.5.0 sends none, up to 0.9.1 only at first."""
     text = body.text("Options")
     try:
         return from_data(RolloutOptions, json.loads(text)) if text else None

@@ -85,6 +85,13 @@ STORIES = {
         [*V1, Stop("m1"), Truncate("m1", "events/cursors/*", 100)]
     ),
     "no disk has stored a retained event": Story([*map(FillDisk, ALL), *V1, *map(Kill, ALL)]),
+    "a rollout goes on after all agents have lost its options": Story(
+        [
+            *(*V1, *map(FillDisk, ALL), Deploy("v2-broken", batch=1, max_failures=1, at="m1")),
+            *(Wait(0.1), Stop("m1"), Stop("m2"), Kill("m0"), Start("m1"), Start("m2")),
+            AwaitCommands(),
+        ]
+    ),
     "a machine returns to an unhealthy version": Story(
         [Kill("m1"), Wait(40), *deployed("v1-sick", batch=2, healthy=3)]
     ),

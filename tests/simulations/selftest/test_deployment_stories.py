@@ -85,6 +85,13 @@ STORIES = {
         [*V1, Stop("m1"), Truncate("m1", "events/cursors/*", 100)]
     ),
     "no disk has stored a retained event": Story([*map(FillDisk, ALL), *V1, *map(Kill, ALL)]),
+    "a rollout goes on after all agents have lost its options": Story(
+        [
+            *(*V1, *map(FillDisk, ALL), Deploy("v2-broken", batch=1, max_failures=1, at="m1")),
+            *(Wait(0.1), Stop("m1"), Stop("m2"), Kill("m0"), Start("m1"), Start("m2")),
+            AwaitCommands(),
+        ]
+    ),
     "a machine returns to an unhealthy version": Story(
         [Kill("m1"), Wait(40), *deployed("v1-sick", batch=2, healthy=3)]
     ),
@@ -110,6 +117,10 @@ STORIES = {
     "the ID of a canary is used for all": Story([*deployed("v1", to="m0", retain=True), ReuseId()]),
     "a machine misses a deployment and a rotation": Story(
         [Stop("m1"), Wait(6), *deployed("v1"), Rotate()], is_encrypted=True
+    ),
+    "a plain handler without a run misses an event for all, and moves": Story(
+        [Join("m3", handler="user"), Calm(), Stop("m3"), Wait(6), *deployed("v1"), Rotate()],
+        is_encrypted=True,
     ),
     "only a moved machine recalls an event that a new one lacks": Story(
         [

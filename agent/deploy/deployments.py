@@ -218,9 +218,20 @@ class MemberDeployments:
         name = self.member.name
         if deployment.is_retained or deployment.is_unfinished or name in deployment.turns:
             return True
-        # Unless the filter lists names, a member without any run may have joined since.
         lists_names = _ONLY_NAMES.fullmatch(deployment.node_filter or "")
-        return bool(self.last or lists_names) and deployment.was_fired_at(name)
+        return bool(lists_names or self._was_there(deployment)) and deployment.was_fired_at(name)
+
+    def _was_there(self, deployment: Deployment) -> bool:
+        """Whether something shows that it had joined, and had its handler, before a single event."""
+        report = self.report
+        if report is None or report.floor is None:
+            return self.last is not None
+        has_joined_since = deployment.version.start_ltime < report.floor
+        if report.last is None:
+            return report.has_loss and not has_joined_since
+        # A new machine also runs a retained event, which has no cursor. A lost log raises the floor.
+        has_only_caught_up = not (report.last.cursor or report.last.is_unknown or report.previous)
+        return not (has_joined_since and has_only_caught_up) or report.has_loss
 
 
 def drifted_members(members: Iterable[MemberDeployments], asked: EventSelector) -> set[str]:

@@ -336,6 +336,9 @@ class Report(NamedTuple):
             `Question.wants_troubles`, and None from releases up to 0.8.0.
         maintenance_overdue: the seconds by which its maintenance has outlasted ``maint -for``, or 0.
         in_log: for `Question.wants_log`. None from a library member, and from releases up to 0.9.0.
+        floor: it first joined this pool after the events below this Lamport time, as far as its
+            event log knows. None before that, and from releases up to 0.9.1.
+        has_loss: a handler of this name has yet to be told that it has missed events.
     """
 
     now: float
@@ -375,6 +378,8 @@ class Report(NamedTuple):
     troubles: tuple[PastTrouble, ...] | None = None
     maintenance_overdue: float = 0.0
     in_log: InLog | None = None
+    floor: int | None = None
+    has_loss: bool = False
 
     def without_stderr(self) -> Report:
         """Return the report without what its handlers printed."""

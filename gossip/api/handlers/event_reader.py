@@ -197,6 +197,11 @@ class EventReader:
         """Whether a logged event of this name waits for the handler, or may be about to run."""
         return self._run_state is RunState.STARTING or self._backlog.has_waiting(name)
 
+    def has_loss(self, name: str) -> bool:
+        """Whether the handler takes events of this name, and has yet to be told of a loss."""
+        names = self._runner.options.names
+        return self.missed > 0 and (name in names or "" in names)
+
     # Between runs
 
     async def take(

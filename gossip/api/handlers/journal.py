@@ -73,6 +73,9 @@ class Reader(Protocol):
     def has_waiting(self, name: str) -> bool:
         """Whether an event waits for it."""
 
+    def has_loss(self, name: str) -> bool:
+        """Whether it takes such events, and has yet to be told of a loss."""
+
 
 class RunJournal:
     """The runs of all handlers of one member. Without a `folder`, they are kept in memory only.
@@ -253,6 +256,8 @@ class RunJournal:
             has_handler=any(name in options.names or "" in options.names for options in handlers),
             wants_latest=wants_latest,
             is_behind=any(reader.is_behind(name) for reader in self.readers),
+            floor=self._cluster.node.event_log.floor,
+            has_loss=any(reader.has_loss(name) for reader in self.readers),
             last=last,
             previous=self._previous(last) if last and wants_latest else None,
             asked=self._summary(self._table.of(name, question.event)),

@@ -102,7 +102,18 @@ RULES = {  # the deployments, what "a" says, and its state, rightness and proble
     "an event for others demands nothing": (
         [V1, event(5, "v2", EventSelector(member=("b",)))], HAS_V1, "handled", True, ""),
     "a new member owes no earlier event": ([V2], says(), "none", True, ""),
-    "unless its handler is latest": ([V2], says(wants_latest=True), "none", False, LACKS_V2),
+    "even if it has lost a later one": ([V2], says(floor=6, has_loss=True), "none", True, ""),
+    "an older member may have lost it": (
+        [V2], says(floor=5, has_loss=True), "none", False, LACKS_V2),
+    "or may have got its handler since": ([V2], says(floor=5), "none", True, ""),
+    "a new member has caught up with the same payload": (
+        [V1, event(5, "v1")], says(run(1, "v1"), floor=6), "handled", True, ""),
+    "a member that has lost its log is not new": (
+        [V1, event(5, "v1")], says(run(1, "v1"), floor=6, has_loss=True), "handled", False,
+        "it has missed the event id5"),
+    "a new member with a latest handler needs the payload": (
+        [V1, V2], says(run(1, "v1"), floor=6), "handled", False, LACKS_V2),
+    "a new member needs it if its handler is latest": ([V2], says(wants_latest=True), "none", False, LACKS_V2),
     "or the event is retained": ([RETAINED], says(), "none", False, LACKS_V2),
     "it has brought another payload": (
         [V2], says(before_move=run(9, "v1")), "handled", False, LACKS_V2),

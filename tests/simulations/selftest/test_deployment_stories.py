@@ -122,6 +122,16 @@ STORIES = {
         [Join("m3", handler="user"), Calm(), Stop("m3"), Wait(6), *deployed("v1"), Rotate()],
         is_encrypted=True,
     ),
+    "a plain handler without a run loses an event for all": Story(
+        [
+            *(Join("m3", handler="user"), Calm(), Stop("m3"), Wait(6), *deployed("v1"), Wait(60)),
+            *(step for name in ALL for step in (Stop(name), Wait(6), Start(name), Wait(6))),
+        ],
+        event_retention=15,
+    ),
+    "a new machine gets the retained version, which was fired again before it came": Story(
+        [*V1, *deployed("v1"), Wait(6), Join("m3")]
+    ),
     "only a moved machine recalls an event that a new one lacks": Story(
         [
             *(*deployed("v1", to="web"), *deployed("v2", to="^m[01]$"), Days(4)),

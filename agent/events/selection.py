@@ -4,6 +4,8 @@ A selected member that has left or is leaving is *away*; the others are *present
 only be rebooting, so a filter names it too, and it fetches the event on its return. It may also be
 gone for good, so it never makes a request fail or wait for a receipt. It may return with other tags,
 so the event carries the conditions on them too.
+
+A member that the pool suspected when this agent joined is not listed here yet. It counts as away.
 """
 
 from __future__ import annotations
@@ -118,6 +120,10 @@ async def select(
     """
     unknown = sorted(name for name in selector.members if not status_of(cluster, name))
     members = await matching(cluster, selector, may_read)
+    for suspect in cluster.internals.unlisted_suspects():
+        is_selected = selector.selects(suspect.name, suspect.tags) and may_read(suspect.name)
+        if is_selected and suspect.name not in unknown:
+            members.append(suspect)
     warnings = selector.warnings_about([(one.name, one.tags) for one in members])
     room, tag_selector = await _room(cluster, event, members)
     if tag_selector != event.tag_selector:

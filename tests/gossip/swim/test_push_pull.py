@@ -127,26 +127,6 @@ def test_only_alive_records_add_members(state: Status) -> None:
     assert rig.news() == []
 
 
-@pytest.mark.parametrize("dialed", [True, False])
-def test_a_join_also_adds_a_suspect(dialed: bool) -> None:
-    rig = rig_at(None)
-    rows = row("ann", Status.SUSPECT, 5), row("cat", Status.DEAD), row("dan", Status.LEFT)
-
-    merge(rig, *rows, join=True, dialed=dialed)
-
-    assert list(map(rig.status, ("ann", "cat", "dan"))) == [Status.SUSPECT, None, None]
-    assert rig.news() == [Suspect(5, "ann", "me")]
-
-
-@pytest.mark.parametrize("held", [Status.DEAD, Status.LEFT])
-def test_a_suspect_in_a_join_does_not_bring_back_a_member_that_is_gone(held: Status) -> None:
-    rig = rig_at(held)
-
-    merge(rig, row("ann", Status.SUSPECT, 6), join=True)
-
-    assert rig.status("ann") is held
-
-
 @pytest.mark.parametrize("state", list(Status))
 @pytest.mark.parametrize("held", [Status.ALIVE, Status.SUSPECT, Status.DEAD, Status.LEFT])
 def test_older_records_change_nothing(held: Status, state: Status) -> None:

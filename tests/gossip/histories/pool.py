@@ -96,7 +96,6 @@ class Pool:
             self.seeds.retry_join(world.hosts[name])
         world.run(LATENESS)
         world.network.mend("late")
-        self.seeds.change([world.hosts[name].address for name in FOUNDERS])
 
     def finish(self, steps):
         """Play the remaining steps, heal, and return the violations and the excuses."""

@@ -180,6 +180,15 @@ def test_a_newcomer_may_run_an_event_that_all_its_first_contacts_lacked():
     assert truth.judge_event("n", event("a", 1), 1, is_reported=False) is Excuse.BEFORE_JOIN
 
 
+def test_a_newcomer_that_wakes_may_read_a_first_state_from_the_time_of_its_pause():
+    truth = after("crash a, crash b, crash c, wipe a, pause a, return b, heal")
+
+    assert truth.judge_event("a", event("b", 6), 1, is_reported=False) is Excuse.BEFORE_JOIN
+    assert truth.judge_event("a", event("b", 1), 1, is_reported=False) == (
+        "a did not skip b's event of step 1"
+    )
+
+
 def test_a_newcomer_is_not_told_of_the_loss_of_an_earlier_event_that_a_member_could_supply():
     verdict = after("cut a, new n, heal").judge_event("n", event("a", 1), 0, is_reported=True)
 

@@ -63,6 +63,7 @@ class Truth:
         # For events
         self.joined = dict.fromkeys(FOUNDERS, 0)  # the step at which each disk first met another
         self.skips = {}  # for a newcomer: the events that one of its first contacts had
+        self.paused_at = {}  # for a newcomer that was paused before its first contact: that step
         self.joining = set()  # the newcomers that have not restarted since their first contact
         self.unaware = {}  # for each event: those of them that had not yet met its sender's pool
         self.heard_of = defaultdict(set)  # the events that a disk knows of, even as the past
@@ -102,6 +103,8 @@ class Truth:
             self.apart = name
             self.paused = name if verb == "pause" else None
             self.cuts.append(self.step)
+            if self.paused and name not in self.joined:
+                self.paused_at[name] = self.step
         self._share()
 
     def fire(self, name):
@@ -184,7 +187,9 @@ class Truth:
             contacts = [before[other] for other in self.side(name) - {name}]
             if contacts and name not in self.joined:
                 self.joined[name] = self.step
-                self.skips[name] = set.union(*contacts)
+                # After a pause, its first state may have waited since then, and lack later events.
+                sent_at = self.paused_at.get(name, self.step)
+                self.skips[name] = {fact for fact in set.union(*contacts) if fact.step < sent_at}
                 self.joining.add(name)
             shared = before[name].union(*contacts)
             for fact in shared:
@@ -197,6 +202,7 @@ class Truth:
                 ):
                     self.knows[name].add(crash)
             self._tell(name, self._note_own_ends(Fact(self.step, name, "up")))
+            self.paused_at.pop(name, None)
 
     def _share_lists(self, awake):
         """An observer may forget a member whose end it learns late, instead of listing it as left.

@@ -324,7 +324,8 @@ class Agent:
                 self._tasks.spawn(retire_former_names(pool.cluster, self.node_id, is_wan=is_wan))
             if pool.cluster.internals.directory.has_changed_id:
                 self._tasks.spawn(confirm_admission(pool.cluster, self.node_id))
-        if self.wan and not self.config.ports.serf_wan:  # the port is known only after binding
+        # The first tags lack a port that the system chose, and the claim of an unused store.
+        if (self.wan and not self.config.ports.serf_wan) or self.shared:
             await self.announce(self.config)
         await self.absence.resume()
         self._tasks.spawn(self.check_reporter.run())

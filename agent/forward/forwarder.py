@@ -294,6 +294,7 @@ class Forwarder:
             log.warning(
                 "the servers of the datacenter do not speak our protocol dc=%s", Value(datacenter)
             )
+        ours = [server for server in ours if not self.servers.hides_data(server)]
         first = leader_of(ours)
         if only:
             ours = [] if first is None else [first]

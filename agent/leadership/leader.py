@@ -285,7 +285,8 @@ class Leader:
             log.error(
                 "this server has stepped down, because another one leads with a catalog of its own."
                 " What was written only here stays in this catalog, and is not served."
-                " `gossip top` here has the steps leader=%s catalog=%s",
+                " `gossip top` here has the steps, and with ACLs needs a token of that leader's store"
+                " leader=%s catalog=%s",
                 Value(record.leader),
                 Value(self._catalog),
             )

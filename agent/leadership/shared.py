@@ -6,7 +6,7 @@ The leader announces itself in its gossip tag, so that agents send it their requ
 Servers on etcd outrank a server with a catalog file, with one exception. If their store is unused
 (`agent.store.etcd.unused`) and younger than that catalog, somebody has skipped the migration. They
 then rank behind that server, and exit. They also do so while it is listed as failed, since stopping
-it is the migration's first step.
+it is the migration's first step. Until they hear of it, the agents that list it send them no request.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from agent.leadership.seen_revision import SeenRevision
 from agent.local.anti_entropy.catalogs import CatalogOfNode, StoredCatalog
 from agent.logs.lines import Value
 from agent.model.tags import ELECTED, GRACE_TAG, LEAD_TAG, MAX_TERM, Claim
-from agent.pools.servers import ServerMembers, server_of, tag_port
+from agent.pools.servers import ServerMembers, holder_of_data, tag_port
 from agent.store.catalog_file import INDEX_GAP
 from agent.store.etcd import advice
 from agent.store.etcd.election import Peer
@@ -31,6 +31,7 @@ from agent.store.etcd.engine import EtcdEngine
 from agent.store.etcd.records import MARKERS
 from agent.store.etcd.unused import BEGUN, mark_used, shows_use
 from agent.store.store import Store
+from agent.store.transfer import read_file
 from gossip.errors import ConfigError, GossipError
 from gossip.events import MemberStatus
 from gossip.system.tasks import Tasks
@@ -85,6 +86,8 @@ class SharedServer:
         self._node_id = node_id
         self._changed = changed
         self._shut_down = shut_down
+        self._is_open = False
+        self._has_led_with_catalog = self._catalog_since is not None
         self._announced_term = 0
         self._searched_at = 0  # the index at which `_shows_use` was found
         self._shows_use = False
@@ -108,7 +111,11 @@ class SharedServer:
         Each copy or restore raises the index by `INDEX_GAP` at least.
         """
         catalog = self._config.catalog_path
-        if catalog is None or self._catalog_since is None or not 0 < self.store.index < INDEX_GAP:
+        if (
+            catalog is None
+            or not self._has_led_with_catalog
+            or not 0 < self.store.index < INDEX_GAP
+        ):
             return None
         return catalog if catalog.exists() else None
 
@@ -116,7 +123,7 @@ class SharedServer:
     def tags(self) -> dict[str, str]:
         """The gossip tags. A successor outranks a dead leader that gossip still shows as alive."""
         term = self._announced_term
-        claim = Claim(self._since() if term else ELECTED, term % MAX_TERM)
+        claim = Claim(self._since(), term % MAX_TERM)
         # Both together are shorter than `LONGEST_TAG`, for which the configuration leaves room.
         return {LEAD_TAG: claim.tag(leads=bool(term)), GRACE_TAG: "1"}
 
@@ -126,7 +133,11 @@ class SharedServer:
 
     async def open(self) -> None:
         """Connect to etcd. Raises `ConfigError` if it must not be used, but not for an outage."""
+        if not self._has_led_with_catalog and (own := self._config.catalog_path):
+            # A server that has stepped down keeps no record of its lead.
+            self._has_led_with_catalog = await asyncio.to_thread(_was_used, own)
         await self.store.start()
+        self._is_open = True
         if self.store.index:
             if problem := self._skipped_migration(()):
                 raise ConfigError(f"store: {problem}")
@@ -207,7 +218,7 @@ class SharedServer:
 
     def _since(self) -> int:
         """Return `Claim.since`: when a server began the store if it is unused, else `ELECTED`."""
-        marker = self.engine.follower.markers.get(BEGUN)
+        marker = self.engine.follower.markers.get(BEGUN) if self._is_open else None
         if marker is None or not marker.value.isdigit() or not self._is_unused():
             return ELECTED
         return Claim.first(int(marker.value) / 1000).since
@@ -234,18 +245,12 @@ class SharedServer:
             return ""
         if self._catalog_since is not None and self._catalog_since < begun:
             return advice.migration(self._settings, self._config.node_name, self._config.data_dir)
-        for member in members:
-            server, claimed = server_of(member), Claim.of(member.tags)
-            if server is None or claimed is None or server.is_elected or server.follows:
-                continue
-            if claimed[0].since >= begun:
-                continue
-            steps = advice.migration(self._settings, server.name)
-            if member.status is MemberStatus.ALIVE:
-                return steps
-            if member.status is MemberStatus.FAILED:
-                return f"{steps}. {advice.unless_gone(server.name)}"
-        return ""
+        if (holder := holder_of_data(members, begun)) is None:
+            return ""
+        steps = advice.migration(self._settings, holder.name)
+        if holder.status is MemberStatus.FAILED:
+            return f"{steps}. {advice.unless_gone(holder.name)}"
+        return steps
 
     async def _announce(self) -> None:
         try:
@@ -293,6 +298,13 @@ class SharedServer:
                 len(members),
             )
         return not self._is_in_minority and tag_port(cluster.local_member(), "port") > 0
+
+
+def _was_used(catalog: Path) -> bool:
+    """Whether a catalog file exists, and has something that a user wrote."""
+    with suppress(GossipError):  # a server on etcd does not need that file
+        return shows_use(read_file(catalog).entries)
+    return False
 
 
 def _led_since(catalog: Path) -> int | None:

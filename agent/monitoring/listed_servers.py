@@ -62,6 +62,8 @@ class ListedServer(NamedTuple):
     due: str = ""
     is_in_maintenance: bool = False
     uses_etcd: bool = False
+    reason: str = ""
+    """That of its maintenance, if it is known."""
 
     @property
     def situation(self) -> str:
@@ -111,7 +113,7 @@ def leaderless_texts(
         )
     cause = "Servers are alive, but none of them leads." if running else "No server is alive."
     if held := [one for one in absent if one.is_in_maintenance and one.name]:
-        cause += f" {_named(held)} {'are' if held[1:] else 'is'} in maintenance mode."
+        cause += f" {_maintenance_of(held)}."
     steps = _steps_for_absent(absent)
     if running:
         steps += _steps_for_running(running, absent)
@@ -124,6 +126,12 @@ def leaderless_texts(
         )
     headline = f"{datacenter} has no leader: catalog and keys are down"
     return headline, f"{cause} {_STILL_WORKS}", " ".join(steps)
+
+
+def _maintenance_of(held: list[ListedServer]) -> str:
+    text = f"{_named(held)} {'are' if held[1:] else 'is'} in maintenance mode"
+    reasons = dict.fromkeys(one.reason.rstrip(".") for one in held[:MAX_NAMES] if one.reason)
+    return f"{text}: {'; '.join(reasons)}" if reasons else text
 
 
 def _steps_for_absent(absent: list[ListedServer]) -> list[str]:

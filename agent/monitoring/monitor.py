@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from agent.monitoring.incidents.tracker import Tracker
 from agent.monitoring.links import Links
 from agent.monitoring.metrics.measurements import Measurements
+from agent.monitoring.server_maintenance import ServerMaintenance
 from gossip.system.tasks import Tasks
 
 if TYPE_CHECKING:
@@ -62,6 +63,7 @@ class Monitor:
         self.dns_addresses: list[tuple[str, int]] = []
         self.watches: Watches | None = None
         self._notifier: Notifier | None = None
+        self._server_maintenance = ServerMaintenance(agent)
 
     def https_problems(self) -> list[str]:
         """Return why clients cannot use HTTPS now."""
@@ -113,6 +115,10 @@ class Monitor:
         self.incidents.refresh()  # one may just have ended
         return self.incidents.current()
 
+    def maintenance_reasons(self) -> Mapping[str, str]:
+        """See `ServerMaintenance.reasons`."""
+        return self._server_maintenance.reasons
+
     def watch_stats(self) -> dict[str, int]:
         """Return the counts of the watches, which are zero if there have been none."""
         names = "watching", "handling", "errors", "handled", "handlers_failed"
@@ -123,6 +129,7 @@ class Monitor:
         await self.follow_receivers()  # first, to hear of incidents that ended while it was down
         await self.incidents.start()
         await self.follow_receivers()  # for those that are still open
+        self._tasks.spawn(self._server_maintenance.watch())
         if self.agent.wan is not None:
             self._tasks.spawn(self.links.watch(self.agent.wan))
         if self._etcd_certificates is not None:

@@ -34,7 +34,7 @@ from gossip.stories import Story, listing, stray_ping
 from gossip.swim.evidence import State
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Iterator, Mapping
 
     from agent.agent import Agent
     from agent.model.entries import CheckEntry
@@ -85,6 +85,9 @@ class Observer(Protocol):
 
     def open_incidents(self) -> list[Incident]:
         """Return the open incidents, oldest first."""
+
+    def maintenance_reasons(self) -> Mapping[str, str]:
+        """Return the known ``-reason`` of each server in maintenance, by its name."""
 
 
 class Outages:
@@ -229,6 +232,8 @@ class Outages:
             return
         rights = self._report.rights
         servers = redacted(self._servers, lambda name: not rights or rights.reads("node", name))
+        reasons = self._observer.maintenance_reasons()
+        servers = tuple(one._replace(reason=reasons.get(one.name, "")) for one in servers)
         yield Finding("leaderless", *leaderless_texts(self._own, servers, is_cut_off=is_cut_off))
 
     def _two_stores(self) -> Iterator[Finding]:
@@ -239,7 +244,9 @@ class Outages:
         if (leader := self._agent.stepped_down_for) and not self._is_leaderless:
             shown = leader if rights is None or rights.reads("node", leader) else ""
             node = self._agent.config.node_name
-            yield Finding("critical", *store_findings.stepped_down_texts(node, shown))
+            uses_etcd = any(one.name == leader and one.uses_etcd for one in self._servers)
+            texts = store_findings.stepped_down_texts(node, shown, uses_etcd=uses_etcd)
+            yield Finding("critical", *texts)
         if self._agent.shared and self._agent.shared.uncopied_catalog:
             node = self._agent.config.node_name
             yield Finding("critical", *store_findings.uncopied_catalog_texts(node, self._own))

@@ -64,20 +64,25 @@ def two_leaders_texts(datacenter: str, names: Sequence[str]) -> tuple[str, str, 
     )
 
 
-def stepped_down_texts(node: str, leader: str) -> tuple[str, str, str]:
+def stepped_down_texts(node: str, leader: str, *, uses_etcd: bool = False) -> tuple[str, str, str]:
     """Word a server in bootstrap mode that follows `leader`, which is empty if it is hidden."""
     leader = leader or "another server"
+    step = (
+        f"If {leader} has the right data, restart {node} without -bootstrap. Otherwise back up that "
+        "store too, stop its servers, and force-leave them."
+    )
+    if uses_etcd:
+        step = (
+            f"Restart {node} without -bootstrap, and with the -store of {leader}. If the file was "
+            "never copied to etcd, `gossip top` here then has the steps that keep the keys of both."
+        )
     return (
         f"{node} has stepped down: {leader} leads with another catalog",
         (
             f"Keys, tokens and services that were written only to {node} are not served. They remain "
             "in its catalog.db."
         ),
-        (
-            f"Back that file up with `gossip store copy`. If {leader} has the right data, restart "
-            f"{node} without -bootstrap. Otherwise back up that store too, stop its servers, and "
-            "force-leave them."
-        ),
+        f"Back that file up with `gossip store copy`. {step}",
     )
 
 
@@ -91,7 +96,9 @@ def uncopied_catalog_texts(node: str, datacenter: str) -> tuple[str, str, str]:
             "To serve them: 1. Save the newer keys with `gossip kv export >newer.json`. 2. Stop all "
             f"servers. 3. Back up etcd's store with `{copy} ETCD_URL etcd-backup.db`. 4. Run "
             f"`etcdctl del --prefix gossip/{datacenter}/`, then `{copy} DATA_DIR ETCD_URL` on "
-            f"{node}. 5. Start the servers, run `gossip kv import @newer.json`, and create newer "
-            "tokens again. If you do not need the file, move it out of the data directory."
+            f"{node}, and move its files catalog.* to another folder. 5. Start the servers, and run "
+            "`gossip kv import @newer.json`. A key that is in both stores keeps its newer value. "
+            f"With ACLs, only the former tokens of {node} work then, so create newer ones again. "
+            "If you do not need the file, move it out of the data directory."
         ),
     )

@@ -12,8 +12,10 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from agent.model.tags import (
+    ELECTED,
     FORWARD_TAG,
     FORWARD_VERSION,
+    Claim,
     follows,
     is_elected,
     may_lead,
@@ -35,6 +37,7 @@ __all__ = [
     "Server",
     "ServerMembers",
     "Servers",
+    "holder_of_data",
     "leader_of",
     "raft_may_lead",
     "server_of",
@@ -92,6 +95,21 @@ def leader_of(servers: Iterable[Server]) -> Server | None:
     return min(leading, key=lambda server: (not server.ours, server.rank), default=None)
 
 
+def holder_of_data(members: Iterable[Member], begun: int) -> Member | None:
+    """Return a server whose catalog file an unused store in etcd would hide.
+
+    `begun` is that store's `Claim.since`. A failed server counts, since stopping it is the first
+    step of a migration. One that has left was given up by its operator.
+    """
+    for member in members:
+        server, claimed = server_of(member), Claim.of(member.tags)
+        if server is None or claimed is None or server.is_elected or server.follows:
+            continue
+        if claimed[0].since < begun and member.status in {MemberStatus.ALIVE, MemberStatus.FAILED}:
+            return member
+    return None
+
+
 class ServerMembers:
     """The members of one pool that have a server's role, in any status."""
 
@@ -139,6 +157,18 @@ class Servers:
     def lan_members(self) -> list[Member]:
         """Return the servers of the LAN pool as members, including those that failed or left."""
         return self._lan.members.get()
+
+    def hides_data(self, server: Server) -> bool:
+        """Whether a server has an unused store in etcd, although another has the data.
+
+        It exits once it hears of that one. A single write before that would make its store the
+        real one, so no request must go there. Only the LAN pool counts, as at that server: the WAN
+        pool may still list the former server of a datacenter that was rebuilt.
+        """
+        begun = server.rank[0]
+        if server.dc != self.datacenter or not server.is_elected or begun == ELECTED:
+            return False
+        return holder_of_data(self.lan_members(), begun) is not None
 
     def has_leader_of_ours(self) -> bool:
         """Whether our datacenter has a leader that accepts forwarded requests."""

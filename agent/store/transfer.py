@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from agent.config.etcd import EtcdSettings
     from agent.store.changes import Change
 
-__all__ = ["CATALOG", "copy", "mark_restored"]
+__all__ = ["CATALOG", "copy", "mark_restored", "read_file"]
 
 CATALOG = "catalog.db"
 """The name of the store in a data directory."""
@@ -48,7 +48,7 @@ async def copy(
     Raises:
         GossipError: the source is unusable, or the target is not empty.
     """
-    loaded = _read_file(source) if isinstance(source, Path) else await _read_etcd(source)
+    loaded = read_file(source) if isinstance(source, Path) else await _read_etcd(source)
     # The source may go on after this moment, and its later indexes must not come up again.
     loaded = Loaded(index_after_restore(loaded.index), loaded.entries)
     if isinstance(target, Path):
@@ -107,7 +107,8 @@ def _complete(head: Head | None, settings: EtcdSettings) -> Head:
     return head
 
 
-def _read_file(path: Path) -> Loaded:
+def read_file(path: Path) -> Loaded:
+    """Read a catalog file as of one moment. Raises `GossipError`."""
     try:
         if not path.is_file():
             raise GossipError(
@@ -197,7 +198,9 @@ def _not_empty(client: EtcdClient, found: Snapshot) -> GossipError:
         )
     return GossipError(
         f"{problem}. That store was copied there or has been used, so it stays."
-        " To use the source instead, copy it to an empty etcd"
+        " If the source is a server's catalog that was never copied, leave its files in place, and"
+        " start all servers with -store and without -bootstrap. `gossip top` at that server then"
+        " has the steps that keep the keys of both. To use only the source, copy it to an empty etcd"
     )
 
 

@@ -28,9 +28,12 @@ def lost(settings: EtcdSettings) -> str:
     return (
         f"{LOST}: it has started without its data, as when its disk is not mounted. Stop etcd, and"
         " start it with that data; running servers then resume by themselves. Only if the data is"
-        f" gone for good, restore a backup with `{_command('copy', settings, 'BACKUP')}`. Without a"
-        f" backup, `{_command('restored', settings)}` begins an empty store, and gives up all keys,"
-        " sessions and ACL tokens"
+        " gone for good: if a server still runs, first save its keys there with `gossip kv export"
+        f" -stale >keys.json`. Then restore a backup with `{_command('copy', settings, 'BACKUP')}`."
+        f" Without a backup, `{_command('restored', settings)}` begins an empty store, and gives up"
+        " all keys, sessions and ACL tokens. When a server leads again, `gossip kv import"
+        " @keys.json` brings the saved keys back. With ACLs, an empty store first needs the master"
+        " token or `gossip acl bootstrap`"
     )
 
 

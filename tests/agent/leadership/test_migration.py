@@ -8,6 +8,7 @@ import pytest
 
 from agent.config.etcd import EtcdSettings
 from agent.leadership.reconcile import Reconciler
+from agent.leadership.shared import SharedServer
 from agent.store import transfer
 from agent.store.etcd.client import span
 from agent.store.etcd.unused import BEGUN
@@ -15,7 +16,7 @@ from gossip import MemberStatus
 from gossip.errors import ConfigError, GossipError
 from tests.support.agents import eventually, running
 from tests.support.etcd import etcd_cluster, follow_advice, opened, put
-from tests.support.forwarding import KEY, join, server
+from tests.support.forwarding import KEY, join, join_wan, server
 
 pytestmark = pytest.mark.system
 
@@ -193,6 +194,37 @@ async def test_a_spare_exits_while_the_stopped_server_is_listed(etcd, data, capl
             assert not other.agent.finished.done()
 
 
+async def test_a_client_spares_the_empty_store_of_servers_that_have_not_heard_of_the_old_one(
+    etcd, data, monkeypatch
+):
+    monkeypatch.setattr(SharedServer, "_skipped_migration", lambda *_: "")
+    async with running("client") as client:
+        async with on_file(data) as old:
+            await join(client, old)
+        await eventually(lambda: client.agent.cluster.count(MemberStatus.FAILED), within=30)
+        async with server("a", "dc1", store=etcd.url()) as a:
+            await leads(a)
+            async with server("follower", "dc1", store=etcd.url()) as follower:
+                for spare in (follower, a):
+                    await join(client, spare)
+                    assert (await client.get("/v1/kv/k?stale")).status == 500
+                    assert (await client.put("/v1/kv/new")).status == 500
+
+                await client.put("/v1/agent/force-leave/old")
+                assert (await client.put("/v1/kv/new")).json is True
+
+
+async def test_a_client_uses_the_copied_store_while_the_old_server_is_listed(etcd, data):
+    async with running("client") as client:
+        async with on_file(data) as old:
+            await join(client, old)
+        await eventually(lambda: client.agent.cluster.count(MemberStatus.FAILED), within=30)
+        await transfer.copy(data / "catalog.db", EtcdSettings(etcd.url()), print)
+        async with server("a", "dc1", store=etcd.url()) as a:
+            await join(client, a)
+            assert (await client.get("/v1/kv/k?raw")).json == 1
+
+
 async def test_an_external_node_counts_as_use(etcd, data):
     async with server("a", "dc1", store=etcd.url()) as a:
         await leads(a)
@@ -221,3 +253,28 @@ async def test_a_catalog_that_was_never_copied_is_a_problem_until_it_is(etcd, da
     await etcd.members[0].call("kv/deleterange", span(b"gossip/dc1/"))
     await transfer.copy(data / "catalog.db", EtcdSettings(etcd.url()), print)
     assert "never copied" not in await overview_on_etcd()
+
+
+@pytest.mark.parametrize("has_key", [True, False])
+async def test_a_server_that_stepped_down_names_its_uncopied_keys(etcd, data, has_key):
+    async with server("a", "dc1", store=etcd.url()) as a:
+        await leads(a)
+        await a.put("/v1/kv/newer")
+        async with on_file(data) as old:
+            if not has_key:
+                await old.ask("DELETE", "/v1/kv/k")
+            await join(old, a)
+            await eventually(lambda: '"a"' in (data / "leadership.json").read_text(), within=30)
+        async with server("old", "dc1", store=etcd.url(), data_dir=str(data)) as old:
+            assert ("never copied" in (await old.get("/v1/agent/overview")).text) == has_key
+
+
+async def test_another_datacenter_reaches_one_that_was_rebuilt_on_etcd(etcd, data):
+    async with server("far", "west", bootstrap=True) as far:
+        async with on_file(data) as old:
+            await join_wan(old, far)
+        await eventually(lambda: far.agent.wan.cluster.count(MemberStatus.FAILED), within=30)
+        async with server("new", "dc1", store=etcd.url()) as new:
+            await leads(new)
+            await join_wan(new, far)
+            assert (await far.get("/v1/catalog/services?dc=dc1")).status == 200

@@ -64,5 +64,6 @@ async def test_only_the_server_that_stepped_down_says_so(etcd):
         server("stray", "dc1", bootstrap=True) as stray,
     ):
         await join(stray, a)
-        await shown(stray, "stray has stepped down: a leads")
+        seen = await shown(stray, "stray has stepped down: a leads")
+        assert "with the -store of a" in seen["Next"]
         assert "stepped down" not in (await a.get("/v1/agent/overview")).text

@@ -78,6 +78,37 @@ def test_the_alarm_after_a_hold_does_not_advise_waiting(play):
     play(story, server="a")
 
 
+@pytest.mark.parametrize("is_planned", [True, False])
+def test_the_reason_of_a_maintenance_outlasts_its_server_but_not_its_end(play, is_planned):
+    async def story(pool, fleet):
+        await fleet.put("a", "/v1/agent/maintenance?enable=true&for=1h&reason=new%0Akernel")
+        await asyncio.sleep(0 if is_planned else 2)
+        await stop_server(fleet, is_planned=is_planned)
+        await asyncio.sleep(TOLD)
+        assert "a is in maintenance mode: new kernel." in (await problem(pool, "b"))["Reason"]
+
+        monitor = fleet.monitor("b")
+        report = Report(SimpleNamespace(reads=lambda _kind, name: name != "a"))
+        hidden = Outages(monitor.agent, monitor.agent.lan, report, monitor)
+        assert "kernel" not in str(hidden.severe(is_cut_off=False))
+
+        await fleet.start("a")
+        await fleet.end_maintenance("a")
+        await asyncio.sleep(TOLD)
+        await fleet.put("a", "/v1/agent/maintenance?enable=true&for=1h")
+        await stop_server(fleet)
+        await asyncio.sleep(TOLD)
+        assert "a is in maintenance mode. " in (await problem(pool, "b"))["Reason"]
+
+    def open_server_port(fleet):
+        fleet.has_full_servers = True
+        for name in "abc":  # aiohttp would bind a real socket to any other address
+            ip = fleet.loop.machines[name].ip
+            fleet.own_settings[name] = {"bind_addr": "0.0.0.0", "advertise_addr": ip}
+
+    play(story, server="a", prepare=open_server_port)
+
+
 def test_a_longer_hold_does_not_give_a_second_time_of_return(play):
     async def story(pool, fleet):
         await fleet.announce_maintenance("a", EXPECT_BACK + 3600)

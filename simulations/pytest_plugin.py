@@ -162,9 +162,9 @@ def _loop_factory(options: Options) -> Callable[[], Any]:
         from simulations.fixture.hosts import HostLoop  # noqa: PLC0415
 
         return HostLoop
-    from simulations.virtual import VirtualLoop  # noqa: PLC0415
+    from simulations.fixture.real_world import VirtualFixtureLoop  # noqa: PLC0415
 
-    return lambda: VirtualLoop(options.seed, limit=options.limit)
+    return lambda: VirtualFixtureLoop(options.seed, limit=options.limit)
 
 
 def _make(options: Options, loop: Any, item: pytest.Item) -> GossipCluster:

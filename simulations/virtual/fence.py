@@ -36,11 +36,12 @@ _ADVICE = (
 class Simulation(Protocol):
     """The owner of simulated addresses."""
 
-    real_needs: int
-    """Counts each child process, and each real socket that is refused a simulated address."""
+    def refuses(self, host: str, port: object = None) -> bool:
+        """Whether real sockets must not use a name in lower case, an IP address, or this port."""
+        ...
 
-    def simulates(self, host: str, port: object = None) -> bool:
-        """Whether a name in lower case, an IP address, or this port of it is simulated."""
+    def note_real_use(self) -> None:
+        """Hear of a real socket's traffic or of a child process, in any thread."""
         ...
 
 
@@ -81,13 +82,13 @@ def _wrap(owner: object, name: str, check: Callable[..., None]) -> None:
     _wrapped.append((owner, name, original, wrapper))
 
 
-def _is_simulated(host: str, port: object = None) -> bool:
+def _fenced() -> list[Simulation]:
     with _lock:
-        simulations = list(_simulations)
-    owners = [simulation for simulation in simulations if simulation.simulates(host, port)]
-    for simulation in owners:
-        simulation.real_needs += 1
-    return bool(owners)
+        return list(_simulations)
+
+
+def _is_simulated(host: str, port: object = None) -> bool:
+    return any(simulation.refuses(host, port) for simulation in _fenced())
 
 
 def _name(host: object) -> str:
@@ -110,6 +111,8 @@ def _check_destination(_sock: object, *arguments: object) -> None:
         case *_, tuple((str() | bytes() | bytearray() as host, int(port), *_)):
             if _is_simulated(target := _ip(host) or _name(host), port):
                 raise OSError(errno.EOPNOTSUPP, f"{target} port {port} {_ADVICE}")
+    for simulation in _fenced():
+        simulation.note_real_use()
 
 
 def _check_name(host: object) -> None:
@@ -136,10 +139,8 @@ def _check_name_info(address: tuple[object, ...], flags: int) -> None:
 def _check_command(_process: object, command: object = None, *_: object) -> None:
     """Refuse a command that names a machine's address. The fence cannot follow a child process."""
     words = set(re.findall(r"[\d.]+", str(command)))
-    with _lock:
-        simulations = list(_simulations)
-    for simulation in simulations:
-        simulation.real_needs += 1
+    for simulation in _fenced():
+        simulation.note_real_use()
         for machine in list(getattr(simulation, "machines", {}).values()):
             if machine.ip in words:
                 message = (

@@ -17,6 +17,7 @@ import math
 import random
 import selectors
 import time
+from asyncio import all_tasks  # by name, because async fixtures get a narrower one
 from collections import Counter
 from contextvars import Context, ContextVar, copy_context
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -76,10 +77,13 @@ class _Selector(selectors.DefaultSelector):
 
     skip: Callable[[float | None], None]
     threads: Threads | None = None
+    on_busy: Callable[[], None] | None = None
     expects_signals = False
 
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
         real = len(self.get_map()) > 1  # besides the loop's own socket, which wakes it up
+        if timeout == 0 and self.on_busy:
+            self.on_busy()
         if timeout == 0 and not (real or self.expects_signals):
             return []  # the loop is awake and has nothing to read, so spare the system call
         if self.threads is not None and timeout != 0 and self.threads.any_busy():
@@ -91,6 +95,10 @@ class _Selector(selectors.DefaultSelector):
             return super().select(None)
         self.skip(timeout)
         return []
+
+    def wait(self, timeout: float | None) -> bool:
+        """Wait in real time. Return whether the next `select` has something to report."""
+        return bool(super().select(timeout))
 
     def _wait_for(self, threads: Threads, timeout: float | None) -> None:
         """Wait in real time until the threads are idle, the loop has work or its timer is due."""
@@ -131,6 +139,8 @@ class VirtualLoop(SocketMethods):
         self._now = START
         self.wall: Callable[[], float] = lambda: EPOCH + self.time()
         """Returns the machines' Unix time. The fixture puts the test's clock here."""
+        self.on_refused: Callable[[str], None] = lambda _host: None
+        """Called in the thread whose real socket has asked for a simulated host."""
         raise_fence(self)
 
     def close(self) -> None:
@@ -181,7 +191,7 @@ class VirtualLoop(SocketMethods):
     def _waiting(self) -> str:
         """Describe where each task is waiting, for an error message."""
         lines = []
-        for task in sorted(asyncio.all_tasks(self), key=lambda task: task.get_name()):
+        for task in sorted(all_tasks(self), key=lambda task: task.get_name()):
             if frames := task.get_stack(limit=1):
                 place = frames[0]
                 lines.append(f"{task.get_name()}: {place.f_code.co_filename}:{place.f_lineno}")
@@ -197,11 +207,14 @@ class VirtualLoop(SocketMethods):
         """The machine of this name, made if there is none."""
         machine = self.machines.get(name)
         if machine is None:
-            number = len(self.machines)
+            number = self._next_machine_number()
             ip = f"10.{number // 62500}.{number // 250 % 250}.{number % 250 + 1}"
             machine = VirtualMachine(self, name, ip, random.Random(f"{self.seed} {name}"))
             self.machines[name] = machine
         return machine
+
+    def _next_machine_number(self) -> int:
+        return len(self.machines)
 
     def simulates(self, host: str, port: object = None) -> bool:
         """Whether `host` is a machine's name, in its /24 network, or was bound. Thread-safe.
@@ -216,6 +229,19 @@ class VirtualLoop(SocketMethods):
             ip == host and (bound == port or not (ip.startswith("127.") or ip == "::1"))
             for ip, bound in list(self.wires.used)
         )
+
+    def refuses(self, host: str, port: object = None) -> bool:
+        """Tell the fence to keep real sockets away from all that is simulated."""
+        is_refused = self.simulates(host, port)
+        if is_refused:
+            self.on_refused(host)
+        return is_refused
+
+    def note_real_use(self) -> None:
+        """Do nothing: virtual time waits for no real socket or child process."""
+
+    def note_simulated_use(self) -> None:
+        """Hear that the caller uses a machine, or joins or stops a member. Do nothing."""
 
     @contextlib.contextmanager
     def on_machine(self, machine: VirtualMachine | None) -> Iterator[None]:
@@ -248,7 +274,7 @@ class VirtualLoop(SocketMethods):
         # From Python 3.12, libraries such as aiohttp make eager tasks without `create_task`.
         eager = [
             task
-            for task in asyncio.all_tasks(self)
+            for task in all_tasks(self)
             if getattr(task, "get_context", Context)().get(_machine) is machine
             and task not in machine.tasks
             and task not in machine.visitors

@@ -79,6 +79,12 @@ class VirtualSocket:
         if option[:2] == (socket.SOL_SOCKET, socket.SO_LINGER):
             self.drops_unsent = option[2] == struct.pack("ii", 1, 0)
 
+    def shutdown(self, how: int) -> None:
+        """Close the sending direction of a connection. Reading goes on."""
+        for stream in self.machine.streams:
+            if stream.get_extra_info("socket") is self and how != socket.SHUT_RD:
+                stream.write_eof()
+
     def listen(self, _backlog: int) -> None:
         """Do nothing. The accept queue is not simulated."""
 
@@ -122,6 +128,7 @@ class VirtualMachine(Machine):
         parked: the deferred callbacks.
         life: changes with each kill. Timers of an earlier life do not fire.
         tasks, sockets, streams: what a kill ends, in the order of creation.
+        real_transports: those that an async fixture has opened here. Only a kill affects them.
         ended_tasks: the finished tasks that something still refers to.
         visitors: the tasks from elsewhere that are in an `on_machine` block. A kill spares them.
     """
@@ -142,6 +149,7 @@ class VirtualMachine(Machine):
         self.ended_tasks: WeakSet[asyncio.Task[Any]] = WeakSet()
         self.sockets: dict[VirtualSocket, None] = {}
         self.streams: dict[Stream, None] = {}
+        self.real_transports: list[asyncio.Transport] = []
         self.visitors: list[asyncio.Task[Any] | None] = []
         self._closers: list[WeakMethod[Callable[[], Awaitable[None]]]] = []
         self._killing = asyncio.Lock()
@@ -198,6 +206,8 @@ class VirtualMachine(Machine):
         self, ip: str, port: int
     ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         """Open a connection from this machine."""
+        if ip != self.ip and not ip.startswith("127."):
+            self._loop.note_simulated_use()
         return await self._loop.wires.open_connection(self, (ip.partition("%")[0], port))
 
     def worker(self, name: str) -> Worker:
@@ -229,7 +239,8 @@ class VirtualMachine(Machine):
 
     def source_ip(self) -> str:
         """Return the source address for outgoing connections."""
-        return next((sock.address[0] for sock in self.sockets), self.ip)
+        twins = self._loop.wires.aliases.values()
+        return next((one.address[0] for one in self.sockets if one.address not in twins), self.ip)
 
     # Faults
 

@@ -33,10 +33,6 @@ class SocketMethods(asyncio.SelectorEventLoop):
         super().__init__(selector)
         self.dns: dict[str, list[str]] = {}
         """Further host names, each with its machine names or IP addresses. Change it at will."""
-        self.real_needs = 0
-        """How often code has asked for a real server, a child process, or something not simulated."""
-        self.may_spawn: Callable[[], bool] = lambda: True
-        """Whether asyncio may start a child process now."""
         self._dialed: WeakKeyDictionary[socket.socket, Stream] = WeakKeyDictionary()
 
     @abstractmethod
@@ -46,22 +42,6 @@ class SocketMethods(asyncio.SelectorEventLoop):
     @abstractmethod
     def simulates(self, host: str, port: object = None) -> bool:
         """Whether this name or address is simulated."""
-
-    def _refuse(self, limit: str) -> NoReturn:
-        self.real_needs += 1
-        raise NotImplementedError(f'in virtual time, {limit}; kind="processes" has no such limit')
-
-    async def subprocess_exec(self, *arguments: Any, **options: Any) -> Any:
-        """Start a real process, for which virtual time does not wait."""
-        if not self.may_spawn():
-            self._refuse("nothing waits for a child process")
-        return await super().subprocess_exec(*arguments, **options)
-
-    async def subprocess_shell(self, *arguments: Any, **options: Any) -> Any:
-        """Like `subprocess_exec`."""
-        if not self.may_spawn():
-            self._refuse("nothing waits for a child process")
-        return await super().subprocess_shell(*arguments, **options)
 
     # Names
 
@@ -77,7 +57,6 @@ class SocketMethods(asyncio.SelectorEventLoop):
             alike = (one for one in self.machines.values() if one.name.lower() == host.lower())
             machine = self.machines.get(host) or next(alike, None)
             if machine is None and host != "localhost":
-                self.real_needs += 1
                 raise socket.gaierror(socket.EAI_NONAME, f"no machine is called {host}") from None
             ip = machine.ip if machine else "127.0.0.1"
         if ":" in ip:
@@ -96,11 +75,11 @@ class SocketMethods(asyncio.SelectorEventLoop):
         if sock is None:
             if isinstance(host, list | tuple):
                 if len(host) > 1:
-                    self._refuse("a server has one address, not several")
+                    _refuse("a server has one address, not several")
                 host = host[0]
             sock = self.here().bind(kind, *await self._resolve(host or "0.0.0.0", port))  # noqa: S104
         if not isinstance(sock, VirtualSocket):
-            self._refuse("the loop takes addresses to bind, not real sockets")
+            _refuse("the loop takes addresses to bind, not real sockets")
         return sock
 
     async def create_datagram_endpoint(  # type: ignore[override]
@@ -130,7 +109,7 @@ class SocketMethods(asyncio.SelectorEventLoop):
     ) -> VirtualServer:
         """Accept connections on the present machine."""
         if ssl:
-            self._refuse(_NO_TLS)
+            _refuse(_NO_TLS)
         bound = await self._bind(socket.SOCK_STREAM, sock, host, port)
         return self.wires.listen(bound, protocol_factory)
 
@@ -154,18 +133,16 @@ class SocketMethods(asyncio.SelectorEventLoop):
         if ssl:
             if stream is not None:
                 stream.abort()
-            self._refuse(_NO_TLS)
+            _refuse(_NO_TLS)
         if stream is None:
             if host is None or port is None:
-                self._refuse("the loop connects to simulated servers, not real sockets")
+                _refuse("the loop connects to simulated servers, not real sockets")
             stream = await self._dial(await self._resolve(host, port))
         protocol = protocol_factory()
         stream.begin(protocol)
         return stream, protocol
 
     async def _dial(self, address: Address) -> Stream:
-        if not self.simulates(*self.wires.destination(self.here(), address)):
-            self.real_needs += 1
         try:
             return await self.wires.connect(self.here(), address)
         except ConnectionRefusedError as error:  # libraries expect an error number
@@ -181,14 +158,11 @@ class SocketMethods(asyncio.SelectorEventLoop):
             if self.simulates(*target):
                 self._dialed[sock] = await self._dial(target)
                 return
-        self.real_needs += 1
         await super().sock_connect(sock, address)
 
     def _real(self, sock: socket.socket | VirtualSocket) -> socket.socket:
         if isinstance(sock, VirtualSocket) or sock in self._dialed:
-            self._refuse(
-                "a simulated connection needs a transport, as from asyncio.open_connection"
-            )
+            _refuse("a simulated connection needs a transport, as from asyncio.open_connection")
         return sock
 
     async def sock_recv(self, sock: socket.socket, nbytes: int) -> bytes:
@@ -205,11 +179,11 @@ class SocketMethods(asyncio.SelectorEventLoop):
 
     async def sendfile(self, *_: Any, **__: Any) -> int:
         """Raise NotImplementedError, on which aiohttp writes the file itself."""
-        self._refuse("sendfile is not simulated")
+        _refuse("sendfile is not simulated")
 
     async def start_tls(self, *_: Any, **__: Any) -> asyncio.Transport:
         """Raise NotImplementedError."""
-        self._refuse(_NO_TLS)
+        _refuse(_NO_TLS)
 
 
 _NO_TLS = "TLS is not simulated"
@@ -217,3 +191,7 @@ _NO_TLS = "TLS is not simulated"
 
 def _text(host: object) -> str:
     return host.decode() if isinstance(host, bytes) else str(host)
+
+
+def _refuse(limit: str) -> NoReturn:
+    raise NotImplementedError(f'in virtual time, {limit}; kind="processes" has no such limit')

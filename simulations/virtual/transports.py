@@ -47,6 +47,8 @@ class VirtualServer(asyncio.AbstractServer):
         self.sock = sock
         self.context = copy_context()
         """The listener's context, so that accepts wait while its machine is paused."""
+        self.on_close: Callable[[], None] = lambda: None
+        self._serving: asyncio.Future[None] | None = None
 
     def accept(self, stream: Stream) -> None:
         """Serve a connection that was made."""
@@ -62,6 +64,27 @@ class VirtualServer(asyncio.AbstractServer):
         """Stop listening. Established connections stay open."""
         self._loop.wires.stop_listening(self)
         self.sock.close()
+        self.on_close()
+        if self._serving:
+            self._serving.cancel()
+
+    def close_clients(self) -> None:
+        """Close the established connections."""
+        for stream in self._clients():
+            stream.close()
+
+    def abort_clients(self) -> None:
+        """Reset the established connections."""
+        for stream in self._clients():
+            stream.abort()
+
+    @property
+    def has_local_clients(self) -> bool:
+        """Whether a connection from the server's own machine is open."""
+        return any(one.peer and one.peer.machine is one.machine for one in self._clients())
+
+    def _clients(self) -> list[Stream]:
+        return [one for one in self.sock.machine.streams if one.address == self.sock.address]
 
     async def wait_closed(self) -> None:
         """Return immediately."""
@@ -70,9 +93,10 @@ class VirtualServer(asyncio.AbstractServer):
         """Do nothing. The server listens from creation."""
 
     async def serve_forever(self) -> None:
-        """Serve until the caller is cancelled."""
+        """Serve until the server is closed, or the caller is cancelled."""
+        self._serving = self._loop.create_future()
         try:
-            await self._loop.create_future()
+            await self._serving
         finally:
             self.close()
 
@@ -88,6 +112,8 @@ class VirtualServer(asyncio.AbstractServer):
 class Stream(asyncio.Transport):
     """One end of a connection."""
 
+    _start_tls_compatible = True  # asyncio's `start_tls` needs this and `_force_close`
+
     def __init__(
         self, loop: VirtualLoop, machine: VirtualMachine, address: Address, peer: Address
     ) -> None:
@@ -97,6 +123,7 @@ class Stream(asyncio.Transport):
         self.machine = machine
         self.address = address
         self.peer: Stream | None = None
+        self.in_pieces = True
         self.context = copy_context()
         """The protocol is called in this context, so that its machine's faults apply."""
         self.established: asyncio.Future[None] | None = None
@@ -241,7 +268,8 @@ class Stream(asyncio.Transport):
             return
         loop = self._loop
         loop.trace.add(loop.time(), "stream", self.machine.name, peer.machine.name, bytes(data))
-        for chunk in loop.network.chunks(bytes(data)):
+        chunks = loop.network.chunks(bytes(data)) if self.in_pieces else [bytes(data)]
+        for chunk in chunks:
             self._in_flight += len(chunk)
             self.carry(partial(peer.receive, chunk))
         if self._writing and self._in_flight > WINDOW:
@@ -271,6 +299,10 @@ class Stream(asyncio.Transport):
         if not self._closing:
             self._lose(None)
             self._send_reset()
+
+    def _force_close(self, error: Exception | None) -> None:
+        self.write_eof()
+        self._lose(error)
 
     def is_closing(self) -> bool:
         """Whether it was closed, here or by the other end."""

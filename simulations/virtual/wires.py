@@ -35,6 +35,8 @@ class Wires:
         self.bound: dict[tuple[socket.SocketKind, Address], VirtualSocket] = {}
         self.used: set[Address] = set()
         """Every address that was ever bound. It stays simulated while its server is down."""
+        self.aliases: dict[tuple[socket.SocketKind, Address], Address] = {}
+        """The addresses of a fixture's real sockets, each with that of its simulated twin."""
         self._datagrams: dict[Address, _Datagrams] = {}
         self._servers: dict[Address, VirtualServer] = {}
         self._next_port = 49152
@@ -69,6 +71,8 @@ class Wires:
 
     def send(self, sock: VirtualSocket, data: bytes, address: Address) -> None:
         """Send a datagram, subject to delay, loss and duplication."""
+        if address not in self._datagrams:
+            address = self._look_up(*address)
         loop, target, source = self._loop, self._datagrams.get(address), sock.machine
         if source.down:
             return
@@ -81,6 +85,13 @@ class Wires:
         loop.trace.add(loop.time(), kind, source.name, there.name, data)
         for delay in delays:
             loop.call_on_arrival(delay, self._arrive, address, data, sock.address)
+
+    def _look_up(self, host: str, port: int) -> Address:
+        """Return the address for which a machine's name, ``localhost`` or an alias stands."""
+        if machine := self._loop.machines.get(host):
+            return machine.ip, port
+        address = "127.0.0.1" if host == "localhost" else host, port
+        return self.aliases.get((socket.SOCK_DGRAM, address), address)
 
     def _arrive(self, address: Address, data: bytes, source: Address) -> None:
         target = self._datagrams.get(address)
@@ -114,10 +125,10 @@ class Wires:
         return reader, asyncio.StreamWriter(transport, protocol, reader, self._loop)
 
     def destination(self, machine: VirtualMachine, address: Address) -> Address:
-        """Return `address`, or the machine's own if loopback means one of its servers."""
+        """Return the server's address for an alias, or for loopback if that means the machine's own."""
         own = machine.ip, address[1]
         local = address[0] == "127.0.0.1" and address not in self._servers and own in self.used
-        return own if local else address
+        return own if local else self.aliases.get((socket.SOCK_STREAM, address), address)
 
     async def connect(self, machine: VirtualMachine, address: Address) -> Stream:
         """Open a connection; returns when the other machine has accepted it. Call `begin` on it.
@@ -127,16 +138,21 @@ class Wires:
         """
         if machine.down:  # the kill cancels the caller meanwhile
             await asyncio.sleep(1)
-        address = self.destination(machine, address)
-        self._next_port = self._next_port + 1 if self._next_port < 65535 else 49152
-        near = Stream(self._loop, machine, (machine.source_ip(), self._next_port), address)
+        dialed, address = address, self.destination(machine, address)
         owner = self._owner(address, machine)
+        # A fixture's connection to its own server must look like one over the real loopback.
+        is_loopback = owner is machine and (socket.SOCK_STREAM, dialed) in self.aliases
+        loopback = "::1" if ":" in dialed[0] else "127.0.0.1"
+        source = loopback if is_loopback else machine.source_ip()
+        self._next_port = self._next_port + 1 if self._next_port < 65535 else 49152
+        near = Stream(self._loop, machine, (source, self._next_port), address)
         accepted: asyncio.Future[None] = self._loop.create_future()
         if owner is None:  # a router reports the host as unreachable
             await asyncio.sleep(self._loop.network.weather.latency)
             raise ConnectionRefusedError(f"no route to {address[0]}:{address[1]}")
         far = Stream(self._loop, owner, address, near.address)
         near.peer, far.peer = far, near
+        near.in_pieces = far.in_pieces = not is_loopback
         near.established = accepted
         machine.streams[near] = None
 
@@ -223,6 +239,9 @@ class _Datagrams(asyncio.DatagramTransport):
             self._loop.call_soon(self._protocol.connection_lost, None)
 
     abort = close
+
+    def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
+        """Ignore the limits, which anyio sets. Nothing is buffered."""
 
     def is_closing(self) -> bool:
         """Whether it was closed."""

@@ -34,10 +34,12 @@ class _Guard:
 
     def __init__(self) -> None:
         self.refused: list[str] = []
-        self.real_needs = 0
         self._shared = _namespace()
 
-    def simulates(self, host: str, port: object = None) -> bool:
+    def note_real_use(self) -> None:
+        pass
+
+    def refuses(self, host: str, port: object = None) -> bool:
         local = host in _LOCAL or (host.startswith("127.") and host[-1].isdigit())
         if local or (host, port) in _ROUTE_PROBES or _namespace() != self._shared:
             return False

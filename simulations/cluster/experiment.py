@@ -114,7 +114,11 @@ def run_processes(
         experiment = _Experiment(
             plan, folder, router, on_progress, logs, seed=seed, count_traffic=count_traffic
         )
-        return asyncio.run(_interruptible(experiment, idle, fail_fast=fail_fast))
+        try:
+            return asyncio.run(_interruptible(experiment, idle, fail_fast=fail_fast))
+        except (asyncio.CancelledError, KeyboardInterrupt):
+            # Not in the task, which `asyncio.run` also cancels after any other exception.
+            raise Interrupted(experiment.so_far(), plan) from None
 
 
 def _allow_open_files() -> None:
@@ -128,12 +132,9 @@ async def _interruptible(experiment: _Experiment, idle: float, *, fail_fast: boo
     task = asyncio.current_task()
     assert task is not None  # noqa: S101 - we run in it
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, task.cancel)
-    try:
-        async with experiment.started():
-            await experiment.measure_latency(idle)
-            return await (experiment.run_until_failure() if fail_fast else experiment.run())
-    except asyncio.CancelledError:
-        raise Interrupted(experiment.so_far(), experiment.plan) from None
+    async with experiment.started():
+        await experiment.measure_latency(idle)
+        return await (experiment.run_until_failure() if fail_fast else experiment.run())
 
 
 class _Experiment:

@@ -111,6 +111,7 @@ async def wait_for_quiet(hosts: Sequence[Host], within: float) -> bool:
     Every broadcast is sent several times, so agents go on counting duplicates while any of them has
     one queued. The pool is quiet if no agent's count has changed between two rounds of questions.
     Each health score must be 0 too, because an agent that has been overloaded probes more slowly.
+    Only probes lower the score, so that of a datacenter's only node does not count.
 
     Raises:
         RuntimeError: an agent has ended.
@@ -123,7 +124,7 @@ async def wait_for_quiet(hosts: Sequence[Host], within: float) -> bool:
         duplicates = []
         for host in hosts:  # one by one, so that the questions do not overload the machine
             stats = (await host.agent.call("GET", "/v1/agent/self")).json()["Stats"]["serf_lan"]
-            if int(stats["health_score"]):
+            if int(stats["health_score"]) and int(stats["members"]) > 1:
                 return False
             duplicates.append(int(stats.get("messages_heard_again", 0)))
         is_unchanged = duplicates == earlier

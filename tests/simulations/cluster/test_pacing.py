@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import sys
 from contextlib import AsyncExitStack
 from dataclasses import replace
 from pathlib import Path
@@ -96,7 +97,7 @@ def host_that_shows(stats_at):
     began = clock()
 
     async def call(_method, _path):
-        stats = {"health_score": 0} | stats_at(clock() - began)
+        stats = {"health_score": 0, "members": 2} | stats_at(clock() - began)
         return Response(200, None, json.dumps({"Stats": {"serf_lan": stats}}).encode())
 
     process = SimpleNamespace(running=True, exit_status=-9, tail=str)
@@ -125,6 +126,11 @@ async def test_the_wait_ends_when_the_last_agent_shows_quiet(busy_until_30):
     assert await wait_for_quiet(hosts, 100)
 
     assert 30 <= asyncio.get_running_loop().time() - began <= 33
+
+
+@pytest.mark.virtual_time
+async def test_the_score_of_an_agent_that_has_nobody_to_probe_is_not_awaited():
+    assert await wait_for_quiet([host_that_shows(lambda _: {"health_score": 1, "members": 1})], 100)
 
 
 @pytest.mark.virtual_time
@@ -180,6 +186,18 @@ def test_a_staged_plan_with_datacenters_and_a_program_runs():
     stages = [row.what for row in rows if row.at is None]
     assert "joining" in stages
     assert "waiting until the gossip of the joins is over" in stages
+
+
+@pytest.mark.slow
+def test_an_exception_that_stops_the_loop_is_not_taken_for_ctrl_c():
+    def stop_loop(row):
+        if "gossip of the joins" in row.what:
+            asyncio.get_running_loop().call_soon(sys.exit)  # as from a handler of signals
+
+    with pytest.raises((SystemExit, KeyboardInterrupt)) as raised:
+        run_processes(Plan(nodes=1, seconds=0.1, staged=True), stop_loop)
+
+    assert raised.type is SystemExit
 
 
 @pytest.mark.slow

@@ -8,6 +8,8 @@ import sys
 
 import pytest
 
+from simulations.cluster.network.machines import RELAY_QUEUE
+from simulations.cluster.network.relay import MAX_HELD
 from tests import ROOT
 from tests.support.prerequisites import require_machines, require_namespaces, require_tun
 from tests.support.processes import SIMULATE_WITHOUT_PLOTS
@@ -199,10 +201,12 @@ def test_a_delay_drops_nothing_in_a_burst(tmp_path):
 
 def test_packets_that_the_relay_cannot_hold_are_reported(tmp_path):
     require_tun()
+    # What a slow relay has not read when the plan ends passes unharmed, so fill both queues.
+    too_many = 2 * (MAX_HELD + RELAY_QUEUE)
     done, _ = cluster(
         tmp_path, 1,
         {"at": 0, "do": "reorder", "rate": 1.0, "delay": 3600},
-        {"at": 0.5, "do": "run", "nodes": B, "command": [*PYTHON, BURST, "30000"]},
+        {"at": 0.5, "do": "run", "nodes": B, "command": [*PYTHON, BURST, str(too_many)]},
     )  # fmt: skip
 
     assert "WARNING: The relay that delays packets lost" in done.stdout

@@ -119,8 +119,8 @@ class DeclaredFailed:
     It arrives when contact returns, and the member rejoins by itself. Only subscriptions that name
     this class in `kinds` receive it.
 
-    It can come twice if the accuser could send but not receive for over 30 s. It does not come if
-    this member returns within 200 ms, because Serf then drops the declaration.
+    It can come twice if the accuser could send but not receive for over 30 s. It may not come if
+    this member returns within 200 ms after a Serf agent's declaration, which Serf then drops.
     """
 
     by: str

@@ -60,6 +60,7 @@ MIN_RECONNECT_TIMEOUT = 60.0
 MAX_EVENT_RETENTION = 366 * 86400.0  # the library's limits
 MIN_EVENT_LOG_SIZE = 1024
 MIN_REPORT_DELAY = 1.0
+"""The shortest ``report_checks`` in seconds, apart from 0."""
 _LONGEST_ABSENCE = {"gback": "21600.01234567", "ghold": "82800.4294967295"}
 """The tags of `agent.pools.absences`, which an unhealthy member may need too."""
 SCRIPTS_OFF = (

@@ -1,6 +1,7 @@
 """The recorder's memory: two halves, each a checkpoint and the compressed steps that follow it.
 
-When the newer half is full, the older one is dropped and a new one begins.
+When the newer half is full, the older one is dropped and a new one begins. ``record_size`` counts
+compressed bytes.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """``gossip inspect``: read a pool without joining it, and say what is wrong.
 
 It knows no agent and runs no node: it speaks to gossip ports through `gossip.wire` alone.
+Metadata that is not Serf's tags is shown in hex.
 """
 
 from __future__ import annotations

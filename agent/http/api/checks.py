@@ -76,7 +76,7 @@ async def register(call: Call) -> Reply:
 
 
 async def deregister(call: Call) -> Reply:
-    """Remove a check. An unknown check is not an error."""
+    """Remove a check. An unknown one is an error only with ACLs or `http_tokens`."""
     await call.agent.local.deregister_check(call.rest)
     await call.agent.sync.wait_synced()
     return Reply()

@@ -43,6 +43,7 @@ __all__ = ["routes"]
 
 USE_LARGE = "; add ?large for a payload of up to 1 MiB"
 PROGRESS_INTERVAL = 0.2
+"""Seconds between the lines of ``?progress``."""
 _STATUS = {
     Refusal.IMPOSSIBLE: 400,
     Refusal.FORBIDDEN: 403,

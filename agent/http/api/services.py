@@ -77,7 +77,7 @@ def _replaces_checks(call: Call) -> bool:
 
 
 async def deregister(call: Call) -> Reply:
-    """Remove a service with its checks. An unknown service is not an error."""
+    """Remove a service with its checks. An unknown one is an error only with ACLs or `http_tokens`."""
     await call.agent.local.deregister_service(call.rest)
     await call.agent.sync.wait_synced()
     return Reply()

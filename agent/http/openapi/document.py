@@ -1,6 +1,6 @@
 """Builds the OpenAPI 3.1 document from the route table.
 
-It covers ``/v1/event/*`` and the members, changes, join, leave, force-leave and history of
+It covers ``/v1/event/*`` and the members, tags, changes, join, leave, force-leave and history of
 ``/v1/agent/``, with only the methods that ``strict_http_methods`` accepts. A flag has the single
 value ``true``. The messages of streams and of ``?progress`` are described only as text.
 """

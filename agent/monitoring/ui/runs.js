@@ -4,6 +4,7 @@
 // after a recovery and during a rollout, and pauses between those requests: see `follow`.
 // The result has a fixed height, and the summary grows only if its sentence would be cut off.
 // The agent judges: `Complete`, `InProgress` and each member's `Right` are only shown here.
+// The suggestions have only the events that this agent fired or got. Other names must be typed.
 //
 // A member that is down cannot say whether it has a handler. If a name has exactly one retained
 // event, the result therefore uses that event's filter, and names the members that it has not

@@ -28,7 +28,7 @@ while True:
         if entry["Kind"] == "event":
             print("deploy", base64.b64decode(entry["Payload"] or ""), flush=True)
         else:
-            print("events were lost:", entry, flush=True)
+            print("events were lost, and a deploy may be among them:", entry, flush=True)
     # Also after an empty page: its cursor has passed the events with other names. From an older
     # cursor, their expiry would look like a loss.
     cursor = page["Cursor"]

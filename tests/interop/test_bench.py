@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import argparse
 import asyncio
 import json
 import sys
@@ -11,6 +12,7 @@ import pytest
 
 from simulations.bench.delivery import figures
 from simulations.bench.http import FULL
+from simulations.bench.peers import parse_with
 from tests import ROOT
 from tests.support.prerequisites import require_namespaces
 
@@ -67,13 +69,18 @@ async def test_consuls_http_is_measured_beside_ours_and_goals_are_judged(
     }
 
 
-async def test_every_figure_of_events_is_measured() -> None:
+@pytest.mark.parametrize("figure", figures())
+async def test_every_figure_of_events_is_measured(figure: str) -> None:
     require_namespaces()  # to count packets
     tiny = ("-n", "3", "-seconds", "0.2", "-missed", "20", "-log-size", "4096")
-    rows = await run("events", "-systems", "agent", *tiny)
+    rows = await run("events", "-systems", "agent", "-figures", figure, *tiny)
 
-    declared = [f"{name}.{one.key}" for name, row in figures().items() for one in row.quantities]
+    declared = [f"{figure}.{one.key}" for one in figures()[figure].quantities]
     assert [name for name, row in rows.items() if row["median"]["agent"] is not None] == declared
+
+
+def test_events_has_all_its_figures_by_default() -> None:
+    assert parse_with(argparse.ArgumentParser(), figures(), []).figures == list(figures())
 
 
 async def test_consuls_dns_is_measured_beside_ours(genuine_consul: str) -> None:

@@ -163,6 +163,12 @@ class VirtualMachine(Machine):
         """This machine typed as a `Host`. It has the attributes that `Network` reads."""
         return cast("Host", self)
 
+    @property
+    def is_empty(self) -> bool:
+        """Whether it has no task and no socket."""
+        has_socket = self.sockets or self.streams or self.real_transports
+        return not has_socket and not self._loop.tasks_of(self)
+
     # The Machine interface
 
     def clock(self) -> float:

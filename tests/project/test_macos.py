@@ -46,3 +46,32 @@ def test_a_plan_with_the_users_software_is_refused(tmp_path, plan):
 
     assert done.returncode == 2
     assert "need Linux" in done.stderr
+
+
+USES_A_MACHINE = """
+import asyncio, time
+
+async def test_it(gossip_cluster):
+    with gossip_cluster.on("web"):
+        began = time.monotonic()
+        await asyncio.sleep(300)
+    assert time.monotonic() - began >= 300
+"""
+
+
+@pytest.mark.slow
+def test_the_fixture_survives_the_imitations_clock(tmp_path):
+    (tmp_path / "test_it.py").write_text(USES_A_MACHINE)
+
+    done = subprocess.run(
+        [sys.executable, "-m", "pytest", "-p", "no:gossip", "-p", "simulations.pytest_plugin"],
+        cwd=tmp_path,
+        env=os.environ | {"PYTHONPATH": f"{IMITATION}{os.pathsep}{ROOT}"},
+        capture_output=True,
+        text=True,
+        timeout=100,
+        check=False,
+    )
+
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert "time.time does not follow virtual time" in done.stdout

@@ -57,7 +57,7 @@ class Life:
         joiner: Joiner,
         timeout: float = START_TIMEOUT,
     ) -> None:
-        self._seeds = seeds
+        self.seeds = seeds
         self._view = view
         self._joiner = joiner
         self._timeout = timeout
@@ -91,11 +91,11 @@ class Life:
 
     def _begin_joins(self) -> dict[asyncio.Task[str], str]:
         """Return a task for each join of the start, with its address for the log."""
-        if self._seeds:
-            self._joiner.keep(self._seeds)
+        if self.seeds:
+            self._joiner.keep(self.seeds)
         return {
             self._tasks.spawn(self._try_join(seed, at_start=True)): shown_seed(seed)
-            for seed in self._seeds
+            for seed in self.seeds
         }
 
     async def _wait_for_company(

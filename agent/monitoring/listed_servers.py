@@ -77,7 +77,7 @@ def listed_servers(lan: Pool, servers: Servers) -> tuple[ListedServer, ...]:
     # A server that left before this agent started is no member, but may be expected.
     departed = (one.member for one in lan.cluster.internals.departures())
     awaited = (one for one in departed if server_of(one) and _is_announced(lan, one.name))
-    found = (_listed(lan, member) for member in (*servers.lan_members(), *awaited))
+    found = (_listed(lan, member) for member in (*servers.without_former_names(), *awaited))
     return tuple(sorted(found, key=lambda one: (list(Standing).index(one.standing), one.name)))
 
 

@@ -61,7 +61,7 @@ class ServerMaintenance:
 
     async def _look(self) -> None:
         own = self._agent.config.node_name
-        servers = self._agent.servers.lan_members()
+        servers = self._agent.servers.without_former_names()  # which also notes a rename in time
         held = [one for one in servers if HOLD_TAG in one.tags and one.name != own]
         changed = [one for one in held if one.tags[HOLD_TAG] != self._holds.get(one.name)]
         self._holds = {one.name: one.tags[HOLD_TAG] for one in held}

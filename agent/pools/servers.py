@@ -23,6 +23,7 @@ from agent.model.tags import (
 )
 from agent.version import REVISION
 from gossip.events import MemberStatus
+from gossip.swim.addresses.claims import ID_TAG
 from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:
@@ -136,6 +137,7 @@ class Servers:
         self.datacenter = datacenter
         self._lan = _Pool(lan)
         self._wan = None if wan is None else _Pool(wan)
+        self._former_names: set[str] = set()
 
     def of(self, datacenter: str) -> list[Server]:
         """Return a datacenter's live servers in the order they were first seen."""
@@ -157,6 +159,22 @@ class Servers:
     def lan_members(self) -> list[Member]:
         """Return the servers of the LAN pool as members, including those that failed or left."""
         return self._lan.members.get()
+
+    def without_former_names(self) -> list[Member]:
+        """Return `lan_members` without the names that servers have given up.
+
+        Such a name has left, and an earlier call or this one has found its node ID alive under
+        another name. An agent that starts while the renamed server is down therefore lists both.
+        """
+        members = self.lan_members()
+        alive = {one.tags.get(ID_TAG) for one in members if one.status is MemberStatus.ALIVE}
+        self._former_names = {
+            one.name
+            for one in members
+            if one.status in {MemberStatus.LEAVING, MemberStatus.LEFT}
+            and (one.name in self._former_names or one.tags.get(ID_TAG, "") in alive)
+        }
+        return [one for one in members if one.name not in self._former_names]
 
     def hides_data(self, server: Server) -> bool:
         """Whether a server has an unused store in etcd, although another has the data.

@@ -226,7 +226,7 @@ class Tracker:
         """
         names = list(incident.members)
         if incident.kind is Kind.LEADERLESS:
-            names = [server.name for server in self._agent.servers.lan_members()]
+            names = [server.name for server in self._agent.servers.without_former_names()]
         if (pool := self._pool_of(incident)) is None or not names:
             return False
         now = self._machine.clock()

@@ -109,6 +109,26 @@ def test_the_reason_of_a_maintenance_outlasts_its_server_but_not_its_end(play, i
     play(story, server="a", prepare=open_server_port)
 
 
+@pytest.mark.parametrize("is_planned", [True, False])
+def test_the_former_name_of_a_server_breaks_no_hold_and_is_not_to_be_started(play, is_planned):
+    async def story(pool, fleet):
+        await fleet.stop("a")
+        fleet.own_settings["a"]["node_name"] = "renamed"
+        await fleet.start("a")
+        await asyncio.sleep(TOLD)
+        fleet.inbox.clear()
+        await fleet.announce_maintenance("a", 3600)
+        await stop_server(fleet, is_planned=is_planned)
+        await asyncio.sleep(TOLD)
+
+        assert re.fullmatch(
+            EXPECTED.replace(" a ", " renamed "), (await problem(pool, "b"))["Next"]
+        )
+        assert ("leaderless", "open") not in messages(fleet)
+
+    play(story, server="a")
+
+
 def test_a_longer_hold_does_not_give_a_second_time_of_return(play):
     async def story(pool, fleet):
         await fleet.announce_maintenance("a", EXPECT_BACK + 3600)

@@ -11,6 +11,7 @@ from pathlib import Path
 from agent.commands.support.arguments import read_text, subcommand
 from agent.commands.support.base import FORMAT, Command, CommandError, Context
 from agent.config.etcd import EtcdSettings, parse_members
+from agent.daemon.data_dir import is_in_use
 from agent.flags import Flag, UsageError
 from agent.model.entries import (
     CheckEntry,
@@ -70,12 +71,20 @@ def _restored(context: Context, etcd: EtcdSettings) -> None:
 
 def _copy(context: Context, source: Path | EtcdSettings, target: Path | EtcdSettings) -> None:
     replace_unused = context.flags.on("replace-unused")
+    is_catalog = isinstance(source, Path) and source.name == transfer.CATALOG
+    is_live = isinstance(source, Path) and is_catalog and is_in_use(source.parent)
     copying = transfer.copy(source, target, _show_progress, replace_unused=replace_unused)
     copied = Counter(map(type, asyncio.run(copying)))
     counts = {name: copied[kind] for name, kind in _KINDS.items()}
     text = "Copied " + ", ".join(f"{name}: {n}" for name, n in counts.items())
     if not isinstance(target, Path):
         context.print_result(text, counts)
+        if is_live:
+            context.note(
+                "Warning: the source's server is running, and its later writes are not in this copy."
+                " To migrate without losing them, start no server on this copy. Stop the old server,"
+                f" run `etcdctl del --prefix gossip/{target.datacenter}/` at the target, and copy again."
+            )
         return
     text += f". Wrote the file {target}"
     if target.suffix != ".db":

@@ -18,7 +18,7 @@ from gossip.system.ownership import problem_with
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-__all__ = ["data_dir"]
+__all__ = ["data_dir", "is_in_use"]
 
 log = logging.getLogger(__name__)
 
@@ -56,6 +56,16 @@ def data_dir(name: str) -> Iterator[None]:
         yield
     finally:
         os.close(lock)
+
+
+def is_in_use(path: Path) -> bool:
+    """Whether an agent is known to run on this data directory."""
+    try:
+        with (path / LOCK_FILE).open("rb") as lock:
+            fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    except OSError as error:
+        return isinstance(error, BlockingIOError)
+    return False
 
 
 def _take_empty(path: Path) -> None:

@@ -7,6 +7,7 @@ Servers on etcd outrank a server with a catalog file, with one exception. If the
 (`agent.store.etcd.unused`) and younger than that catalog, somebody has skipped the migration. They
 then rank behind that server, and exit. They also do so while it is listed as failed, since stopping
 it is the migration's first step. Until they hear of it, the agents that list it send them no request.
+A store that has served other nodes for `NEW_FOR` counts as used, even if it only has services.
 """
 
 from __future__ import annotations
@@ -55,6 +56,8 @@ RETRY_INTERVAL = 2.0
 """Seconds between attempts to create the master token."""
 NOTE_INTERVAL = 1.0
 """Seconds between checks whether the noted revision is due."""
+NEW_FOR = 600.0
+"""Seconds for which servers with clients count as new. They hear of an older one within a minute."""
 
 
 class SharedServer:
@@ -133,11 +136,11 @@ class SharedServer:
 
     async def open(self) -> None:
         """Connect to etcd. Raises `ConfigError` if it must not be used, but not for an outage."""
-        if not self._has_led_with_catalog and (own := self._config.catalog_path):
-            # A server that has stepped down keeps no record of its lead.
-            self._has_led_with_catalog = await asyncio.to_thread(_was_used, own)
         await self.store.start()
         self._is_open = True
+        own = self._config.catalog_path
+        if own and not self._has_led_with_catalog and self.store.index < INDEX_GAP:
+            self._has_led_with_catalog = await asyncio.to_thread(_was_used, own)
         if self.store.index:
             if problem := self._skipped_migration(()):
                 raise ConfigError(f"store: {problem}")
@@ -227,16 +230,27 @@ class SharedServer:
         """Exit if an unused store would hide an older catalog, and record the store's first use."""
         servers, announced = ServerMembers(cluster), self._since()
         follower, clock = self.engine.follower, asyncio.get_running_loop().time
+        alone_at = clock()
         while not (problem := self._skipped_migration(servers.get())):
             since = self._since()
             if since != announced:
                 announced = since
                 self._tasks.spawn(self._announce())
-            if BEGUN in follower.markers and not self._is_unused():
+            is_begun = BEGUN in follower.markers
+            serves_others = is_begun and self._has_other_nodes(servers.get())
+            if not serves_others:
+                alone_at = clock()
+            is_settled = serves_others and clock() - alone_at >= NEW_FOR
+            if is_settled or (is_begun and not self._is_unused()):
                 with suppress(GossipError):  # the barrier reports outages
                     await mark_used(self.engine.client)
             await follower.changes.wait(MARKERS, clock() + CHECK_INTERVAL)
         self._shut_down(problem)
+
+    def _has_other_nodes(self, servers: Iterable[Member]) -> bool:
+        """Whether the catalog has a client or an external node."""
+        names = {one.name for one in servers} | {one.name for one in self.engine.election.peers}
+        return any(one.node not in names for one in self.store.catalog.nodes())
 
     def _skipped_migration(self, members: Iterable[Member]) -> str:
         """Return the steps of the migration, if the data is here or at one of these servers."""
@@ -301,9 +315,12 @@ class SharedServer:
 
 
 def _was_used(catalog: Path) -> bool:
-    """Whether a catalog file exists, and has something that a user wrote."""
+    """Whether a server has run with this catalog file, and it has something that a user wrote.
+
+    The record of one that has stepped down no longer shows its lead. A mere copy has no record.
+    """
     with suppress(GossipError):  # a server on etcd does not need that file
-        return shows_use(read_file(catalog).entries)
+        return catalog.with_name(FILE).exists() and shows_use(read_file(catalog).entries)
     return False
 
 

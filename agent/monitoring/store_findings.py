@@ -74,7 +74,9 @@ def stepped_down_texts(node: str, leader: str, *, uses_etcd: bool = False) -> tu
     if uses_etcd:
         step = (
             f"Restart {node} without -bootstrap, and with the -store of {leader}. If the file was "
-            "never copied to etcd, `gossip top` here then has the steps that keep the keys of both."
+            "never copied to etcd, `gossip top` here then has the steps that keep the keys of both. "
+            f"If it was copied while {node} still ran, the later writes are only in that file: "
+            "docs/reference/servers.md says how to export them."
         )
     return (
         f"{node} has stepped down: {leader} leads with another catalog",
@@ -93,7 +95,8 @@ def uncopied_catalog_texts(node: str, datacenter: str) -> tuple[str, str, str]:
         f"The catalog.db of {node} was never copied to etcd",
         "The store in etcd was begun empty, so the keys and tokens in that file are not served.",
         (
-            "To serve them: 1. Save the newer keys with `gossip kv export >newer.json`. 2. Stop all "
+            "To serve them: 1. Stop the programs that write keys, since later writes would be lost. "
+            "Then save the newer keys with `gossip kv export >newer.json`. 2. Stop all "
             f"servers. 3. Back up etcd's store with `{copy} ETCD_URL etcd-backup.db`. 4. Run "
             f"`etcdctl del --prefix gossip/{datacenter}/`, then `{copy} DATA_DIR ETCD_URL` on "
             f"{node}, and move its files catalog.* to another folder. 5. Start the servers, and run "

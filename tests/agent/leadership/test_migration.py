@@ -2,11 +2,15 @@
 
 import asyncio
 import json
+import re
 import shutil
 
 import pytest
 
+from agent.cli import main
 from agent.config.etcd import EtcdSettings
+from agent.daemon.data_dir import data_dir
+from agent.leadership import shared
 from agent.leadership.reconcile import Reconciler
 from agent.leadership.shared import SharedServer
 from agent.store import transfer
@@ -234,6 +238,75 @@ async def test_an_external_node_counts_as_use(etcd, data):
             await join(old, a)
             await eventually(lambda: old.agent.stepped_down_for == "a")
         assert not a.agent.finished.done()
+
+
+@pytest.mark.parametrize("user", ["client", "external"])
+async def test_a_store_that_has_long_served_others_does_not_yield_to_a_retired_server(
+    etcd, data, monkeypatch, user
+):
+    monkeypatch.setattr(shared, "NEW_FOR", 0.0)
+    node = {"Node": "db", "Address": "192.0.2.1", "ID": "40e4a748-2192-161a-0510-9bf59fe950b5"}
+    async with server("a", "dc1", store=etcd.url()) as a, running("client") as client:
+        await leads(a)
+        if user == "client":
+            await join(client, a)
+        else:
+            await a.put("/v1/catalog/register", json.dumps(node).encode())
+        await eventually(lambda: BEGUN not in a.store.engine.follower.markers, within=30)
+        async with on_file(data) as old:
+            await join(old, a)
+            await eventually(lambda: old.agent.stepped_down_for == "a", within=30)
+        assert not a.agent.finished.done()
+
+
+async def test_servers_that_have_long_been_alone_still_yield(etcd, data, monkeypatch):
+    async with server("a", "dc1", store=etcd.url()) as a, server("b", "dc1", store=etcd.url()) as b:
+        await join(b, a)
+        await eventually(lambda: len(list(a.store.catalog.nodes())) == 2, within=30)
+        await eventually(lambda: all(len(one.agent.servers.of("dc1")) == 2 for one in (a, b)))
+        monkeypatch.setattr(shared, "NEW_FOR", 0.0)
+        with pytest.raises(TimeoutError):
+            await eventually(lambda: BEGUN not in a.store.engine.follower.markers, within=1)
+        async with on_file(data) as old:
+            await join(a, old)
+            assert await asyncio.wait_for(a.agent.finished, 20) == 1
+
+
+@pytest.mark.parametrize("is_running", [True, False])
+async def test_a_copy_of_a_running_server_says_how_to_lose_nothing(etcd, data, capsys, is_running):
+    command = ["store", "copy", str(data), etcd.url()]
+    with data_dir(str(data)):  # as the daemon does, which leaves the file behind
+        if is_running:
+            async with on_file(data) as old:
+                assert await asyncio.to_thread(main, command) == 0
+                await old.put("/v1/kv/k", b"2")
+    if is_running:
+        (prefix,) = re.findall(r"`etcdctl del --prefix (\S+)`", capsys.readouterr().err)
+        await etcd.members[0].call("kv/deleterange", span(prefix.encode()))
+
+    assert await asyncio.to_thread(main, command) == 0
+
+    assert "Warning" not in capsys.readouterr().err
+    async with opened(etcd.url()) as store:
+        assert store.keys.get("k").value == (b"2" if is_running else b"1")
+
+
+async def test_a_catalog_that_came_from_etcd_is_no_problem(etcd, tmp_path):
+    async with opened(etcd.url()) as store:
+        await store.write(put("k"))
+    await transfer.copy(EtcdSettings(etcd.url()), tmp_path / "a/catalog.db", print)
+    async with server("a", "dc1", store=etcd.url(), data_dir=str(tmp_path / "a")) as a:
+        await leads(a)
+        assert "never copied" not in (await a.get("/v1/agent/overview")).text
+
+
+async def test_a_server_on_a_copied_store_does_not_open_its_former_catalog(etcd, data):
+    await transfer.copy(data / "catalog.db", EtcdSettings(etcd.url()), print)
+    (data / "leadership.json").write_text('{"since": 1, "term": 1, "leader": "other"}')
+    for file in data.glob("catalog.db-*"):
+        file.unlink()
+    async with server("old", "dc1", store=etcd.url(), data_dir=str(data)):
+        assert not list(data.glob("catalog.db-*"))
 
 
 async def test_a_catalog_that_was_never_copied_is_a_problem_until_it_is(etcd, data, tmp_path):

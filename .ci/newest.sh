@@ -20,6 +20,7 @@ sample=(
   tests/gossip/driver/test_processes.py::test_only_a_child_of_multiprocessing_gives_up_the_port
   tests/gossip/driver/test_exit.py::test_an_open_cluster_serves_its_handler_before_the_atexit_functions
   tests/simulations/fixture/test_async_fixtures.py::test_fixtures_that_were_written_for_an_ordinary_loop_still_work
+  tests/simulations/fixture/test_async_fixtures.py::test_a_wider_loop_holds_a_fixture_only_if_it_is_named_or_has_a_shared_client
   tests/simulations/fixture/test_both_kinds.py::test_a_kill_ends_eager_tasks_and_spares_visitors
   'tests/simulations/fixture/test_both_kinds.py::test_each_pause_lasts_for_its_own_time[processes]'
   'tests/simulations/fixture/test_plugin.py::test_a_crash_of_a_spawned_service_fails_the_test[virtual]'

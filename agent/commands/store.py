@@ -153,7 +153,7 @@ COMMAND = Command(
         Flag(
             "replace-unused",
             "With copy: replace a store in etcd that was begun empty, and that has never had a"
-            " key, token or external node.",
+            " key, token or external node, nor clients for ten minutes.",
         ),
         FORMAT,
     ),

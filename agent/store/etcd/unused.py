@@ -3,7 +3,8 @@
 Servers and agents fill a new store by themselves, with nodes, services and the master token. So only
 what nobody would write again counts as use: a key, another token, or an external node. The marker
 `BEGUN` is written with the first head, and deleted at the first use: a store whose keys are all
-deleted later is not unused again.
+deleted later is not unused again. A server also deletes it once the store has long served other
+nodes; see `agent.leadership.shared`.
 """
 
 from __future__ import annotations

@@ -33,6 +33,7 @@ sample=(
   tests/simulations/test_replay_releases.py
   tests/agent/http/test_company_certificates.py
   tests/project/test_installed.py
+  tests/simulations/fixture/test_clocks.py::test_virtual_time_waits_for_a_worker_of_an_earlier_test
 )
 eager=(
   tests/gossip/system/test_tasks.py

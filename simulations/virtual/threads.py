@@ -20,17 +20,21 @@ PATIENCE = 5.0
 
 
 class Threads:
-    """The threads that start after this object is made."""
+    """The threads that start after this object is made, and anyio's workers, which outlive a loop."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
         self._earlier = set(threading.enumerate())
+        self._earlier_workers = [one for one in self._earlier if _is_anyio_worker(one)]
         self._busy_since: dict[threading.Thread, tuple[int, float]] = {}
         self.names: set[str] = set()
         """Of all threads that were seen."""
 
     def any_busy(self) -> bool:
         """Whether the loop should wait for a thread."""
+        for worker in self._earlier_workers:
+            if worker in self._earlier and _has_job(worker):
+                self._earlier.remove(worker)
         threads = threading.enumerate()
         if self._earlier.issuperset(threads):
             return False
@@ -62,6 +66,14 @@ class Threads:
                     return value
             frame = frame.f_back
         return None
+
+
+def _is_anyio_worker(thread: threading.Thread) -> bool:
+    return type(thread).__module__.startswith("anyio.")
+
+
+def _has_job(worker: threading.Thread) -> bool:
+    return bool(getattr(getattr(worker, "queue", None), "unfinished_tasks", 0))
 
 
 def _is_runnable(thread: threading.Thread) -> bool:

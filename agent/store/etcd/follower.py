@@ -18,7 +18,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from contextlib import aclosing
+from contextlib import aclosing, asynccontextmanager
 from itertools import groupby
 from typing import TYPE_CHECKING
 
@@ -31,6 +31,8 @@ from agent.store.etcd.unused import begin
 from gossip.system.waiters import Waiters
 
 if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
+
     from agent.store.etcd.replica import Replica
 
 __all__ = ["Follower"]
@@ -184,6 +186,19 @@ class Follower:
         self.revision, self._silence = revision, SILENCE
         self._advanced_at = asyncio.get_running_loop().time()
 
+    @asynccontextmanager
+    async def _interruptible(self) -> AsyncIterator[None]:
+        """Run a block that `_rewatch` interrupts with `TimeoutError`.
+
+        A finished timeout cannot be rescheduled. So it is dropped before the watch's connection is
+        closed, which lets other tasks run.
+        """
+        try:
+            async with asyncio.timeout(None) as self._watching:
+                yield
+        finally:
+            self._watching = None
+
     def _rewatch(self) -> None:
         """Move the watch to another member, because it has missed something."""
         if self._watching is not None:
@@ -202,7 +217,7 @@ class Follower:
         try:
             async with (
                 aclosing(self._client.watch(member, start, deletions=deletions)) as stream,
-                asyncio.timeout(None) as self._watching,
+                self._interruptible(),
             ):
                 async for events in stream:
                     for revision, group in groupby(
@@ -220,10 +235,8 @@ class Follower:
         except TimeoutError:
             self._problem = f"{member}: the watch is silent"
         except RefusedError as error:
-            self._watching = None
             self._reload(str(error))
         finally:
-            self._watching = None
             self._client.avoid(member)
 
     def _apply(self, revision: int, items: list[Item]) -> None:

@@ -293,6 +293,36 @@ async def test_a_wiped_etcd_is_reported_and_indexes_do_not_fall(etcd, a, caplog)
     assert "etcd has lost writes" in caplog.text
 
 
+@pytest.mark.parametrize("first", ["read", "write"])
+async def test_a_request_can_cause_a_reload_while_the_watch_closes(
+    etcd, monkeypatch, caplog, first
+):
+    watch, is_closing = EtcdClient.watch, asyncio.Event()
+
+    async def slow_to_close(client, member, revision, **options):
+        async with aclosing(watch(client, member, revision, **options)) as stream:
+            try:
+                async for events in stream:
+                    yield events
+            except GeneratorExit:
+                is_closing.set()
+                await eventually(lambda: "etcd is behind this server" in caplog.text, within=30)
+                raise
+
+    monkeypatch.setattr(EtcdClient, "watch", slow_to_close)
+    # An idle barrier could notice the deletion before the watch does.
+    monkeypatch.setattr("agent.store.etcd.barrier.HEARTBEAT", 600)
+    async with opened(etcd.url()) as store:
+        before = (await store.write(put("k"))).index
+        await store.confirm()
+        await etcd.members[0].call("kv/deleterange", span(b"gossip/"))
+        await is_closing.wait()
+        if first == "read":
+            await store.confirm()
+        assert (await store.write(put("other"))).index > before
+        assert (store.keys.get("k"), store.stats()["etcd_reloads"]) == (None, 1)
+
+
 async def test_an_outage_leaves_stale_reads_and_one_log_line_each_way(etcd, a, caplog):
     caplog.set_level(logging.INFO)
     await a.write(put("k"))

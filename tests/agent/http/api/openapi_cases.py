@@ -8,10 +8,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from openapi_spec_validator import OpenAPIV31SpecValidator
 
-from agent.http.api.routes import ROUTES
-from agent.http.openapi.document import document
 from tests.support.described import STRICT, server_with_a_past
 from tests.support.loopback_only import OWN_NETWORK
 from tests.support.processes import output_of
@@ -35,10 +32,6 @@ async def agent():
     assert [name for _, name in socket.if_nameindex()] == ["lo"]
     async with server_with_a_past() as server:
         yield server
-
-
-def test_the_description_is_valid_openapi():
-    OpenAPIV31SpecValidator(document(ROUTES)).validate()
 
 
 async def test_generated_requests_get_described_responses(agent, tmp_path, caplog):

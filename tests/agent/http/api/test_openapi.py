@@ -72,5 +72,13 @@ async def test_ordinary_requests_get_described_responses(agent):
 
 
 @pytest.mark.system
+def test_the_description_is_valid_openapi():
+    # Only the system tier installs it.
+    from openapi_spec_validator import OpenAPIV31SpecValidator  # noqa: PLC0415
+
+    OpenAPIV31SpecValidator(document(ROUTES)).validate()
+
+
+@pytest.mark.system
 def test_generated_requests_get_described_responses():
     run_in_own_network("empty", "tests/agent/http/api/openapi_cases.py", within=115)

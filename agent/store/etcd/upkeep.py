@@ -57,6 +57,9 @@ async def compact(
     revisions: deque[int] = deque(maxlen=KEPT_INTERVALS)
     done, reported = 0, ""
     while True:
+        current = revision()
+        if revisions and current < revisions[-1]:
+            revisions.clear()  # etcd was restored, and does not have them yet
         if len(revisions) == KEPT_INTERVALS and revisions[0] != done and leads():
             problem = await _compact(client, revisions[0])
             if not problem:
@@ -67,7 +70,7 @@ async def compact(
                     Value(problem),
                 )
             reported = problem
-        revisions.append(revision())
+        revisions.append(current)
         await asyncio.sleep(COMPACT_INTERVAL)
 
 

@@ -19,7 +19,7 @@ from agent.model.entries import (
     SessionEntry,
 )
 from agent.store import transfer
-from agent.store.etcd import snapshot
+from agent.store.etcd import snapshot, upkeep
 from agent.store.etcd.client import EtcdClient, span
 from agent.store.rules.draft import Draft
 from agent.store.sqlite import Loaded
@@ -183,14 +183,31 @@ async def test_a_full_etcd_names_the_remedy_and_recovers(tmp_path):
         assert (await store.write(put("k", b"small"))).changes
 
 
+async def is_compacted(etcd):
+    return "compacted" in str(
+        await etcd.members[0].call("kv/range", span(b"gossip/") | {"revision": 2})
+    )
+
+
 async def test_the_leader_compacts_old_history(etcd, monkeypatch):
     monkeypatch.setattr("agent.store.etcd.upkeep.COMPACT_INTERVAL", 0.05)
-
-    async def is_compacted():
-        return "compacted" in str(
-            await etcd.members[0].call("kv/range", span(b"gossip/") | {"revision": 2})
-        )
-
     async with opened(etcd.url()) as store, leading(store):
         await store.write(put("k"))
-        await eventually(is_compacted)
+        await eventually(lambda: is_compacted(etcd))
+
+
+async def test_a_revision_from_before_a_restore_is_not_compacted(etcd, a, monkeypatch, caplog):
+    monkeypatch.setattr(upkeep, "COMPACT_INTERVAL", 0.05)
+    await a.write(put("k"))
+    before_restore = iter([1000, 1000])
+
+    def revision():
+        return next(before_restore, a.engine.follower.revision)
+
+    compacting = asyncio.create_task(upkeep.compact(a.engine.client, revision, lambda: 1))
+    try:
+        await eventually(lambda: is_compacted(etcd), within=30)
+    finally:
+        compacting.cancel()
+        await asyncio.wait([compacting])
+    assert "cannot compact" not in caplog.text

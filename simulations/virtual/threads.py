@@ -73,6 +73,7 @@ def _is_anyio_worker(thread: threading.Thread) -> bool:
 
 
 def _has_job(worker: threading.Thread) -> bool:
+    """A job of another loop counts too, so a busy one there slows virtual time down."""
     return bool(getattr(getattr(worker, "queue", None), "unfinished_tasks", 0))
 
 

@@ -100,7 +100,8 @@ def uncopied_catalog_texts(node: str, datacenter: str) -> tuple[str, str, str]:
             f"servers. 3. Back up etcd's store with `{copy} ETCD_URL etcd-backup.db`. 4. Run "
             f"`etcdctl del --prefix gossip/{datacenter}/`, then `{copy} DATA_DIR ETCD_URL` on "
             f"{node}, and move its files catalog.* to another folder. 5. Start the servers, and run "
-            "`gossip kv import @newer.json`. A key that is in both stores keeps its newer value. "
+            "`gossip kv import @newer.json`. A key that is in both stores gets its value from etcd, "
+            "even if that is the older one. A key that was deleted in only one of them returns. "
             f"With ACLs, only the former tokens of {node} work then, so create newer ones again. "
             "If you do not need the file, move it out of the data directory."
         ),

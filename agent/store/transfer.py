@@ -132,7 +132,7 @@ def _trusted_owner(path: Path) -> int | None:
 async def _read_etcd(settings: EtcdSettings) -> Loaded:
     async with _connected(settings) as client:
         snapshot = await read_snapshot(client)
-    return Loaded(_complete(snapshot.head, settings).index, list(snapshot.records()))
+    return Loaded(_complete(snapshot.head, settings).index, list(snapshot.complete_records()))
 
 
 def _write_file(path: Path, loaded: Loaded) -> None:

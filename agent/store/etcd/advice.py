@@ -10,7 +10,7 @@ if TYPE_CHECKING:
 
     from agent.config.etcd import EtcdSettings
 
-__all__ = ["LOST", "full", "lost", "migration", "unless_gone", "unmigrated"]
+__all__ = ["LOST", "full", "incomplete", "lost", "migration", "unless_gone", "unmigrated"]
 
 LOST = "etcd has lost its store"
 
@@ -23,17 +23,28 @@ def full(revision: int) -> str:
     )
 
 
+def incomplete(node: str, prefix: str) -> str:
+    """Return the refusal of a store that has only a part of a node's records under `prefix`."""
+    return (
+        f"the record of a node or service is missing at the node {node!r}. Remove the rest of that"
+        f" node, with its services and checks: `etcdctl del --prefix {shlex.quote(prefix)}`. Keys,"
+        " sessions and ACL tokens stay, and running servers then resume by themselves. An agent"
+        " registers its node again; register an external node again yourself"
+    )
+
+
 def lost(settings: EtcdSettings) -> str:
     """Return the refusal of an etcd that has lost its store. The harmless remedy comes first."""
     return (
         f"{LOST}: it has started without its data, as when its disk is not mounted. Stop etcd, and"
         " start it with that data; running servers then resume by themselves. Only if the data is"
-        " gone for good: if a server still runs, first save its keys there with `gossip kv export"
+        " gone for good: stop the programs that write keys, since the import below would undo their"
+        " writes. If a server still runs, save its keys there with `gossip kv export"
         f" -stale >keys.json`. Then restore a backup with `{_command('copy', settings, 'BACKUP')}`."
         f" Without a backup, `{_command('restored', settings)}` begins an empty store, and gives up"
         " all keys, sessions and ACL tokens. When a server leads again, `gossip kv import"
-        " @keys.json` brings the saved keys back. With ACLs, an empty store first needs the master"
-        " token or `gossip acl bootstrap`"
+        " @keys.json` brings the saved keys back. It removes none that were deleted after the"
+        " backup. With ACLs, an empty store first needs the master token or `gossip acl bootstrap`"
     )
 
 

@@ -61,6 +61,7 @@ __all__ = [
     "deleted_ranges",
     "encode_note",
     "name_of",
+    "node_prefix",
     "value_of",
 ]
 
@@ -163,11 +164,11 @@ def name_of(record: Record) -> bytes:
         case KeyEntry():
             name = f"k/{record.key}"
         case NodeEntry():
-            name = f"{_node(record.node)}n"
+            name = f"{node_prefix(record.node)}n"
         case ServiceEntry():
-            name = f"{_node(record.node)}s/{record.id}"
+            name = f"{node_prefix(record.node)}s/{record.id}"
         case CheckEntry():
-            name = f"{_node(record.node)}c/{record.check_id}"
+            name = f"{node_prefix(record.node)}c/{record.check_id}"
         case SessionEntry():
             name = f"s/{record.id}"
         case LockDelay():
@@ -241,9 +242,9 @@ def deleted_ranges(note: Note) -> list[tuple[bytes, bytes]]:
         case KeysRemoved():
             return [_range(f"{kind}/{note.key}", prefix=note.recurse) for kind in "kl"]
         case Removed() if note.kind is NodeEntry:
-            return [_range(_node(note.node), prefix=True)]
+            return [_range(node_prefix(note.node), prefix=True)]
         case Removed():
-            return [_range(f"{_node(note.node)}{_TAGS[note.kind]}/{note.id}")]
+            return [_range(f"{node_prefix(note.node)}{_TAGS[note.kind]}/{note.id}")]
         case SessionEnded():
             return [_range(f"s/{note.id}")]
         case LockDelayEnded():
@@ -259,7 +260,8 @@ def _range(name: str, *, prefix: bool = False) -> tuple[bytes, bytes]:
     return start, prefix_end(start) if prefix else start + b"\0"
 
 
-def _node(name: str) -> str:
+def node_prefix(name: str) -> str:
+    """Return the prefix of a node's record, services and checks, relative to the root."""
     return f"c/{folded(name).replace('%', '%25').replace('/', '%2F')}/"
 
 

@@ -24,7 +24,6 @@ from agent.store.changes import (
     SessionEnded,
     TokenRemoved,
 )
-from agent.store.etcd.client import DeniedError
 from agent.store.etcd.records import NOTES, Head, Record, decode_notes, decode_records, name_of
 from agent.store.rows import load, upgrade
 from agent.store.tables import execute
@@ -86,7 +85,7 @@ class Replica:
             self.db.close()
 
     def _compare(self, snapshot: Snapshot) -> tuple[sqlite3.Connection, list[Change]]:
-        records = snapshot.records()
+        records = snapshot.complete_records()
         old = {name_of(one): one for one in load(self.db) if isinstance(one, Record)}
         # Ending one lock delay of a session stops the timer of all, so the others are repeated.
         changed = [
@@ -102,14 +101,10 @@ def _database(records: list[Record]) -> sqlite3.Connection:
     db = sqlite3.connect(":memory:", isolation_level=None, check_same_thread=False)
     upgrade(db)
     db.execute("PRAGMA foreign_keys = ON")
-    try:
-        with db:
-            db.execute("BEGIN")
-            for record in records:
-                execute(db, record)
-    except sqlite3.IntegrityError:
-        db.close()
-        raise DeniedError("the record of a node or service is missing: restore a backup") from None
+    with db:
+        db.execute("BEGIN")
+        for record in records:
+            execute(db, record)
     return db
 
 

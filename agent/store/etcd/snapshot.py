@@ -7,7 +7,8 @@ from binascii import a2b_base64
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from agent.model.entries import KeyEntry
+from agent.model.entries import CheckEntry, KeyEntry, NodeEntry, ServiceEntry, folded
+from agent.store.etcd import advice
 from agent.store.etcd.client import (
     OUTAGE,
     DeniedError,
@@ -17,7 +18,7 @@ from agent.store.etcd.client import (
     encode,
     prefix_end,
 )
-from agent.store.etcd.records import HEAD, MARKERS, NOTES, Head, Record, decode_records
+from agent.store.etcd.records import HEAD, MARKERS, NOTES, Head, Record, decode_records, node_prefix
 from agent.store.etcd.transaction import Transaction
 
 __all__ = ["Item", "Snapshot", "head_in", "read_head", "read_snapshot", "replace_head"]
@@ -49,6 +50,7 @@ class Item(NamedTuple):
 class Snapshot:
     """Everything under the root. `head` is None if no server has written there yet."""
 
+    root: bytes
     revision: int = 0
     head: Head | None = None
     values: dict[bytes, bytes] = field(default_factory=dict)
@@ -65,10 +67,25 @@ class Snapshot:
                 record.modify_index = max(record.modify_index, self.head.restored)
         return records
 
+    def complete_records(self) -> list[Record]:
+        """Like `records`, but also refuse a service or check whose node or service is missing."""
+        records = self.records()
+        nodes = {folded(one.node) for one in records if isinstance(one, NodeEntry)}
+        services = {(folded(one.node), one.id) for one in records if isinstance(one, ServiceEntry)}
+        for record in records:
+            if not isinstance(record, ServiceEntry | CheckEntry):
+                continue
+            node = folded(record.node)
+            service = record.service_id if isinstance(record, CheckEntry) else ""
+            if node not in nodes or (service and (node, service) not in services):
+                prefix = self.root.decode() + node_prefix(node)
+                raise DeniedError(advice.incomplete(record.node, prefix))
+        return records
+
 
 async def read_snapshot(client: EtcdClient) -> Snapshot:
     """Read page by page. Raises `EtcdError`."""
-    snapshot, keys = Snapshot(), client.root + b"k/"
+    snapshot, keys = Snapshot(client.root), client.root + b"k/"
     # The small records of the catalog say nothing about the size of the keys that follow them.
     await _read_range(client, snapshot, client.root, keys)
     await _read_range(client, snapshot, keys, prefix_end(client.root))

@@ -2,20 +2,22 @@
 
 import asyncio
 import logging
+import re
+import shlex
 import shutil
 from contextlib import AsyncExitStack, aclosing, closing
 
 import pytest
 
 from agent.config.etcd import EtcdSettings
-from agent.model.entries import NodeEntry, Registration, SessionEntry
+from agent.model.entries import CheckEntry, NodeEntry, Registration, ServiceEntry, SessionEntry
 from agent.store import transfer
 from agent.store.engine import NoLeaderError, UncertainError
 from agent.store.etcd.client import EtcdClient, EtcdError, encode, span
 from agent.store.etcd.election import Peer
 from agent.store.watch import Topic
 from agent.store.writes import ConflictError, CreateSession, KeyOperation
-from gossip.errors import ConfigError
+from gossip.errors import ConfigError, GossipError
 from tests.support import internals
 from tests.support.agents import eventually
 from tests.support.etcd import contents, leading, opened, put, swap_disk
@@ -321,6 +323,34 @@ async def test_a_request_can_cause_a_reload_while_the_watch_closes(
             await store.confirm()
         assert (await store.write(put("other"))).index > before
         assert (store.keys.get("k"), store.stats()["etcd_reloads"]) == (None, 1)
+
+
+@pytest.mark.parametrize("record", ["n", "s/web"])
+async def test_a_missing_record_fails_a_backup_and_its_remedy_keeps_the_rest(
+    etcd, a, tmp_path, caplog, record
+):
+    for node in ("Web 1", "Web 10"):
+        service = ServiceEntry(node=node, id="web", service="web")
+        check = CheckEntry(node=node, check_id="up", name="", service_id="web")
+        await a.register(
+            Registration(node=NodeEntry(node=node, address="x"), service=service, checks=(check,))
+        )
+    await a.write(put("k", b"kept"))
+    member, settings, backup = etcd.members[0], EtcdSettings(etcd.url()), tmp_path / "backup.db"
+    await member.call("kv/deleterange", {"key": encode(f"gossip/dc1/c/web 1/{record}".encode())})
+
+    with pytest.raises(GossipError, match="Web 1") as refusal:
+        await transfer.copy(settings, backup, lambda *_: None)
+    assert not backup.exists()
+    [command] = re.findall("`(etcdctl del --prefix .*?)`", str(refusal.value))
+    await eventually(lambda: command in caplog.text, within=30)
+
+    await member.call("kv/deleterange", span(shlex.split(command)[-1].encode()))
+    await eventually(lambda: len(a.catalog.nodes()) == 1, within=30)
+    assert [one.node for one in a.catalog.checks()] == ["Web 10"]
+    assert a.keys.get("k").value == b"kept"
+    await transfer.copy(settings, backup, lambda *_: None)
+    assert len(transfer.read_file(backup).entries) == 4
 
 
 async def test_an_outage_leaves_stale_reads_and_one_log_line_each_way(etcd, a, caplog):

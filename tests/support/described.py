@@ -27,6 +27,7 @@ def closed(schema):
 
 
 STRICT = closed(document(ROUTES))
+CATEGORIES = sorted({path.split("/")[2] for path in STRICT["paths"]})
 
 
 async def checked(agent, template, query="", body=None, **names):

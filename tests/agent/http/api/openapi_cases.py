@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.described import STRICT, server_with_a_past
+from tests.support.described import CATEGORIES, STRICT, server_with_a_past
 from tests.support.loopback_only import OWN_NETWORK
 from tests.support.processes import output_of
 
@@ -18,6 +18,8 @@ CONFIG = """
 [parameters]
 "query.wait" = "20ms"
 """
+# Streams never end, and leaving ends the agent.
+SPARED = {"/v1/agent/members/stream", "/v1/event/stream", "/v1/agent/leave"}
 # A failed join and an unknown datacenter are 500, as in Consul. So crashes are found in the log.
 CHECKS = (
     "status_code_conformance,content_type_conformance,"
@@ -34,7 +36,9 @@ async def agent():
         yield server
 
 
-async def test_generated_requests_get_described_responses(agent, tmp_path, caplog):
+@pytest.mark.parametrize("category", CATEGORIES)
+async def test_generated_requests_get_described_responses(agent, tmp_path, caplog, category):
+    paths = {path for path in STRICT["paths"] if path.split("/")[2] == category} - SPARED
     (tmp_path / "openapi.json").write_text(json.dumps(STRICT))
     (tmp_path / "schemathesis.toml").write_text(CONFIG)
     process = await asyncio.create_subprocess_exec(
@@ -43,7 +47,7 @@ async def test_generated_requests_get_described_responses(agent, tmp_path, caplo
         "openapi.json",
         f"--url=http://127.0.0.1:{agent.port}",
         f"--checks={CHECKS}",
-        "--exclude-path-regex=/(stream|leave)$",  # streams never end, and leaving ends the agent
+        *(f"--include-path={path}" for path in sorted(paths)),
         "--phases=fuzzing",
         "--seed=1",
         "--max-examples=20",
@@ -55,5 +59,5 @@ async def test_generated_requests_get_described_responses(agent, tmp_path, caplo
     )
     output = await output_of(process, within=100)
     assert process.returncode == 0, output
-    assert f"Tested: {len(STRICT['paths']) - 3}" in output
+    assert f"Tested: {len(paths)}" in output
     assert not [record for record in caplog.records if record.exc_info]

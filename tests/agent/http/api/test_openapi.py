@@ -12,7 +12,7 @@ from agent.http.api.routes import ROUTES
 from agent.http.openapi.document import document
 from agent.http.openapi.operations import OPERATIONS
 from tests.support.agents import running
-from tests.support.described import FIRE, checked, server_with_a_past
+from tests.support.described import CATEGORIES, FIRE, checked, server_with_a_past
 from tests.support.own_network import run_in_own_network
 
 
@@ -80,5 +80,7 @@ def test_the_description_is_valid_openapi():
 
 
 @pytest.mark.system
-def test_generated_requests_get_described_responses():
-    run_in_own_network("empty", "tests/agent/http/api/openapi_cases.py", within=115)
+@pytest.mark.parametrize("category", CATEGORIES)
+def test_generated_requests_get_described_responses(category):
+    case = f"test_generated_requests_get_described_responses[{category}]"
+    run_in_own_network("empty", f"tests/agent/http/api/openapi_cases.py::{case}", within=115)

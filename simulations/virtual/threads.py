@@ -73,7 +73,7 @@ def _is_anyio_worker(thread: threading.Thread) -> bool:
 
 
 def _has_job(worker: threading.Thread) -> bool:
-    """A job of another loop counts too, so a busy one there slows virtual time down."""
+    """Whether it has a job from any loop. So jobs of another loop slow virtual time down too."""
     return bool(getattr(getattr(worker, "queue", None), "unfinished_tasks", 0))
 
 

@@ -29,7 +29,9 @@ def incomplete(node: str, prefix: str) -> str:
         f"the record of a node or service is missing at the node {node!r}. Remove the rest of that"
         f" node, with its services and checks: `etcdctl del --prefix {shlex.quote(prefix)}`. Keys,"
         " sessions and ACL tokens stay, and running servers then resume by themselves. An agent"
-        " registers its node again; register an external node again yourself"
+        " registers its node again; register an external node again yourself. If the node is"
+        " dead, its sessions keep their locks: list them with `GET /v1/session/node/NODE`, and end"
+        " each with `PUT /v1/session/destroy/ID`"
     )
 
 

@@ -51,7 +51,7 @@ def test_each_exported_record_has_an_example():
     assert records <= examples(gossip.__version__).keys()
 
 
-@pytest.mark.parametrize("release", ["0.5.0", "0.6.0"])
+@pytest.mark.parametrize("release", ["0.5.0", "0.6.0", "0.9.2"])
 def test_pickles_of_a_release_load_and_can_be_stored_again(release):
     loaded = pickle.loads((PICKLES / f"{release}.pickle").read_bytes())  # noqa: S301
 
@@ -62,9 +62,10 @@ def test_pickles_of_a_release_load_and_can_be_stored_again(release):
             assert dataclasses.asdict(loaded[name]) == dataclasses.asdict(expected)
 
 
-def test_diagnostic_values_of_0_8_0_load_and_keep_their_modules():
+@pytest.mark.parametrize("release", ["0.8.0", "0.9.2"])
+def test_diagnostic_values_of_a_release_load_and_keep_their_modules(release):
     """`telemetry`, `address_claim` and `last_refusal` return these, though they are not exported."""
-    loaded = pickle.loads((PICKLES / "0.8.0-diagnostics.pickle").read_bytes())  # noqa: S301
+    loaded = pickle.loads((PICKLES / f"{release}-diagnostics.pickle").read_bytes())  # noqa: S301
 
     assert [f"{type(one).__module__}.{type(one).__name__}" for one in loaded] == [
         "gossip.telemetry.Telemetry",

@@ -13,6 +13,7 @@ from agent.store import transfer
 from agent.store.etcd import advice
 from agent.store.etcd.client import encode, span
 from gossip.errors import ConfigError, GossipError
+from tests import ROOT
 from tests.support.agents import eventually
 from tests.support.etcd import etcd_cluster, follow_advice, swap_disk
 from tests.support.forwarding import server
@@ -202,6 +203,13 @@ def test_an_unreadable_note_is_above_every_revision(tmp_path, caplog, text):
     (tmp_path / FILE).write_bytes(text)
     assert SeenRevision(tmp_path, SETTINGS, OWN).at_start >= 2**63
     assert "cannot read etcd's noted revision" in caplog.text
+
+
+def test_the_note_of_0_9_2_opens():
+    folder = ROOT / "tests/data/agent-0.9.2"
+    identity = ("server", "0baa8bf1-25e8-4412-b142-3497aecbe57b")
+
+    assert SeenRevision(folder, EtcdSettings("etcd://127.0.0.1:2379"), identity).at_start == 14
 
 
 async def test_the_note_is_renewed_when_the_revision_doubles_or_goes_back(tmp_path):

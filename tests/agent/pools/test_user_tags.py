@@ -14,6 +14,7 @@ from agent.pools import tags_file, user_tags
 from gossip.serf.tags import encoded_size
 from gossip.system import files
 from simulations.peers import RpcError
+from tests import ROOT
 from tests.agent.events.test_late_tags import RPC, fire_for_web_and_for_all, shown
 from tests.agent.events.test_late_tags import set_tags as serf_tags
 from tests.support.agents import WAN, eventually, running
@@ -114,6 +115,12 @@ async def test_the_file_has_only_the_users_tags_and_a_restart_reads_them(file):
 
     async with running(tags_file=str(file)) as one:
         assert announced(one) == one.agent.cluster.config.tags == before
+
+
+def test_the_file_of_0_9_2_opens():
+    tags = tags_file.read_tags(ROOT / "tests/data/agent-0.9.2/tags.json")
+
+    assert tags == {"app": "wéb", "note": 'a "b" = c', "role": "db"}
 
 
 async def test_a_server_has_the_tags_in_both_pools(file):

@@ -39,7 +39,7 @@ def test_the_manual_links_each_transcript_and_names_the_command():
     linked = re.findall(r"\]\(transcripts/(.+?)\)", page("protocol"))
 
     assert sorted(linked) == [path.name for path in PATHS]
-    assert len(linked) == 5
+    assert len(linked) == 6
     assert f"`{COMMAND}`" in page("CONTRIBUTING")
 
 

@@ -6,6 +6,7 @@ indented lines show what the core did, and are written anew. These are the steps
     pool a b c          these members have run together for a while
     join n a            n starts, and joins through a
     leave a, crash a    a leaves, or is killed
+    power-off a         a's machine stops, so it does not even refuse connections
     force-leave b a     b declares that a has left
     fire a deploy       a fires an event with that name
     cut a, heal         a is cut off from the others, or no longer
@@ -63,7 +64,7 @@ class Stage(World):
 
     # Steps
 
-    def do(self, *words):
+    def do(self, *words):  # noqa: C901 - one branch per step
         """Take a step, and return its lines."""
         self.lines = []
         self.shows_messages = words[0] not in {"pool", "skip"}
@@ -76,6 +77,8 @@ class Stage(World):
                 self.leave(self.hosts[name])
             case "crash", name:
                 self.kill(self.hosts[name])
+            case "power-off", name:
+                self.kill(self.hosts[name], machine=True)
             case "force-leave", name, target:
                 self.force_leave(self.hosts[name], target)
             case "fire", name, event:

@@ -94,7 +94,7 @@ def _add_missing_parts(whole: Any) -> None:
         )
     if not hasattr(transitions, "repeated_accusations"):
         transitions.repeated_accusations = SingleAccusations(local, sender, whole.suspicions)
-    if getattr(whole, "quarantine", None):  # it is stored only while it is on
+    if getattr(whole, "quarantine", None) is not None:  # it is stored only while it is on
         whole.quarantine.is_on = True
     else:
         whole.quarantine = Quarantine(local, whole.delegate)

@@ -5,6 +5,7 @@ from unittest.mock import patch
 import pytest
 
 from gossip import MemberStatus
+from gossip.recording.recorder import Recorder
 from simulations.world.world import World
 
 RELEASED = """accept awareness broadcast_fits claims config delegate dial dissemination driver_time
@@ -42,3 +43,25 @@ def test_a_replaced_send_packet_drops_packets_until_it_is_restored(world):
     world.run(40)
     assert world.hosts["b"].node.membership.messages_read > sent
     assert world.hosts["b"].statuses()["a"] is MemberStatus.ALIVE
+
+
+def test_nested_patches_restore_the_hook_of_the_flight_recorder(world):
+    node = world.hosts["a"].node
+    Recorder(1 << 20).attach(node, world.now)
+    hook = node.membership.send_packet
+
+    with patch.object(node.membership, "send_packet") as outer:
+        with patch.object(node.membership, "send_packet"):
+            pass
+        assert node.membership.sender.send_packet is outer
+
+    assert node.membership.sender.send_packet is hook
+
+
+def test_the_quarantine_is_true_only_while_it_is_on(world):
+    node = world.hosts["a"].node
+    assert not node.membership.quarantine
+
+    node.membership.quarantine.begin(node.local_time)
+
+    assert node.membership.quarantine

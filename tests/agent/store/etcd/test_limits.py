@@ -112,7 +112,21 @@ async def test_a_node_with_5000_services_is_removed_in_one_write(a, b):
     assert not any(contents(a))
 
 
-async def test_one_write_may_have_4033_changes(a, b):
+@pytest.fixture
+def no_deadlines(monkeypatch):
+    """Move the store's deadlines past the test's timeout. A busy machine can miss the usual ones."""
+    for name in (
+        "barrier.OUTAGE",
+        "client.MIN_TIMEOUT",
+        "client.OUTAGE",
+        "client.SETUP_TIMEOUT",
+        "engine.OUTAGE",
+        "follower.STUCK_TIMEOUT",
+    ):
+        monkeypatch.setattr(f"agent.store.etcd.{name}", 600.0)
+
+
+async def test_one_write_may_have_4033_changes(no_deadlines, a, b):
     checks = tuple(CheckEntry(node="n", check_id=str(n), name="") for n in range(4032))
     assert await a.register(Registration(node=NODE, checks=checks)) == 2
     await b.confirm()

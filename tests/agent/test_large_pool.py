@@ -59,6 +59,7 @@ async def growth_per_turn(items):
         task.cancel()
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("query", "style"), [("", {"separators": (",", ":")}), ("?pretty", {"indent": 4})]
 )
@@ -101,6 +102,7 @@ async def test_the_history_does_not_let_a_crowd_of_joins_pile_up(monkeypatch):
         await eventually(lambda: len(arrivals) == len(NAMES))
 
 
+@pytest.mark.slow
 async def test_an_idle_stream_does_not_look_at_every_member(monkeypatch):
     monkeypatch.setattr(feed, "SCAN_INTERVAL", 0.01)
     async with (

@@ -81,6 +81,7 @@ async def test_leave_is_true_and_ends_the_agent(pool: Pool) -> None:
     await pool.until("leaver", LEFT)
 
 
+@pytest.mark.slow
 async def test_reload_and_maintenance_are_true(client: consul.Consul) -> None:
     assert client.agent.reload() is True
     assert client.agent.maintenance(enable=True, reason="upgrade") is True

@@ -51,7 +51,7 @@ def test_the_command_of_the_spread_gives_its_figures_and_its_plot(capsys):
     assert {"report.html", "event_all_s.png"} <= {path.name for path in Path("spread").iterdir()}
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("plan", ["swim-load", "swim-detection", "lifeguard"])
 def test_a_command_gives_the_stored_figures_for_its_first_two_values(plan, capsys):
     command = [",".join(word.split(",")[:2]) for word in command_of(plan)]
@@ -64,7 +64,7 @@ def test_the_page_shows_the_stored_figures(plan):
     assert table_of(plan) in page("reference/papers")
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 def test_the_guides_command_gives_the_stored_figures_for_its_first_two_sizes(tmp_path, capsys):
     command = [word.removesuffix(",1000") for word in prepare_the_guides_sweep(tmp_path)]
 

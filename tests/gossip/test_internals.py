@@ -15,6 +15,7 @@ ASSIGNABLE = [
 ]  # fmt: skip
 
 
+@pytest.mark.slow
 async def test_released_names_can_be_read_and_called(gossip_cluster):
     cluster = gossip_cluster["node1"]
     for name in PROPERTIES + ASSIGNABLE:

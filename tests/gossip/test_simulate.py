@@ -42,6 +42,7 @@ def temporary(tmp_path, monkeypatch):
     return folder
 
 
+@pytest.mark.slow
 async def test_rows_have_numbers_in_a_running_loop_beside_a_users_modules(
     temporary, tmp_path, monkeypatch, capsys
 ):

@@ -30,6 +30,7 @@ def simulate(folder, plan, subcommand, *options):
     return done
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("on", ["virtual", "processes"])
 def test_a_sweep_works(tmp_path, on):
     plan = "nodes = 2\nseconds = 1\n"
@@ -40,6 +41,7 @@ def test_a_sweep_works(tmp_path, on):
     assert "passed" in (tmp_path / "out" / "runs.csv").read_text()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("plan", [PROGRAM, COMMAND], ids=["program", "command"])
 def test_a_plan_with_the_users_software_is_refused(tmp_path, plan):
     done = simulate(tmp_path, plan, "cluster")

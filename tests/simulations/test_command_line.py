@@ -52,7 +52,7 @@ def test_the_help_of_a_command_that_runs_for_a_while_says_how_long(name: str) ->
     assert re.search(r"(seconds|minutes?)\b", COMMANDS[name].epilog or "")
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("text", [command_line().format_help(), PAGE], ids=["help", "page"])
 def test_examples_in_help_and_docs_parse(text: str) -> None:
     examples = shown(text)
@@ -149,6 +149,7 @@ def test_report_write_failure_is_reported_without_a_traceback(
     assert "error: [Errno 28] No space left on device" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_the_demo_loads_neither_the_simulator_nor_aiohttp():
     command = [sys.executable, "-Ximporttime", "-m", "simulations", "agents", "--help"]
 

@@ -97,6 +97,7 @@ async def test_every_route_refuses_a_stranger(secret, tls, reason):
                 assert (answer.status, answer.body.decode()) == (403, reason), target
 
 
+@pytest.mark.slow
 @pytest.mark.promise("A token allows only what its rules say, wherever it comes from.")
 @pytest.mark.parametrize("settings", [{}, SERVER], ids=["client", "server"])
 async def test_no_route_gives_a_weak_token_anything(settings):

@@ -60,6 +60,7 @@ async def test_a_token_revoked_during_a_blocking_query_gets_no_data(primary):
     assert (await waiting).text == "Permission denied"
 
 
+@pytest.mark.slow
 async def test_a_cached_answer_is_not_shared_between_tokens(primary):
     await put(primary, "kv/app/a", 1)
     await put(primary, "kv/secret", 2)
@@ -67,7 +68,7 @@ async def test_a_cached_answer_is_not_shared_between_tokens(primary):
     assert (await primary.get("/v1/kv/?keys&token=app")).json == ["app/a"]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("path", "body"),
     [
@@ -116,7 +117,7 @@ async def test_a_client_registers_a_service_with_the_token_of_the_request(primar
         await eventually(lambda: not primary.store.catalog.instances("web"))
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("path", ["kv/app/a?token=app", "agent/self?token=app", "acl/info/app"])
 async def test_a_client_without_tls_names_the_missing_settings(primary, path):
     async with running("web-1", **encrypted(KEY), **ACLS) as client:
@@ -126,6 +127,7 @@ async def test_a_client_without_tls_names_the_missing_settings(primary, path):
     assert "verify_server_hostname" in answer.text
 
 
+@pytest.mark.slow
 async def test_a_member_without_acls_gains_nothing_at_the_server(primary):
     async with running("web-1", **encrypted(KEY)) as client:
         await join(client, primary)

@@ -174,7 +174,7 @@ async def test_checks_from_files_and_clients_survive_a_restart_beside_scripts_an
             assert await one.leave(45) == 0
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("fields", "output"),
     [

@@ -58,6 +58,7 @@ async def run():
     names.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["HTTP", "TCP"])
 async def test_localhost_passes_beside_any_number_of_hanging_lookups(resolver, run, kind):
     await asyncio.gather(*(run("TCP", f"n{number}.test", 0.01) for number in range(300)))

@@ -99,6 +99,7 @@ def test_secrets_are_private_and_never_shown(init, folder, umask):
     assert KEY not in public
 
 
+@pytest.mark.slow
 def test_a_run_can_be_repeated_after_any_of_its_files(init, folder):
     flags = (PROD, "-bind=127.0.0.1", "-ci=deploy", f"-notify={URL}", "-format=json")
     written = json.loads(init(*flags).out)["Written"]
@@ -172,6 +173,7 @@ def test_an_own_file_may_be_added_between_two_runs(init, folder):
     assert init(PROD).code == 0
 
 
+@pytest.mark.slow
 def test_a_newer_invitation_of_the_pool_changes_nothing(init, folder, invited):
     assert init(invited()).code == 0
     config, rotated = read(folder), new_key()
@@ -290,6 +292,7 @@ def test_a_folder_may_be_meant_for_another_machine_so_it_gets_a_warning(init, in
     assert "only to this machine" in result.err
 
 
+@pytest.mark.slow
 def test_a_new_pool_names_the_secrets_of_an_image(init, folder, invited):
     flags = ("-bind=127.0.0.1", "-ci=deploy")
     assert "Kept" not in init(invited(), *flags).err + init(invited(), *flags).err

@@ -96,6 +96,7 @@ def test_a_check_of_0_7_0_is_kept_and_its_successor_named(init, folder):
     assert "NRestarts" in path.read_text()
 
 
+@pytest.mark.slow
 def test_report_checks_can_be_added_later_and_left_out_again(init, folder):
     init(*POOL)
 
@@ -148,6 +149,7 @@ def test_a_server_is_warned_of_missing_checks_only_if_it_deploys(init, handlers)
     assert (result.code, "no check" in result.err) == (0, bool(handlers))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("later", [("-ci=deploy",), (*POOL, "-root-only", "-ci=deploy")])
 def test_root_only_closes_local_access_and_admits_ci_later(init, folder, later):
     assert init(*POOL, "-root-only").code == 0

@@ -95,6 +95,7 @@ def test_a_signal_ends_the_group_before_the_lock_is_released(lock, gossip, prefi
     assert gossip("lock", "-timeout=1ms", prefix, "true").code == 0
 
 
+@pytest.mark.slow
 def test_an_interrupted_waiter_destroys_its_session(lock, gossip, prefix):
     lock().stdout.readline()
     waiter = lock("-verbose")
@@ -104,6 +105,7 @@ def test_an_interrupted_waiter_destroys_its_session(lock, gossip, prefix):
     assert len(sessions(gossip, prefix)) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("flag", ["-n=1", "-n=2"])
 def test_a_destroyed_session_ends_the_group(lock, gossip, prefix, flag):
     holder = lock(flag)
@@ -114,6 +116,7 @@ def test_a_destroyed_session_ends_the_group(lock, gossip, prefix, flag):
     assert not is_alive(worker)
 
 
+@pytest.mark.slow
 async def test_the_group_ends_when_the_command_is_killed(lock):
     holder = lock(child=STUBBORN)
     worker = int(holder.stdout.readline())

@@ -58,6 +58,7 @@ async def test_damaged_queries_get_a_valid_answer_or_none(caplog):
     assert not caplog.records
 
 
+@pytest.mark.slow
 async def test_equal_lookups_are_merged_bounded_and_answered_a_few_per_round(monkeypatch):
     for module, name, value in ((listener, "MAX_PENDING", 100), (sources, "TIMEOUT", 60)):
         monkeypatch.setattr(module, name, value)

@@ -32,6 +32,7 @@ def control(text):
     return {"Cache-Control": text}
 
 
+@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_cached_answer_follows_changes_and_outlives_the_server():
     async with running("client") as client, AsyncExitStack() as stack:

@@ -18,6 +18,7 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.usefixtures("no_sync")
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("change", ["failed", "replaced"])
 @pytest.mark.virtual_time
 async def test_only_reads_and_renewals_move_to_another_server(change: str) -> None:

@@ -100,6 +100,7 @@ async def test_a_large_body_is_sent_without_a_warning():
         assert await post(bytes(1 << 21) + b"body") == (200, b"ok")
 
 
+@pytest.mark.slow
 async def test_a_cancelled_request_does_not_wait_for_a_stalled_peer():
     transports, connected = [], asyncio.Event()
 

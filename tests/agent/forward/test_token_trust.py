@@ -151,7 +151,7 @@ async def test_a_certificate_of_a_client_does_not_make_a_server(tmp_path: Path) 
         assert "served" not in one.agent.forwarder.stats
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.usefixtures("no_sync")
 @pytest.mark.parametrize("key", [None, KEY])
 @pytest.mark.parametrize(
@@ -221,7 +221,7 @@ async def test_a_server_does_not_use_its_own_token_for_forwarded_requests(
     assert seen == [given, given or OWN["acl_token"]]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.usefixtures("no_sync")
 @pytest.mark.parametrize("settings", [None, {}, {"verify_outgoing": True}])
 async def test_a_dropped_client_token_causes_one_warning(

@@ -65,6 +65,7 @@ async def test_a_server_without_files_for_watches_serves_other_requests(
                 await assert_serves(two, "dc2")
 
 
+@pytest.mark.slow
 async def test_watches_do_not_use_up_the_connections_to_servers(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

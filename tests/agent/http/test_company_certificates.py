@@ -108,6 +108,7 @@ async def test_each_client_trusts_exactly_what_its_ca_signed(user, ca, monkeypat
         assert connects(context, server) == (name == "leaf" or ca == "root.pem")
 
 
+@pytest.mark.slow
 async def test_both_ports_admit_only_clients_of_the_intermediate():
     tls = TlsSettings(**pair("leaf"), ca_file="issuing.pem", verify_incoming=True)
     async with running(ports=PORTS, https=VERIFYING, tls=tls) as one:
@@ -197,6 +198,7 @@ def test_an_unknown_minimum_version_is_warned_of():
     assert not any(map(warnings, ("", "TLS_AUTO", "tls10", "TLSv1_2", "TLSv1.3")))
 
 
+@pytest.mark.slow
 async def test_the_metric_shows_the_expiry_of_the_files_in_use(issuing):
     async def days():
         text = (await one.get("/v1/agent/metrics?format=prometheus")).text

@@ -31,6 +31,7 @@ def cors(answer):
     }
 
 
+@pytest.mark.slow
 async def test_only_the_routes_of_events_and_members_pass_a_preflight():
     allowed = {}
     async with running(http_config=LISTED) as agent:

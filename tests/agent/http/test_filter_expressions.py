@@ -150,6 +150,7 @@ def test_an_error_gives_its_position(expression: str, reason: str) -> None:
 WORDS = ["(", ")", "and", "or", "not", "in", "is", "empty", "==", "!=", "contains", "matches"]
 
 
+@pytest.mark.slow
 @given(st.lists(st.sampled_from([*WORDS, "Status", "x", '"', "`", "\\", "0", "-", "[", "]", " "])))
 def test_any_text_compiles_or_raises_filter_error(words: list[str]) -> None:
     for text in ("".join(words), " ".join(words)):

@@ -83,7 +83,7 @@ async def test_nothing_changes_state_on_the_http_interface(page: str) -> None:
         assert untouched(one)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("key", [None, KEY], ids=["no key", "key"])
 @pages
 async def test_nothing_is_served_on_the_server_port(page: str, key: bytes | None) -> None:
@@ -123,6 +123,7 @@ async def test_an_image_request_to_a_non_loopback_address_changes_nothing(
             assert (await one.put(target, Host=f"{OWN}:{one.port}")).status != 403
 
 
+@pytest.mark.slow
 @pytest.mark.promise("The pages of other sites change nothing, on any port.")
 async def test_a_page_cannot_join_through_the_gossip_ports() -> None:
     """The body is a valid gossip message, but the HTTP headers before it spoil the stream."""

@@ -90,6 +90,7 @@ async def test_s15_with_a_key_unsealed_requests_are_refused_even_from_a_member()
         assert one.agent.cluster.stats()["event_time"] == "1"
 
 
+@pytest.mark.slow
 async def test_s15_with_a_key_requests_are_encrypted() -> None:
     async with server("one", "dc1", KEY) as one, running("web", **encrypted(KEY)) as web:
         await join(web, one)
@@ -122,6 +123,7 @@ async def test_any_key_of_the_ring_authenticates_from_any_address() -> None:
         assert received.status == 200
 
 
+@pytest.mark.slow
 @pytest.mark.promise("A copy of a sealed request does nothing.")
 async def test_a_replayed_request_has_no_effect() -> None:
     async with server("one", "dc1", KEY) as one:
@@ -309,6 +311,7 @@ async def test_without_a_key_the_body_of_a_stranger_is_not_even_read() -> None:
         writer.close()
 
 
+@pytest.mark.slow
 async def test_a_client_behind_nat_is_told_the_source_address_and_the_remedy() -> None:
     async with two_datacenters() as (web1, one, _, _):
         for sender, target in ((web1, "/v1/kv/a"), (one, "/v1/kv/a?dc=dc2")):
@@ -341,6 +344,7 @@ async def test_blocked_endpoints_are_blocked_for_the_clients_of_other_agents_too
         assert (await web.get("/v1/catalog/datacenters")).status == 200
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("from_client", "status"), [(True, 403), (False, 200)])
 async def test_agents_own_requests_pass_blocked_endpoints_across_servers(
     from_client: bool, status: int

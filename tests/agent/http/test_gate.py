@@ -439,6 +439,7 @@ async def test_h10_the_configured_share_is_used() -> None:
         assert agent.http.gate.limits.per_client == 7
 
 
+@pytest.mark.slow
 async def test_h10_a_share_of_zero_sets_no_bound() -> None:
     limits = GateLimits(per_client=0)
     async with running(limits=limits) as agent, AsyncExitStack() as stack:

@@ -112,6 +112,7 @@ async def test_a_stream_outlives_a_reload():
         assert not stream.content.is_eof()
 
 
+@pytest.mark.slow
 async def test_bodies_of_many_records_arrive_whole():
     value = bytes(range(256)) * 2000
     async with running(ports=PORTS, https=OPEN, server=True, bootstrap=True) as one:
@@ -135,6 +136,7 @@ async def test_plain_http_and_older_versions_are_refused():
         assert (await fire(one, older), await fire(one)) == (None, 200)
 
 
+@pytest.mark.slow
 @pytest.mark.promise(
     "With `verify_incoming_https`, HTTPS answers only clients with a certificate of the CA."
 )
@@ -147,6 +149,7 @@ async def test_clients_are_verified(certificates, version):
         assert await fire(one, client_tls("web", version=version)) == 200
 
 
+@pytest.mark.slow
 @pytest.mark.promise("HTTPS has the same guards and limits as HTTP.")
 async def test_guards_know_the_scheme_and_the_names_in_the_certificate():
     async with running(ports=PORTS, https=OPEN) as one:
@@ -209,6 +212,7 @@ async def test_a_reload_opens_the_port_once_it_has_a_certificate_and_is_free(cap
             assert one.monitor.https_warnings == []
 
 
+@pytest.mark.slow
 @pytest.mark.promise("A reload keeps the old certificate if the new one is unusable.")
 async def test_blocking_queries_outlive_bad_and_renewed_certificates(certificates):
     certificates.make("expired", days=1, ago=3)
@@ -227,6 +231,7 @@ async def test_blocking_queries_outlive_bad_and_renewed_certificates(certificate
         assert (await waiting)[0]["Name"] == "deploy"
 
 
+@pytest.mark.slow
 @pytest.mark.promise(
     "A reload that admits fewer client certificates closes the open HTTPS connections."
 )
@@ -242,6 +247,7 @@ async def test_stricter_verification_ends_queries_and_answers_the_reload(before)
             await waiting
 
 
+@pytest.mark.slow
 async def test_a_removed_port_keeps_its_verification_until_the_restart():
     async with running(ports=PORTS, https=VERIFYING) as one:
         assert "ports.https" in await reload(one, OPEN, ports=replace(PORTS, https=-1))

@@ -54,6 +54,7 @@ async def reading(agent, method, target):
             task.cancel()
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("method", "target"), STREAMS)
 @pytest.mark.parametrize("change", ["destroy/t", "update"])
 async def test_a_destroyed_or_narrowed_token_ends_its_stream(agents, method, target, change):
@@ -64,6 +65,7 @@ async def test_a_destroyed_or_narrowed_token_ends_its_stream(agents, method, tar
         assert b"Receipts" not in await asyncio.wait_for(stream, 10)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("method", "target"), STREAMS)
 async def test_a_failed_lookup_ends_no_stream(agents, method, target, monkeypatch):
     one, web = agents

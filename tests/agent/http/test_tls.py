@@ -68,7 +68,7 @@ def client_context(certificates: Certificates) -> ssl.SSLContext:
 # Accepted clients
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("key", [None, KEY])
 @pytest.mark.parametrize(
     ("servers", "clients", "certificate"),
@@ -97,6 +97,7 @@ async def test_requests_get_through(
         assert "refused_tls" not in stats(one)
 
 
+@pytest.mark.slow
 async def test_a_server_of_another_datacenter_has_another_name(certificates: Certificates) -> None:
     tls = [certificates.server(dc, **PROVED, **MUTUAL) for dc in ("dc1", "dc2")]
     async with server("one", "dc1", tls=tls[0]) as one, server("two", "dc2", tls=tls[1]) as two:
@@ -117,7 +118,7 @@ async def test_a_server_of_another_datacenter_has_another_name(certificates: Cer
 # Refused clients
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("servers", "clients", "reason"),
     [
@@ -188,6 +189,7 @@ async def test_silent_clients_are_cut_during_the_handshake_and_after(
         await eventually(lambda: not len(one.listener.gate))
 
 
+@pytest.mark.slow
 async def test_connections_with_tls_are_counted(certificates: Certificates) -> None:
     # With the default grace period, slow handshakes would get the first connection evicted.
     limits, tls = GateLimits(per_client=2, silence=60), certificates.server()
@@ -200,6 +202,7 @@ async def test_connections_with_tls_are_counted(certificates: Certificates) -> N
         await eventually(lambda: not len(one.listener.gate))
 
 
+@pytest.mark.slow
 async def test_a_client_that_reads_nothing_is_cut(certificates: Certificates) -> None:
     limits, tls = GateLimits(write_timeout=0.2), certificates.server()
     async with running("one", forward_limits=limits, tls=tls, **SERVER) as one:
@@ -220,6 +223,7 @@ def big(answer: bytes) -> Any:
     return WholeAnswer(200, {}, answer)
 
 
+@pytest.mark.slow
 async def test_a_client_that_hangs_up_ends_its_blocking_query(certificates: Certificates) -> None:
     ended = asyncio.Event()
 
@@ -247,6 +251,7 @@ async def test_a_client_that_hangs_up_ends_its_blocking_query(certificates: Cert
 # Certificates that change
 
 
+@pytest.mark.slow
 async def test_certificates_are_read_again_at_a_reload(certificates: Certificates) -> None:
     tls, client = certificates.server(), certificates.settings(**PROVED)
     async with server("one", "dc1", tls=tls) as one, running("web", tls=client) as web:

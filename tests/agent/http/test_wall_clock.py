@@ -6,7 +6,8 @@ import io
 import logging
 import time
 from functools import partial
-from typing import TYPE_CHECKING
+
+import pytest
 
 from agent.config.schema import Ports
 from agent.logs.lines import LogHandler
@@ -15,9 +16,6 @@ from simulations.local.ports import Ports as LeasedPorts
 from tests.support.agents import HASTY, TestAgent, eventually, running
 from tests.support.forwarding import KEY, two_datacenters
 from tests.support.wall_clock import TEN_YEARS, jumps, set_wall_clock
-
-if TYPE_CHECKING:
-    import pytest
 
 
 async def members_index(agent: TestAgent) -> int:
@@ -65,6 +63,7 @@ async def test_r10_clock_jumps_do_not_change_the_wait_of_a_blocking_query(
         assert 0.2 <= time.monotonic() - started < 10
 
 
+@pytest.mark.slow
 async def test_r10_forwarding_works_while_the_clock_jumps(monkeypatch: pytest.MonkeyPatch) -> None:
     set_wall_clock(monkeypatch, jumps)
     async with two_datacenters(KEY) as (web1, _, _, web2):
@@ -72,6 +71,7 @@ async def test_r10_forwarding_works_while_the_clock_jumps(monkeypatch: pytest.Mo
         await eventually(web2.agent.events.recent)
 
 
+@pytest.mark.slow
 async def test_r10_an_agent_rejoins_after_a_restart_with_the_clock_set_back(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

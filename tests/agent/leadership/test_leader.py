@@ -57,6 +57,7 @@ async def register(agent: TestAgent, query: str = "", **body: Any) -> tuple[int,
     return answer.status, answer.text
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("key", [None, KEY])
 async def test_every_agent_answers_for_the_leader(key: bytes | None) -> None:
     async with datacenter(key) as (lead, follow, web):
@@ -74,6 +75,7 @@ async def test_every_agent_answers_for_the_leader(key: bytes | None) -> None:
         assert stats(follow).get("served", 0) == 0
 
 
+@pytest.mark.slow
 async def test_a_blocking_query_waits_at_the_leader() -> None:
     async with datacenter() as (lead, _, web):
         before = (await web.get("/v1/catalog/service/db")).index
@@ -94,6 +96,7 @@ async def test_a_client_reaches_the_leader_through_another_server() -> None:
         assert (stats(follow)["served"], stats(lead)["served"]) == (2, 2)
 
 
+@pytest.mark.slow
 async def test_near_agent_refers_to_the_agent_that_received_the_request() -> None:
     async with datacenter() as (lead, _, web):
         await eventually(lambda: len(lead.agent.cluster.coordinates()) == 3)
@@ -117,6 +120,7 @@ async def test_without_a_leader_servers_and_clients_say_so() -> None:
         assert (await web.get("/v1/catalog/datacenters")).json == ["dc1"]
 
 
+@pytest.mark.slow
 async def test_a_forwarding_loop_between_servers_ends_quickly() -> None:
     async with server("one", "dc1") as one, server("two", "dc1") as two:
         await join(two, one)
@@ -130,6 +134,7 @@ async def test_a_forwarding_loop_between_servers_ends_quickly() -> None:
         assert stats(one)["served"] + stats(two)["served"] == 3
 
 
+@pytest.mark.slow
 async def test_the_leader_is_preferred_even_after_a_recent_failure() -> None:
     async with leading("lead", "dc1") as lead, server("one", "dc1") as one:
         await join(one, lead)
@@ -189,6 +194,7 @@ def status(lead: TestAgent, node: str) -> list[str]:
     return [str(check.status) for check in lead.store.catalog.node_checks(node)]
 
 
+@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_member_that_fails_is_critical_comes_back_passing_and_leaves_for_good() -> None:
     async with leading("lead", "dc1", pool=HASTY) as lead:
@@ -215,6 +221,7 @@ async def test_a_member_that_fails_is_critical_comes_back_passing_and_leaves_for
             await eventually(lambda: lead.store.catalog.counts() == GONE)
 
 
+@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_force_leave_removes_a_failed_member_but_not_a_live_one() -> None:
     async with (
@@ -237,6 +244,7 @@ async def test_force_leave_removes_a_failed_member_but_not_a_live_one() -> None:
         assert status(lead, "alive") == ["passing"]
 
 
+@pytest.mark.slow
 async def test_a_restarted_leader_keeps_its_catalog_including_absent_members() -> None:
     with TemporaryDirectory() as folder:
         async with (

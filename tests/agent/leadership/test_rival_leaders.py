@@ -250,6 +250,7 @@ async def test_when_the_leader_leaves_the_other_one_leads_with_a_higher_term(
             assert await knows(old_again, "web")
 
 
+@pytest.mark.slow
 async def test_a_failed_leader_is_replaced_after_force_leave(tmp_path: Path) -> None:
     async with leading("old", tmp_path) as old, leading("new", tmp_path) as new:
         await join(new, old)
@@ -276,6 +277,7 @@ async def test_force_leave_at_a_client_replaces_a_leader_not_seen_since_the_rest
         await eventually(lambda: new.agent.leads)
 
 
+@pytest.mark.slow
 async def test_a_follower_saves_its_leader_once_the_disk_works_again(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -292,6 +294,7 @@ async def test_a_follower_saves_its_leader_once_the_disk_works_again(
         await noted(new, "old")
 
 
+@pytest.mark.slow
 async def test_force_leave_works_on_a_leader_not_seen_since_the_restart(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -366,6 +369,7 @@ async def test_the_successor_wins_after_a_partition(tmp_path: Path) -> None:
                 assert not await knows(agent, "lost")
 
 
+@pytest.mark.slow
 async def test_a_blocking_query_that_began_at_the_other_leader_is_answered_at_once(
     tmp_path: Path,
 ) -> None:

@@ -81,6 +81,7 @@ def test_a_generated_file_may_have_a_float_port_and_null_metadata() -> None:
     assert json.dumps([found.service.port, found.service.meta]) == '[8080, {"b": ""}]'
 
 
+@pytest.mark.slow
 async def test_registrations_survive_a_restart(tmp_path: Path) -> None:
     async def listed(agent: TestAgent) -> list[object]:
         checks = {check.definition.id: check.definition.kind for check in agent.agent.local.checks}

@@ -62,6 +62,7 @@ async def test_a_dev_agent_does_not_warn():
         assert await warnings(one) == {False}
 
 
+@pytest.mark.slow
 async def test_a_rollout_warns_once_at_its_start():
     async with running() as one:
         _, out, err = await cli(one, "event", "-batch=1", "-format=json", "deploy", "v1")
@@ -91,6 +92,7 @@ async def test_the_refusal_at_the_last_machine_names_its_seeds_file():
     assert (answer.status, "join.hcl or its retry_join" in answer.text) == (503, True)
 
 
+@pytest.mark.slow
 @virtual_time
 async def test_a_lockout_is_reported_once_with_its_reason_and_resolved_by_a_join():
     async with (
@@ -113,6 +115,7 @@ async def test_a_lockout_is_reported_once_with_its_reason_and_resolved_by_a_join
         assert [body["state"] for body in receiver.bodies] == ["open", "resolved"]
 
 
+@pytest.mark.slow
 @virtual_time
 async def test_a_lockout_outlasts_a_restart_and_is_closed_without_seeds(tmp_path):
     async with hook() as receiver:

@@ -115,6 +115,7 @@ async def test_a_second_site_is_named_after_the_time_for_a_join(start):
         await until(agent, "namesake", is_shown=False)
 
 
+@pytest.mark.slow
 async def test_a_server_of_another_datacenter_is_not_a_second_site(start):
     ours = await start("a", bootstrap=True, **SERVER)
     for name, datacenter in (("b", "dc2"), ("c", "dc1")):
@@ -126,6 +127,7 @@ async def test_a_server_of_another_datacenter_is_not_a_second_site(start):
     assert [member.name for member in ours.agent.wan.namesakes()] == ["c.dc1"]
 
 
+@pytest.mark.slow
 async def test_a_second_site_that_has_failed_is_not_named(start):
     ours = await start("a", bootstrap=True, **(SERVER | {"pool": CALM | HASTY}))
     async with running("b", **SERVER) as theirs:

@@ -49,6 +49,7 @@ async def test_changes_block_and_resume():
             assert (await one.get(f"/v1/agent/members/{path}")).status == 404
 
 
+@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_bystander_asks_the_accuser():
     async with running(pool=PASSIVE) as one, running("two", pool=STEADY) as two:
@@ -158,6 +159,7 @@ async def test_explain_and_top_show_local_times_and_a_since_that_refutations_lea
         assert f"\n{new} ● web answers again" in frame
 
 
+@pytest.mark.slow
 async def test_since_outlasts_the_ring_and_begins_anew_after_a_failure():
     async with invented("web") as (agent, others):
         history = agent.agent.lan.history

@@ -276,6 +276,7 @@ async def test_a_warning_is_named_apart_from_failures_and_needs_the_same_rights(
         assert (found["Notes"], found["Next"], found["Checks"]["WarningsOmitted"]) == ([], "", 0)
 
 
+@pytest.mark.slow
 @pytest.mark.promise("The same holds for the output of warnings and of past troubles.")
 async def test_past_troubles_are_cut_and_need_the_rights_of_failing_checks(capsys):
     check = FailingCheck("web", service="shop", output=OUTPUT + 999 * "o")
@@ -308,6 +309,7 @@ async def test_a_long_output_keeps_both_ends():
     assert check["Output"] == f"Traceback{183 * '.'} […] {310 * '.'}cause"
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("kind", ["ttl", "script", "http"])
 async def test_an_output_above_4_kib_keeps_both_ends_although_its_route_shows_one(kind):
     text = f"Traceback{5000 * '.'}cause"
@@ -348,6 +350,7 @@ async def test_an_oversized_report_is_cut():
     assert (len(failing[0]["CheckID"]), len(failing[0]["Output"])) == (256, 512)
 
 
+@pytest.mark.slow
 async def test_top_marks_the_row_and_shows_the_checks_of_the_open_member():
     async def shown(agent, *keys):
         model, source = Model(), Source(Client(f"127.0.0.1:{agent.port}"), wan=False)

@@ -62,6 +62,7 @@ async def test_a_pool_without_servers_says_that_other_checks_are_unknown():
         assert (limit in reason, "server" in reason) == (True, False)
 
 
+@pytest.mark.slow
 async def test_a_failed_deployment_is_a_problem_until_a_run_succeeds(tmp_path):
     handler = "latest:deploy=grep -q good"
     async with running(data_dir=str(tmp_path)) as one, handling(one, handler):

@@ -52,6 +52,7 @@ async def test_an_announced_stop_is_not_blamed_on_the_port():
     assert (seen["Next"].startswith("Wait for its return."), "NAT" in seen["Next"]) == (True, False)
 
 
+@pytest.mark.slow
 async def test_the_first_look_names_the_closed_port_below_local_problems():
     async with (
         site("one", "dc1") as one,
@@ -104,7 +105,7 @@ async def test_a_genuine_server_is_not_probed():
         assert (times, one.monitor.links.failures) == ([], {})
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("has_second_server", [False, True])
 async def test_a_refused_wan_join_is_explained_at_server_and_client(has_second_server):
     async with (

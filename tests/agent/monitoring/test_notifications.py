@@ -57,6 +57,7 @@ async def test_each_receiver_is_told_once_by_the_agents_that_have_it(scene, capl
     assert (await anext(heard)).name == "last"
 
 
+@pytest.mark.slow
 @virtual_time
 async def test_an_agent_that_notices_late_learns_of_the_delivery(scene):
     chat = await scene.hook()
@@ -108,6 +109,7 @@ async def test_the_only_agent_that_reaches_the_receiver_gets_its_turn(scene, fai
     assert chat.told == [OPEN, RESOLVED]
 
 
+@pytest.mark.slow
 @virtual_time
 async def test_an_id_that_recurs_is_sent_again_also_if_only_one_agent_sees_it(scene):
     chat = await scene.hook()
@@ -125,6 +127,7 @@ async def test_an_id_that_recurs_is_sent_again_also_if_only_one_agent_sees_it(sc
     assert chat.told == [OPEN, RESOLVED] * 4
 
 
+@pytest.mark.slow
 @virtual_time
 async def test_a_receiver_that_is_down_is_named_and_tried_again_also_after_a_restart(
     scene, tmp_path, caplog
@@ -265,6 +268,7 @@ async def test_each_side_of_a_partition_sends_once(scene):
     assert sorted(body["id"] for body in resolved) == sorted({body["id"] for body in opened})
 
 
+@pytest.mark.slow
 @virtual_time
 async def test_an_open_alert_is_posted_again_before_it_expires(scene):
     manager = await scene.hook()
@@ -279,6 +283,7 @@ async def test_an_open_alert_is_posted_again_before_it_expires(scene):
     assert first["endsAt"] < last["endsAt"]
 
 
+@pytest.mark.slow
 @virtual_time
 @pytest.mark.parametrize("is_known", [True, False])
 async def test_a_resolved_alert_does_not_end_in_alertmanagers_future(scene, is_known):
@@ -351,6 +356,7 @@ def test_receivers_come_from_files_and_flags(tmp_path):
     assert len(parse(["-dev", "-notify=http://a", "-notify=http://b"]).notify) == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("flag", "error"),
     [

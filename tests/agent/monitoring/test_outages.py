@@ -112,6 +112,7 @@ async def test_servers_that_never_elect_and_a_server_that_is_gone_mean_no_leader
         assert (await overview(web))["State"] == "leaderless"
 
 
+@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_server_that_hangs_makes_health_unknown(monkeypatch):
     async def hang(_call):
@@ -126,6 +127,7 @@ async def test_a_server_that_hangs_makes_health_unknown(monkeypatch):
     assert (seen["State"], "no answer in time" in seen["Reason"]) == ("unknown", True)
 
 
+@pytest.mark.slow
 async def test_many_checks_are_bounded_and_readers_share_requests():
     async with server("one", "dc1", dev=True, pool=CALM) as one, running("web", pool=CALM) as web:
         await join(web, one)
@@ -168,6 +170,7 @@ async def test_the_default_reason_of_a_maintenance_is_not_quoted():
         assert (await overview(agent))["Reason"].endswith("one was put into maintenance mode.")
 
 
+@pytest.mark.slow
 async def test_each_token_gets_only_the_checks_that_it_may_read(tmp_path):
     certificates = Certificates(tmp_path)
     acl = {"acl_datacenter": "dc1", "acl_default_policy": "deny", "pool": CALM}

@@ -75,6 +75,7 @@ async def test_the_first_round_of_an_agent_that_does_not_count_is_not_repeated(s
     assert chat.told == []
 
 
+@pytest.mark.slow
 @virtual_time
 async def test_an_alarm_follows_an_end_that_nobody_has_counted(scene):
     chat = await scene.hook()
@@ -111,6 +112,7 @@ async def test_thirty_past_rounds_do_not_delay_an_alarm_beside_a_rebuilt_agent(s
     assert chat.told == [OPEN, RESOLVED]
 
 
+@pytest.mark.slow
 @virtual_time
 async def test_an_end_that_has_waited_through_a_restart_closes_no_newer_alarm(scene, tmp_path):
     chat = await scene.hook()
@@ -161,6 +163,7 @@ async def test_an_alarm_that_was_posted_without_knowing_the_past_gets_its_end(sc
     assert chat.told == [OPEN, RESOLVED]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("value", ["-inf", "inf", "nan", "-1.5", "-3e38", "-16777215"])
 @virtual_time
 async def test_an_absurd_position_loses_no_message(scene, value):

@@ -10,6 +10,7 @@ from tests.support.forwarding import join, join_wan, server
 WARNING = "-dev timings now judge other members"
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("joins", [True, False])
 @pytest.mark.virtual_time
 async def test_a_dev_agent_warns_once_when_it_has_other_members(joins, caplog):

@@ -49,6 +49,7 @@ def test_the_episodes_are_bounded(monkeypatch, caplog):
     assert (found.flapping(22), "limit=1" in caplog.text) == ({}, True)
 
 
+@pytest.mark.slow
 async def test_overview_and_explain_name_it_after_the_journal_has_turned_over(capsys):
     async with invented("a") as (agent, others):
         others.flap("a", 4)

@@ -152,6 +152,7 @@ def test_s13_the_index_does_not_outgrow_the_pool() -> None:
         assert index.add("another", f"id-{number}") is not None
 
 
+@pytest.mark.slow
 def test_admitting_costs_the_same_in_a_large_pool() -> None:
     looked_up: list[str] = []
     pool: dict[str, Member] = {}

@@ -61,6 +61,7 @@ async def test_r17_an_unreachable_seed_means_isolation_but_our_own_address_does_
         assert not b.agent.seeds.isolated
 
 
+@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_r17_a_restarted_agent_that_finds_nobody_of_its_last_run_is_isolated(
     tmp_path: Path,
@@ -79,6 +80,7 @@ async def test_r17_a_restarted_agent_that_finds_nobody_of_its_last_run_is_isolat
             await eventually(lambda: not b.agent.seeds.isolated)
 
 
+@pytest.mark.slow
 async def test_r16_seeds_and_the_members_of_the_last_run_are_both_tried(tmp_path: Path) -> None:
     (tmp_path / "serf").mkdir()
     settings: dict[str, Any] = {"data_dir": str(tmp_path), "retry_interval": 0.05}
@@ -172,6 +174,7 @@ def snapshot_of(data_dir: Path) -> bytes:
     return snapshot_file(data_dir).read_bytes()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_history", [False, True])
 async def test_a_late_seed_gives_its_earlier_events_only_to_a_member_with_history(
     has_history: bool,

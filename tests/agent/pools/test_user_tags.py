@@ -75,6 +75,7 @@ async def test_a_change_reaches_other_members_and_keeps_the_other_tags():
         await eventually(lambda: two.agent.cluster.member("one").tags == expected)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("body", "error"),
     [
@@ -134,6 +135,7 @@ async def test_a_server_has_the_tags_in_both_pools(file):
             assert pool.cluster.local_member().tags.items() >= {"old": "1", "app": "web"}.items()
 
 
+@pytest.mark.slow
 async def test_a_new_leader_does_not_wipe_a_change():
     async with running(**LEADER, **RPC) as one, running("two", **LEADER, **RPC) as two:
         for server in (one, two):

@@ -82,6 +82,7 @@ async def test_a_server_is_in_the_wan_pool_under_its_full_name() -> None:
         }  # fmt: skip
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("query", "name"),
     [
@@ -151,6 +152,7 @@ async def test_a_server_can_disable_its_wan_pool(path: str) -> None:
 # Datacenters
 
 
+@pytest.mark.slow
 async def test_datacenters_are_ours_first_and_the_others_by_name() -> None:
     async with server("a", "m") as a, AsyncExitStack() as stack:
         assert (await a.get("/v1/catalog/datacenters")).json == ["m"]
@@ -163,6 +165,7 @@ async def test_datacenters_are_ours_first_and_the_others_by_name() -> None:
         assert shown["known_datacenters"] == "3"
 
 
+@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_datacenter_whose_servers_left_is_forgotten_and_a_failed_one_is_not() -> None:
     async with two_datacenters() as (a, b):
@@ -204,6 +207,7 @@ async def test_retry_join_wan_gives_up_after_retry_max_wan() -> None:
         assert await asyncio.wait_for(asyncio.shield(a.agent.finished), 10) == 1
 
 
+@pytest.mark.slow
 async def test_the_wan_pool_uses_the_gossip_key_too() -> None:
     key = "cg8StVXbQJ0gPvMd9o7yrg=="
     async with server("a", encrypt=key) as a, server("b", "dc2") as plain:
@@ -272,6 +276,7 @@ async def test_r24_s12_a_join_of_the_wrong_pool_is_refused_on_both_sides_and_mix
         assert after == before
 
 
+@pytest.mark.slow
 async def test_r24_a_lone_server_that_joins_its_own_wan_port_stays_in_two_pools() -> None:
     async with server("a") as a, server("b") as b:
         for agent, other in ((a, a), (a, b), (b, a)):
@@ -332,6 +337,7 @@ async def test_servers_that_join_the_lan_pool_are_brought_into_the_wan_pool() ->
             await seen(agent, {"a.dc1": 1, "a2.dc1": 1, "b.dc2": 1})
 
 
+@pytest.mark.slow
 async def test_a_stranger_at_the_wan_address_of_a_server_is_not_brought_in(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -343,6 +349,7 @@ async def test_a_stranger_at_the_wan_address_of_a_server_is_not_brought_in(
         assert await statuses(stranger, "?wan=1") == {"stranger.dc1": 1}
 
 
+@pytest.mark.slow
 async def test_a_server_that_does_not_answer_is_tried_again(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -405,6 +412,7 @@ async def failed_server() -> AsyncIterator[TestAgent]:
         yield a
 
 
+@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_force_leave_acts_on_the_lan_pool_and_then_on_the_wan_pool(
     caplog: pytest.LogCaptureFixture,
@@ -421,7 +429,7 @@ async def test_force_leave_acts_on_the_lan_pool_and_then_on_the_wan_pool(
         assert "force-leave of an unknown node name=b.dc2" in caplog.text
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("query", ["?wan", "?wan=", "?wan=1"])
 @pytest.mark.virtual_time
 async def test_force_leave_with_wan_acts_on_that_pool_alone_and_takes_the_full_name(
@@ -437,6 +445,7 @@ async def test_force_leave_with_wan_acts_on_that_pool_alone_and_takes_the_full_n
         assert await statuses(a, "?wan=1") == {"a.dc1": 1}
 
 
+@pytest.mark.slow
 async def test_r19_force_leave_of_a_running_server_of_another_datacenter_is_refuted() -> None:
     async with two_datacenters() as (a, b):
         assert (await a.put("/v1/agent/force-leave/b.dc2?wan")).status == 200
@@ -461,6 +470,7 @@ async def test_a_server_that_has_left_the_wan_pool_brings_no_other_in(
         assert caplog.messages == []
 
 
+@pytest.mark.slow
 async def test_a_server_leaves_the_wan_pool_first(
     caplog: pytest.LogCaptureFixture,
 ) -> None:

@@ -22,6 +22,7 @@ def usual():
     COLLECTOR.collect_as_usual()
 
 
+@pytest.mark.slow
 def test_collections_are_rare_and_the_middle_generation_stays_small(usual):
     generations = []
 

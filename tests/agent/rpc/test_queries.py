@@ -237,6 +237,7 @@ async def test_an_invalid_key_is_rejected_without_being_echoed(
         assert (await client.keys("list-keys"))["Keys"] == {KEY: 1}
 
 
+@pytest.mark.slow
 async def test_queries_of_clients_leave_slots_for_key_operations(start_agent: StartAgent) -> None:
     one = await start_agent(encrypt=KEY)
     errors = []
@@ -262,6 +263,7 @@ async def test_streams_leave_connections_for_commands(start_agent: StartAgent) -
     assert errors == [""] * 8 + ["8 connections have streams already; one can carry several"]
 
 
+@pytest.mark.slow
 async def test_the_patterns_of_a_request_share_a_budget(one: RpcAgent) -> None:
     tags = {f"t{number}": r"\pL{50}|" for number in range(3)}
     raw = await one.raw()

@@ -37,7 +37,7 @@ async def lock(store, session, **fields):
     await store.write(KeyOperation("lock", "lock", session=session))
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 async def test_an_index_never_falls_and_rises_with_every_change(tmp_path, monkeypatch, seed):
     monkeypatch.setattr("agent.store.keys.MAX_TOMBSTONES", 4)

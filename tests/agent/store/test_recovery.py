@@ -158,6 +158,7 @@ def test_flipped_bytes_are_refused_or_lose_no_entry(path: Path) -> None:
     assert refused > FLIPS / 10
 
 
+@pytest.mark.slow
 async def test_a_truncated_catalog_is_refused_at_every_length(path: Any) -> None:
     whole = path.read_bytes()
     for length in (*range(0, len(whole), 4096), 1, 99, 5000, len(whole) - 1):

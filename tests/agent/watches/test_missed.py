@@ -176,6 +176,7 @@ async def test_events_that_expire_behind_a_busy_handler_are_counted(
     assert (losses(file), counts(caplog.text)) == ([0, 6], [6])
 
 
+@pytest.mark.slow
 async def test_a_watch_gets_only_what_its_token_may_read(tmp_path: Path) -> None:
     acls = {"acl_datacenter": "dc1", "acl_default_policy": "deny", "acl_master_token": "master"}
     files = {token: tmp_path / f"told-{token}" for token in ("master", "reader", "", "unknown")}

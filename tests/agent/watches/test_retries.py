@@ -57,6 +57,7 @@ async def seen(one):
     return overview, gauges["gossip.handler_oldest_event_age_seconds"]
 
 
+@pytest.mark.slow
 @pytest.mark.virtual_time
 @pytest.mark.parametrize("kind", ["refused", "hangs"])
 async def test_an_unreachable_webhook_is_named_and_gets_all_events_in_order(outage, caplog, kind):
@@ -97,6 +98,7 @@ async def test_a_hung_webhook_is_named():
             assert "it is still running" in (await seen(one))[0]["Reason"]
 
 
+@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_an_event_that_expires_during_the_attempts_is_missed(outage, caplog):
     async with (

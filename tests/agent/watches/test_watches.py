@@ -250,6 +250,7 @@ async def test_an_unreachable_http_handler_fails(caplog: pytest.LogCaptureFixtur
 # What is watched
 
 
+@pytest.mark.slow
 async def test_members_nodes_services_and_checks_are_watched_in_process(
     leader: TestAgent, tmp_path: Path
 ) -> None:
@@ -287,6 +288,7 @@ async def test_members_nodes_services_and_checks_are_watched_in_process(
     assert "db" in {node["Node"] for node in told(tmp_path / "nodes")[-1]}
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("no_sync")  # whose requests would be counted too
 async def test_on_a_client_the_leader_answers_when_something_changes(
     leader: TestAgent, tmp_path: Path

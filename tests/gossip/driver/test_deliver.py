@@ -25,6 +25,7 @@ def in_pool(test, nodes=4):
     in_virtual_time(run())
 
 
+@pytest.mark.slow
 def test_receipts_name_the_members_that_lack_the_event():
     async def test(pool):
         assert (await pool["node1"].deliver("x")).complete

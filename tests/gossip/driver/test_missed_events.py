@@ -114,6 +114,7 @@ async def test_a_member_that_met_only_itself_is_still_a_newcomer(pool: Cluster, 
     assert got == []
 
 
+@pytest.mark.slow
 async def test_a_join_by_hand_delivers_what_was_missed_in_lamport_order(pool: Cluster) -> None:
     got: list[str] = []
     async with run(None, got) as member, Cluster(config("friend")) as friend:

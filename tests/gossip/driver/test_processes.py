@@ -41,6 +41,7 @@ def test_a_member_with_seeds_leaves_at_ctrl_c(kind):
             assert isinstance(departures.get(timeout=30), MemberLeft)
 
 
+@pytest.mark.slow
 def test_only_a_child_of_multiprocessing_gives_up_the_port(ports, tmp_path):
     text = f"""
         from concurrent.futures import ProcessPoolExecutor

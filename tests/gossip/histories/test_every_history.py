@@ -97,6 +97,7 @@ def four_slow_steps(tmp_path_factory):
     return search
 
 
+@pytest.mark.slow
 def test_two_quick_steps(tally):
     counts = check(histories(2), Setting(QUICK))
 

@@ -106,6 +106,7 @@ def test_stream(settings: dict[str, object], message: Message, dialer: bool, siz
     assert read_all(StreamReader(codec, dialer=not dialer), pieces) == message
 
 
+@pytest.mark.slow
 @given(st.one_of(st.binary(max_size=2000), st.text("ab", max_size=5000).map(str.encode)))
 def test_lzw(plain: bytes) -> None:
     assert decompress(compress(plain), len(plain)) == plain
@@ -126,6 +127,7 @@ def test_lzw_in_steps(words: list[bytes], max_output: int, max_input: int) -> No
     assert b"".join(pieces) == plain
 
 
+@pytest.mark.slow
 @given(st.binary(max_size=64))
 def test_undecodable_text_keeps_its_bytes(data: bytes) -> None:
     text = data.decode("utf-8", "surrogateescape")

@@ -101,6 +101,7 @@ async def test_members_that_are_gone_or_take_no_calls(gossip_cluster):
             await caller.ask(name, "echo")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", ["restart", "partition"])
 async def test_a_call_ends_with_its_member_and_is_not_repeated(gossip_cluster, fault):
     caller, runs = gossip_cluster["node1"], serve(gossip_cluster["node2"], 500)
@@ -153,6 +154,7 @@ async def test_no_handler_runs_twice_under_faults(gossip_cluster, monkeypatch):
     assert {gossip.AskTimeoutError, gossip.BusyError} <= set(results.values())
 
 
+@pytest.mark.slow
 async def test_a_request_that_crosses_the_end_of_its_channel_is_sent_again(
     gossip_cluster, monkeypatch
 ):
@@ -210,6 +212,7 @@ async def test_a_recorded_request_does_not_run_again(gossip_cluster):
     assert member.stats()["streams_refused_ask"] == "2"
 
 
+@pytest.mark.slow
 @pytest.mark.gossip_cluster(nodes=3, config={"max_streams": 4})
 async def test_a_flood_is_bounded_and_takes_no_slots(gossip_cluster, monkeypatch):
     monkeypatch.setattr(asking, "MAX_ASKING", 100)
@@ -255,6 +258,7 @@ async def test_a_caller_keeps_a_bounded_number_of_channels(gossip_cluster, monke
     assert list(b"".join(numbers)) == [1, 2, 1, 1]
 
 
+@pytest.mark.slow
 async def test_a_member_closes_the_channel_of_a_silent_caller(gossip_cluster):
     codec = stream_codec(KEY, label="east")
     reader, writer = await asyncio.open_connection(*gossip_cluster["node2"].local_address)
@@ -283,6 +287,7 @@ async def test_closing_ends_the_calls(gossip_cluster, turns):
     assert await asyncio.wait_for(outcomes(calls), 0.1) == {gossip.GossipError: 140}
 
 
+@pytest.mark.slow
 @pytest.mark.gossip_cluster(nodes=2, config={"record_size": 1 << 20})
 async def test_records_replay_and_hold_no_call(gossip_cluster):
     members = gossip_cluster["node1"], gossip_cluster["node2"]

@@ -78,6 +78,7 @@ async def test_a_channel_that_closes_as_it_opens_loses_no_call(gossip_cluster):
         await gossip_cluster["node1"].ask("node2", "echo")
 
 
+@pytest.mark.slow
 async def test_every_call_to_a_stalled_member_ends_at_its_failure(gossip_cluster):
     caller = gossip_cluster["node1"]
     serve(gossip_cluster["node2"])
@@ -103,6 +104,7 @@ async def test_the_time_in_a_stall_counts_against_a_request(gossip_cluster):
     assert member.stats()["asks_expired"] == "1"
 
 
+@pytest.mark.slow
 async def test_a_request_that_only_seems_old_is_sent_again(gossip_cluster, monkeypatch):
     caller, runs = gossip_cluster["node1"], serve(gossip_cluster["node2"])
     await caller.ask("node2", "echo", b"first")
@@ -115,7 +117,7 @@ async def test_a_request_that_only_seems_old_is_sent_again(gossip_cluster, monke
     assert gossip_cluster["node2"].stats()["asks_expired"] == "1"
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("hops", [1, 2, 6])
 async def test_nested_calls_finish_or_are_refused_at_once(gossip_cluster, hops):
     one, two = gossip_cluster["node1"], gossip_cluster["node2"]
@@ -137,6 +139,7 @@ async def test_nested_calls_finish_or_are_refused_at_once(gossip_cluster, hops):
     assert answers == {b"end"} if hops <= 2 else b"busy" in answers
 
 
+@pytest.mark.slow
 async def test_slow_calls_do_not_hold_up_the_data_of_a_member(gossip_cluster):
     caller, member = gossip_cluster["node1"], gossip_cluster["node2"]
     serve(member, 4)
@@ -148,6 +151,7 @@ async def test_slow_calls_do_not_hold_up_the_data_of_a_member(gossip_cluster):
     await slow
 
 
+@pytest.mark.slow
 async def test_calls_and_failed_handlers_are_counted(gossip_cluster):
     caller, member = gossip_cluster["node1"], gossip_cluster["node2"]
     serve(member)
@@ -191,6 +195,7 @@ async def test_the_successor_of_an_ended_owner_is_asked_at_once(gossip_cluster):
     assert caller.owner(key).name == "node2"
 
 
+@pytest.mark.slow
 async def test_an_unreachable_owner_keeps_its_key_until_it_has_failed(gossip_cluster):
     caller, runs = gossip_cluster["node1"], serve(gossip_cluster["node3"])
     key = key_of(caller, "node2", "node3")
@@ -215,6 +220,7 @@ async def test_no_successor_is_asked_if_the_handler_may_have_run(gossip_cluster)
     assert second == []
 
 
+@pytest.mark.slow
 async def test_an_owner_and_its_handler_are_awaited_until_the_timeout(gossip_cluster):
     caller, member, role = gossip_cluster["node1"], gossip_cluster["node2"], {"role": "store"}
     ask = partial(caller.ask_owner, "key", "echo", b"x", tags=role)

@@ -135,7 +135,7 @@ PACKETS: dict[str, Callable[[int], Message]] = {
 }
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("name", PACKETS)
 def test_r54_the_work_of_a_packet_does_not_grow_with_the_cluster(name: str) -> None:
     def work(size: int) -> int:

@@ -182,6 +182,7 @@ def test_s14_answers_to_a_stranger_are_not_much_larger_than_its_question(name: s
     assert sum(len(data) for data, _ in answers) <= 3 * len(question)
 
 
+@pytest.mark.slow
 def test_s14_probes_that_begin_when_a_late_ack_comes_are_no_chain(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

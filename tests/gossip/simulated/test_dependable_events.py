@@ -113,6 +113,7 @@ def test_an_event_that_never_left_its_killed_sender_arrives_after_the_restart() 
     assert [numbers(host, sender) for host in (back, *others)] == [[], [0], [0]]
 
 
+@pytest.mark.slow
 def test_events_that_died_with_their_sender_are_told_before_the_later_ones() -> None:
     pool = EventPool()
     sender, *others = pool.members(4)
@@ -267,6 +268,7 @@ def test_e6_an_idle_pool_has_no_pulls_and_as_many_packets_as_one_without_the_pro
     assert idle_minute(plain=0) == idle_minute(plain=8) == (8 * 60 * 2, 0)
 
 
+@pytest.mark.slow
 def test_a_member_without_room_for_the_mark_warns_and_still_pulls() -> None:
     tags = {"x": "y" * 400}
     tags["x"] += "y" * (META_MAX - len(encode_own_tags(tags, marked=False)))
@@ -289,6 +291,7 @@ def test_a_member_without_room_for_the_mark_warns_and_still_pulls() -> None:
 # Newcomers
 
 
+@pytest.mark.slow
 def test_a_newcomer_that_joined_through_a_plain_member_is_told_of_later_misses() -> None:
     pool = EventPool(2, event_retention=5.0, event_buffer=8, push_pull_interval=3600.0)
     sender, plain = pool.members(2, plain=1)

@@ -76,6 +76,7 @@ async def test_new_seeds_set_only_the_retained_events_aside(machines, tmp_path):
     assert not a.set_aside_events()
 
 
+@pytest.mark.slow
 async def test_a_member_that_brought_no_event_may_retain_one_before_it_joins(machines):
     await (await machines.start("a")).close()
     a = await machines.deployed()
@@ -101,6 +102,7 @@ async def test_the_record_follows_a_rotation_and_holds_no_secret(machines, tmp_p
         assert secret not in record
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("content", [None, b"", b"damaged\n"])
 async def test_files_without_a_record_are_taken_as_they_are(machines, tmp_path, content):
     await (await machines.deployed()).close()
@@ -112,6 +114,7 @@ async def test_files_without_a_record_are_taken_as_they_are(machines, tmp_path, 
     assert b"other" in record.read_bytes()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "broken", ["gossip.system.record_file.write_private", "pathlib.Path.rename"]
 )
@@ -129,6 +132,7 @@ async def test_the_next_start_completes_a_move_on_a_full_disk(machines, monkeypa
     assert machines.ran == ["a v1"]
 
 
+@pytest.mark.slow
 async def test_the_files_of_a_running_member_are_left_alone(machines, tmp_path):
     await machines.deployed()
     with pytest.raises(ConfigError, match="another node uses it"):
@@ -145,6 +149,7 @@ async def test_files_of_the_first_format_open(machines, tmp_path, caplog, key):
     assert ("starts as a newcomer" in caplog.text) == (key == NEW)
 
 
+@pytest.mark.slow
 async def test_a_clone_with_its_own_name_and_key_stays_out(machines, tmp_path):
     a = await machines.deployed(keys=(OLD,))
     shutil.copytree(tmp_path / "a", tmp_path / "clone")
@@ -153,6 +158,7 @@ async def test_a_clone_with_its_own_name_and_key_stays_out(machines, tmp_path):
     assert [event.payload for event in clone.set_aside_events()] == [b"v1"]
 
 
+@pytest.mark.slow
 async def test_an_emptied_record_is_named(machines, tmp_path, caplog):
     await (await machines.deployed()).close()
     (tmp_path / "a/event_log.owner").write_bytes(b"")
@@ -208,6 +214,7 @@ def jobs(gossip_cluster, tmp_path):
     return Jobs(gossip_cluster, tmp_path)
 
 
+@pytest.mark.slow
 async def test_a_backlog_that_is_set_aside_is_reported_once(jobs):
     a = await jobs.start("a", keys=(OLD,))
     b = await jobs.start("b", "a", keys=(OLD,), seconds=3)
@@ -220,12 +227,14 @@ async def test_a_backlog_that_is_set_aside_is_reported_once(jobs):
         assert jobs.ran["b"] == ["1", "missed"]
 
 
+@pytest.mark.slow
 async def test_a_member_that_returns_with_only_the_new_key_is_told(jobs):
     await jobs.miss_a_rotation()
     await jobs.start("b", "a", keys=(NEW,))
     assert jobs.ran["b"] == ["missed"]
 
 
+@pytest.mark.slow
 async def test_a_member_that_returns_with_both_keys_loses_nothing(jobs):
     a = await jobs.miss_a_rotation()
     b = await jobs.start("b", "a", keys=(NEW, OLD))
@@ -235,6 +244,7 @@ async def test_a_member_that_returns_with_both_keys_loses_nothing(jobs):
     assert jobs.ran["b"] == ["1"]
 
 
+@pytest.mark.slow
 async def test_a_copy_is_told_of_no_loss(jobs):
     await stop(await jobs.start("a", keys=(OLD,), keyring=True))
     await jobs.start("a", name="copy", keys=(NEW,), keyring=True)

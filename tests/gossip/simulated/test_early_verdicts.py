@@ -95,6 +95,7 @@ def test_the_back_off_spares_members_in_a_long_cut():
     assert buried("current") < 0.8 * buried("without back-off")
 
 
+@pytest.mark.slow
 def test_a_dead_machine_raises_no_health_score():
     pool = Pool()
     victim, *others = pool.joined(10)
@@ -114,6 +115,7 @@ def stories(pool):
     return " ".join(tell(c).text for host in pool.running() for c in host.node.journal.since())
 
 
+@pytest.mark.slow
 def test_the_journal_explains_an_early_verdict():
     pool = Pool()
     pool.kill(pool.joined(10)[0])

@@ -121,6 +121,7 @@ def test_l4_an_event_that_gossip_cannot_carry_arrives_by_push_pull() -> None:
     assert took <= 40
 
 
+@pytest.mark.slow
 def test_r37_a_newcomer_does_not_see_events_from_before_it_joined_unless_it_asks() -> None:
     pool, hosts = quiet_pool(5, 8)
     pool.fire(hosts[0], "old")
@@ -137,6 +138,7 @@ def test_r37_a_newcomer_does_not_see_events_from_before_it_joined_unless_it_asks
     assert [event.name for event in calm.told(UserEvent)] == ["new"]
 
 
+@pytest.mark.slow
 def test_r43_one_poisoned_peer_does_not_stop_the_events_of_the_others() -> None:
     pool, hosts = quiet_pool(8, 9)
     dice = random.Random(9)

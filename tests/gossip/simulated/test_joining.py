@@ -112,6 +112,7 @@ def test_r25_a_process_restarted_with_new_tags_shows_them_everywhere_soon(wait: 
     assert whole(pool)
 
 
+@pytest.mark.slow
 def test_a_process_restarted_after_it_was_declared_failed_is_back_at_once() -> None:
     pool = Pool(seed=6)
     hosts = pool.joined(8)
@@ -254,7 +255,7 @@ def settings_of(kind: str, pool: str) -> dict[str, Any]:
             return {"tags": {"dc": pool}, "admit": only(pool)}
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["label", "key", "application"])
 def test_r24_two_pools_never_mix_however_often_they_try(kind: str) -> None:
     pool = Pool(seed=10)

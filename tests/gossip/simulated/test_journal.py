@@ -49,6 +49,7 @@ def test_a_failure_has_its_true_cause_or_none(fault, phrase):
         assert phrase in text or (change.probe is None and "-ask" in step)
 
 
+@pytest.mark.slow
 def test_a_paused_member_knows_how_long_it_did_not_run():
     scene = Scene()
     scene.pause(scene.victim, 20)
@@ -60,6 +61,7 @@ def test_a_paused_member_knows_how_long_it_did_not_run():
     assert scene.others[0].node.membership.meter.counters["member_flap"] == 1
 
 
+@pytest.mark.slow
 def test_a_deaf_member_doubts_its_own_side():
     scene = Scene()
     scene.cut = lambda _, to: to is scene.victim
@@ -79,6 +81,7 @@ def test_an_overloaded_accuser_is_blamed():
     assert "the trouble is probably at node-007" in story.text
 
 
+@pytest.mark.slow
 def test_a_member_that_left_and_came_back_needs_no_action():
     scene = Scene()
     scene.leave(scene.victim)
@@ -111,6 +114,7 @@ def test_a_path_that_fails_one_way_is_relayed():
     assert paths == {host.name: "direct" for host in scene.others[1:]} | {"node-007": "relayed"}
 
 
+@pytest.mark.slow
 def test_a_flood_does_not_evict_the_reason_of_a_failure():
     scene = Scene()
     scene.kill(scene.victim)
@@ -121,6 +125,7 @@ def test_a_flood_does_not_evict_the_reason_of_a_failure():
     assert journal.of("node-007") == [failure]
 
 
+@pytest.mark.slow
 def test_the_journal_changes_no_packet():
     on, off = Scene(), Scene(journals=0)
     for scene in (on, off):

@@ -98,6 +98,7 @@ async def test_what_does_not_fit_changes_nothing(gossip_cluster):
     assert (one.local_member(), await one.data_of("node1")) == (before, b"data")
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("new", [b"", b"new"])
 @pytest.mark.parametrize("away", [0, 30])
 async def test_a_restart_ends_the_cached_data(gossip_cluster, new, away):
@@ -162,6 +163,7 @@ async def test_an_answer_over_the_limit_is_rejected(gossip_cluster, monkeypatch)
         await gossip_cluster["node2"].data_of("node1")
 
 
+@pytest.mark.slow
 @pytest.mark.gossip_cluster(nodes=2, config={"record_size": 2**20})
 async def test_the_records_of_both_members_replay(gossip_cluster):
     await publish(gossip_cluster, b"data")

@@ -56,6 +56,7 @@ async def test_the_start_and_each_change_of_status_are_logged_once(gossip_cluste
     assert {r.levelno for r in info.records if r.message.startswith("member ")} == {logging.INFO}
 
 
+@pytest.mark.slow
 async def test_a_name_can_neither_forge_a_line_nor_reach_the_terminal(gossip_cluster, info):
     with gossip_cluster.on("other"):
         async with Cluster(Config.lan("a\nb\x1b[2J%s\udcff")) as other:
@@ -76,6 +77,7 @@ async def test_changes_that_the_journal_has_lost_are_counted(gossip_cluster, inf
     assert seen_by("node1", info) == ["too many changes at once omitted=3"]
 
 
+@pytest.mark.slow
 async def test_a_member_without_log_members_logs_none_of_this(gossip_cluster, info):
     quiet = Cluster(Config.lan("quiet"))
     quiet.log_members = False

@@ -95,6 +95,7 @@ def test_a_failed_member_that_cannot_pull_counts_while_it_gets_gossip():
     assert is_fewer(copies(pool, hosts[0], b"it is gone"))
 
 
+@pytest.mark.slow
 def test_a_member_whose_tags_leave_no_room_for_the_mark_brings_the_full_number_back():
     pool, hosts = settled()
     assert is_fewer(copies(pool, hosts[0], b"before"))
@@ -105,6 +106,7 @@ def test_a_member_whose_tags_leave_no_room_for_the_mark_brings_the_full_number_b
     assert is_full(copies(pool, hosts[0]))
 
 
+@pytest.mark.slow
 def test_a_failed_member_is_nobodys_neighbor():
     pool, (*hosts, victim) = settled()
     assert is_fewer(copies(pool, hosts[0], b"before"))
@@ -115,6 +117,7 @@ def test_a_failed_member_is_nobodys_neighbor():
     assert is_fewer(copies(pool, hosts[0]))
 
 
+@pytest.mark.slow
 def test_a_suspect_neighbor_brings_the_full_number_back():
     pool, (sender, host, *others) = settled()
     for other in others:
@@ -124,6 +127,7 @@ def test_a_suspect_neighbor_brings_the_full_number_back():
     assert copies(pool, sender)[0] >= AT_ONCE
 
 
+@pytest.mark.slow
 def test_an_event_without_a_stamp_gets_the_full_number(monkeypatch):
     pool, hosts = settled()
     encode = UserEvent.encode
@@ -141,6 +145,7 @@ def test_an_event_that_leaves_no_room_for_its_recipients_name_gets_the_full_numb
     assert max(len(entry[-1]) for entry in pool.packets) <= hosts[0].node.config.udp_buffer_size
 
 
+@pytest.mark.slow
 def test_without_eager_copies_an_event_gets_the_full_number():
     pool, hosts = settled(eager=False)
     pool.run(30)
@@ -162,6 +167,7 @@ def test_a_stream_is_batched():
     assert counters["gossip_packets"] - before < 100
 
 
+@pytest.mark.slow
 def test_a_member_that_loses_all_copies_pulls_the_event():
     pool, (sender, deaf, *_) = settled()
     pool.network.cut("deaf", lambda _, target: target is deaf, udp_only=True)

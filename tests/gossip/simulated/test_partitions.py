@@ -89,6 +89,7 @@ def test_r16_members_forgotten_by_everybody_come_back_when_one_of_them_joins() -
     pool.run_until(lambda: whole(pool), 35, every=0.2)
 
 
+@pytest.mark.slow
 def test_one_way_cut_does_not_fail_an_indirectly_reachable_member() -> None:
     pool = Pool(seed=4)
     hosts = pool.joined(8)
@@ -99,6 +100,7 @@ def test_one_way_cut_does_not_fail_an_indirectly_reachable_member() -> None:
     assert [event for host in hosts for event in host.told(MemberFailed)] == []
 
 
+@pytest.mark.slow
 def test_a_ring_of_cuts_kills_nobody() -> None:
     pool = Pool(seed=5, tcp_ping=False)
     hosts = pool.joined(8)

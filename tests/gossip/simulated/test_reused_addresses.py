@@ -63,6 +63,7 @@ def test_s12_a_busy_pool_sends_nothing_into_the_pool_that_got_an_address(profile
     assert any("does not answer as 'stage-2'" in n for n in stage[0].notices + stage[1].notices)
 
 
+@pytest.mark.slow
 def test_s12_a_snapshot_does_not_lead_into_another_pool():
     watch = Watch(CHECKERS)
     world = World(watch=watch)
@@ -77,6 +78,7 @@ def test_s12_a_snapshot_does_not_lead_into_another_pool():
     assert again.node.stats["addresses_not_confirmed"]
 
 
+@pytest.mark.slow
 def test_a_member_found_absent_gets_only_its_own_accusations():
     world = World()
     *stage, old = pool_of(world, "stage", 3)

@@ -85,7 +85,7 @@ def test_a_closed_port_still_follows_the_restart_grace():
     assert world.run_until(lambda: announced(world), 130) < 6
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("restart_at", [20.0, 0.0, 3.0])
 @pytest.mark.parametrize("names", ["abc", "ab", "abcde"])
 def test_a_member_that_restarts_meanwhile_announces_no_silence_within_the_grace(names, restart_at):

@@ -40,6 +40,7 @@ class Object:
         yield
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("options", "warning"),
     [
@@ -68,6 +69,7 @@ def test_a_subscription_that_can_yield_gets_no_warning(gossip_cluster, caplog):
     assert caplog.messages == []
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("generator", [plain, asynchronous, partial(plain), Object()])
 async def test_a_handler_that_is_a_generator_gets_a_warning(gossip_cluster, caplog, generator):
     cluster = gossip_cluster["node1"]

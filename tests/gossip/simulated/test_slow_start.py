@@ -11,6 +11,7 @@ PORTS = range(9000, 9004)
 CELERY_LIMIT = 4
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("options", "takes", "warnings"),
     [({}, 10, 1), ({"timeout": 2}, 2, 0)],

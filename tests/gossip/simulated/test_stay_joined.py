@@ -150,6 +150,7 @@ async def test_r16_a_redeployed_seed_that_lists_only_itself_is_found(
     await whole(await site.start("s", "s"), *others, within=10)
 
 
+@pytest.mark.slow
 async def test_r16_a_successor_at_the_address_of_a_suspect_seed_is_joined(site: Site) -> None:
     seed = await site.start("s", "s")
     worker = await site.start("w", "s")
@@ -162,6 +163,7 @@ async def test_r16_a_successor_at_the_address_of_a_suspect_seed_is_joined(site: 
             assert "s" in worker.suspects()
 
 
+@pytest.mark.slow
 async def test_a_program_that_misses_a_member_seeks_as_often_as_a_lone_one(site: Site) -> None:
     b, a = await site.start("b"), await site.start("a")
     a.joiner.is_wanting = lambda: True
@@ -171,6 +173,7 @@ async def test_a_program_that_misses_a_member_seeks_as_often_as_a_lone_one(site:
     assert (await site.cost(60))[0] >= 12
 
 
+@pytest.mark.slow
 async def test_paced_attempts_have_no_dials_between_them(site: Site) -> None:
     a = await site.start("a")
     joining = asyncio.create_task(a.joiner.retry(black_holes(1), lambda *_: 50, paced=True))
@@ -245,6 +248,7 @@ async def test_an_address_that_leads_to_a_known_member_is_dialed_rarely(
     await whole(a, c, *known, within=90)
 
 
+@pytest.mark.slow
 async def test_the_own_port_on_loopback_is_dialed_once(site: Site) -> None:
     site.forwards["127.0.0.1"] = "a"
     await site.start("a", "127.0.0.1")
@@ -252,6 +256,7 @@ async def test_the_own_port_on_loopback_is_dialed_once(site: Site) -> None:
     assert await site.cost(600) == (0, 0)
 
 
+@pytest.mark.slow
 async def test_names_that_hang_or_fail_do_not_block_a_slow_one(site: Site) -> None:
     a = await site.start("a", "a", "hangs", "unknown", "slow")
     b = await site.start("b")
@@ -261,6 +266,7 @@ async def test_names_that_hang_or_fail_do_not_block_a_slow_one(site: Site) -> No
     await whole(a, b, within=10)
 
 
+@pytest.mark.slow
 async def test_an_address_that_a_name_has_lost_is_not_dialed(site: Site) -> None:
     site.dns["pool"] = black_holes(1)
     await site.start("a", "a", "pool")
@@ -271,6 +277,7 @@ async def test_an_address_that_a_name_has_lost_is_not_dialed(site: Site) -> None
     assert (await site.cost(60))[0] == 0
 
 
+@pytest.mark.slow
 async def test_further_calls_add_seeds_but_no_work_and_a_cancelled_one_adds_nothing(
     site: Site,
 ) -> None:
@@ -289,6 +296,7 @@ async def test_further_calls_add_seeds_but_no_work_and_a_cancelled_one_adds_noth
     assert await site.cost(60) == (0, 0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("dialer", ["old", "new"])
 @pytest.mark.parametrize("ignore_old_events", [True, False])
 async def test_a_newcomer_that_first_reached_only_itself_skips_old_events_whoever_dials(
@@ -307,6 +315,7 @@ async def test_a_newcomer_that_first_reached_only_itself_skips_old_events_whoeve
     assert (await anext(events)).name == ("later" if ignore_old_events else "reboot")
 
 
+@pytest.mark.slow
 async def test_a_member_that_returns_through_a_seed_gets_the_events_that_it_missed(
     site: Site,
 ) -> None:

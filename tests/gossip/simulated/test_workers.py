@@ -44,6 +44,7 @@ async def test_workers_that_start_together_meet_and_use_up_the_range(gossip_clus
             await start("e")
 
 
+@pytest.mark.slow
 async def test_a_replacement_on_the_first_port_knows_the_others_at_once(gossip_cluster):
     async with service(gossip_cluster) as start:
         first, second, _ = [await start(name) for name in "abc"]
@@ -60,7 +61,7 @@ async def test_a_replacement_on_the_first_port_knows_the_others_at_once(gossip_c
         assert [event.payload for event in flushes] == [b"new"]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, 17, 37, 42, 54, 59])  # they fail with a single farewell
 async def test_no_old_worker_stays_listed_after_a_reload(gossip_cluster, seed):
     dice = random.Random(seed)
@@ -84,6 +85,7 @@ async def test_no_old_worker_stays_listed_after_a_reload(gossip_cluster, seed):
             )
 
 
+@pytest.mark.slow
 async def test_a_slow_sibling_is_awaited(gossip_cluster):
     async with service(gossip_cluster) as start:
         await start("a")
@@ -92,6 +94,7 @@ async def test_a_slow_sibling_is_awaited(gossip_cluster):
         assert alive(await start("b", within=7)) == {"a", "b"}
 
 
+@pytest.mark.slow
 async def test_a_stopped_sibling_only_delays_a_start(gossip_cluster, caplog):
     async with service(gossip_cluster) as start:
         await start("a")
@@ -105,6 +108,7 @@ async def test_a_stopped_sibling_only_delays_a_start(gossip_cluster, caplog):
         await gossip_cluster.until(lambda: alive(last) == set("abc"), within=55)
 
 
+@pytest.mark.slow
 async def test_a_host_is_found_without_its_first_port_and_after_its_own_start(gossip_cluster):
     async with service(gossip_cluster) as start:
         first, _ = [await start(name) for name in "ab"]
@@ -117,6 +121,7 @@ async def test_a_host_is_found_without_its_first_port_and_after_its_own_start(go
         await gossip_cluster.until(lambda: alive(remote) == set("bcd"), within=90)
 
 
+@pytest.mark.slow
 async def test_a_killed_sibling_is_removed_and_a_stopped_one_is_not(gossip_cluster):
     async with service(gossip_cluster) as start:
         first, _, _ = [await start(name) for name in ("a", "killed", "stopped")]

@@ -80,6 +80,7 @@ def test_a_ratio_divides_our_median_by_the_other(stored):
     assert "ms | 210 | 200 | 1.05 |" in updated(MARKED.format("exchange"), stored)
 
 
+@pytest.mark.slow
 def test_a_part_with_unreadable_output_does_not_stop_the_next(run, tmp_path):
     silent = "import sys; 'receipts' in sys.argv and sys.exit(); "
 
@@ -100,6 +101,7 @@ def test_a_measured_part_reaches_both_pages_and_the_plots(run, tmp_path):
     }
 
 
+@pytest.mark.slow
 def test_a_failed_part_loses_no_other_and_no_page_is_written(run, tmp_path, stored, capsys):
     fails = "import sys; assert 'receipts' not in sys.argv; "
 

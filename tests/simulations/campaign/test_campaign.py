@@ -73,7 +73,7 @@ def test_g01_a_pool_keeps_every_invariant_for_a_minute(seed):
     assert result.node_seconds > 60
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("bug", PLANTED, ids=lambda bug: bug.name)
 def test_g02_every_planted_bug_is_caught(bug: Planted) -> None:
     seeds, violation = hunt(bug, seeds=10)
@@ -125,6 +125,7 @@ def test_adding_loss_does_not_change_other_packet_delays() -> None:
 # The command
 
 
+@pytest.mark.slow
 def test_a_campaign_reports_and_ends_with_status_0(capsys: pytest.CaptureFixture[str]) -> None:
     status = main(["campaign", "--replay", "3", "--minutes", "0.5"])
 
@@ -203,6 +204,7 @@ def test_sigterm_ends_the_workers_too() -> None:
                 os.killpg(process.pid, signal.SIGKILL)
 
 
+@pytest.mark.slow
 def test_a_failing_seed_tells_how_to_replay_it(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -76,6 +76,7 @@ def test_overlapping_faults_combine(step, read, none, one, two):
     assert found == [none, one, two, one, one, none]
 
 
+@pytest.mark.sampled
 @each_fault
 def test_a_fault_may_start_as_another_ends(step, read, none, one, two):
     found = states(read, {**step, "at": 1, "seconds": 2}, {**step, "at": 3, "seconds": 2})
@@ -106,7 +107,7 @@ def test_heal_ends_poison():
     assert 0 < sent[2] == sent[-1]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("step", "why"),
     [

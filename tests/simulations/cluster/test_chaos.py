@@ -81,7 +81,7 @@ def test_no_partition_is_drawn_when_the_other_side_may_be_stopped():
     assert not draw(1, ["a"], ["partition"], 0, 60, others=["b"], spared=[("b", 0, 60)])
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(8))
 def test_drawn_faults_leave_the_plans_own_steps_their_nodes(seed):
     plan = Plan.parse({"nodes": 3, "seconds": 45, "chaos": {"faults": ["kill", "restart"]}, "steps": [
@@ -160,6 +160,7 @@ def test_no_border_is_drawn_when_the_other_datacenter_may_be_stopped():
     assert not draw(1, ["east-0", "west-0"], ["border"], 0, 60, spared=[("west-0", 0, 60)])
 
 
+@pytest.mark.slow
 def test_a_dead_machine_is_found_and_shrunk_in_virtual_time(tmp_path, capsys):
     alive = {"at": 0, "do": "expect", "nodes": "node-000", "alive": "all", "throughout": 40}
     chaos = {"faults": ["machine"], "nodes": "last:2"}
@@ -274,6 +275,7 @@ def test_the_lowest_failing_seed_is_the_first_failure_in_any_order(monkeypatch):
     assert on_all_cores(str, range(5), 2, str, fail_fast=True) == ["", "", "bad"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("then", "status", "text"),
     [(None, 1, "The failure did not repeat"), (KeyboardInterrupt, 130, "Its faults:")],

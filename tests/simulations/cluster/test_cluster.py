@@ -185,6 +185,7 @@ async def test_make_run_exit_shows_the_cluster_and_succeeds() -> None:
     assert "done" in steps
 
 
+@pytest.mark.slow
 async def test_make_run_with_a_taken_port_says_what_to_do() -> None:
     with socket.create_server(("127.0.0.1", 0)) as other:
         port = other.getsockname()[1]
@@ -271,6 +272,7 @@ async def test_make_run_rolls_out_a_version_and_stops_at_a_broken_one(tmp_path) 
         await finished(child)
 
 
+@pytest.mark.slow
 async def test_interrupting_with_exit_flag_returns_130() -> None:
     with Ports() as ports:
         port = ports.take()

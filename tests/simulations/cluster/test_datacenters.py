@@ -122,6 +122,7 @@ async def test_a_signal_leaves_or_stops_in_both_pools_alike(datacenters: LocalDa
     assert await here.datacenters() == ["dc1", "dc2"]
 
 
+@pytest.mark.slow
 async def test_one_rotation_moves_the_keys_of_all_datacenters(tmp_path: Path) -> None:
     old, new = (base64.b64encode(bytes([number]) * 32).decode() for number in (1, 2))
     key_file = tmp_path / "key.json"
@@ -234,6 +235,7 @@ async def test_following_datacenters_shows_events_of_each() -> None:
     assert child.returncode == 0
 
 
+@pytest.mark.slow
 async def test_too_many_agents_are_refused() -> None:
     child = await demo("--datacenters", "20", "-n", "6")
     _, errors = await finished(child)

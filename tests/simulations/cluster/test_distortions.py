@@ -41,6 +41,7 @@ def printed(folder, capsys, command, *options, **plan):
     return capsys.readouterr().out
 
 
+@pytest.mark.slow
 def test_an_event_behind_the_joins_is_named_even_in_a_small_pool():
     figures, of_run, of_sweep = outcome(fire(0), nodes=10)
 
@@ -49,6 +50,7 @@ def test_an_event_behind_the_joins_is_named_even_in_a_small_pool():
     assert "event_all_s" in of_sweep
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("at", "joined"), [(0, True), (4, False)])
 def test_each_cure_gives_the_time_of_a_settled_pool(at, joined):
     figures, *warnings = outcome(fire(at), nodes=20, joined=joined)
@@ -63,6 +65,7 @@ def test_the_plans_own_backlog_is_not_blamed_on_the_joins():
     assert warnings == ["", ""]
 
 
+@pytest.mark.slow
 def test_only_a_sweep_shows_traffic_and_warns_of_it():
     _, of_run, of_sweep = outcome(nodes=10, seconds=30)
 
@@ -95,6 +98,7 @@ def test_a_heavy_loss_at_a_node_is_said_to_spare_tcp(rates, warns):
     assert ["spares TCP" in text for text in warnings] == [warns, warns]
 
 
+@pytest.mark.slow
 def test_a_loss_with_to_fails_the_node_as_on_real_agents():
     loss = {"at": 2, "do": "loss", "nodes": "all", "to": "last:1", "rate": 1}
 

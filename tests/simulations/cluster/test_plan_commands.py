@@ -247,6 +247,7 @@ def test_run_stops_at_the_first_failure(tmp_path):
     assert [result for result, _ in junit(xml)] == ["failure", "skipped", "skipped"]
 
 
+@pytest.mark.slow
 def test_labels_name_the_steps_everywhere(tmp_path, capsys):
     steps = KILL | {"label": "the crash"}, expect(failed="dead:1", label="noticed")
     path, xml = saved(tmp_path, *steps), tmp_path / "j.xml"

@@ -173,6 +173,7 @@ async def test_a_daemon_is_paused_and_killed_with_its_program(tmp_path):
         await program.close()
 
 
+@pytest.mark.slow
 async def test_the_logs_of_programs_and_agents_are_bounded(tmp_path):
     logs = Logs(tmp_path)
     flood = sh(f"head -c {4 * LOG_LIMIT} /dev/zero; echo end")

@@ -238,7 +238,7 @@ def test_a_workload_without_final_reads_has_no_count_of_losses():
 # Both drivers
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(1, 4))
 def test_checks_and_their_calm_phase_change_no_figure(seed):
     chaos = {"faults": ["kill", "pause", "partition", "loss"], "from": 2, "until": 25}
@@ -252,6 +252,7 @@ def test_checks_and_their_calm_phase_change_no_figure(seed):
     assert measure(run_virtual(plan, seed)) == measure(checked)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("coalesce_period", [0.0, 2.0])
 def test_the_recorded_views_equal_the_member_lists(coalesce_period, monkeypatch):
     """A leave begins without an event, and coalesced events lag behind the list."""

@@ -107,6 +107,7 @@ def test_the_first_failure_is_kept_beside_the_smallest(search, jobs):
         assert (folder / "shared/data").read_text() == f"seed 1, {steps} steps"
 
 
+@pytest.mark.slow
 def test_the_next_search_removes_the_earlier_ones_files_and_no_others(search):
     search(loses_writes, "--shrink")
     (OUT / "notes.txt").touch()
@@ -136,6 +137,7 @@ def test_a_suspect_is_not_blamed_for_a_failure_that_needs_no_fault(search):
     assert "It fails without any random fault" in output
 
 
+@pytest.mark.slow
 def test_a_result_that_does_not_repeat_is_not_called_enough(search):
     runs = count()
 
@@ -196,6 +198,7 @@ def test_jobs_report_the_lowest_failing_seed_and_stop_the_higher_ones(search):
     assert set(descendants()) <= before
 
 
+@pytest.mark.slow
 def test_a_job_that_cannot_start_leaves_its_logs(search):
     def never_ready(*_run):
         raise RuntimeError("never ready")
@@ -323,6 +326,7 @@ def test_virtual_time_refuses_a_workload(tmp_path, capsys, command):
     assert "has a [workload], which cannot run in virtual time" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_run_checks_the_one_history_that_it_reports(tmp_path, capsys, monkeypatch):
     kills = []
     do = Faults.do

@@ -52,6 +52,7 @@ def verdict_in(output):
     return next(line for line in output.splitlines() if line.startswith(("Passed", "FAILED: 1 of")))
 
 
+@pytest.mark.slow
 def test_a_run_that_passes_without_an_event_says_so_in_its_verdict(tmp_path, capsys):
     status, output, data, page = command("run", tmp_path, capsys, saved(tmp_path, *SKIPS_AN_EVENT))
 

@@ -74,6 +74,7 @@ def test_expectations_are_decided_in_virtual_time(steps, why):
     assert (verdict.met, verdict.why) == (not why, why)
 
 
+@pytest.mark.slow
 def test_expectations_and_servers_do_not_change_a_campaigns_history():
     kill = {**KILL, "at": 3, "nodes": "random:1"}
     plans = plan_data(kill), plan_data(expect(nodes="random:2", alive="all"), kill, servers=1)

@@ -136,6 +136,7 @@ def test_the_last_copy_is_sent_and_no_more_than_the_limit() -> None:
     assert result.packets < result.copies  # some rode on pings and acks
 
 
+@pytest.mark.slow
 def test_an_event_takes_one_copy_per_neighbor() -> None:
     settled = pool(2000)
 

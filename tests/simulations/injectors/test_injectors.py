@@ -52,7 +52,7 @@ async def wrongly_accepted(cluster, injector):
     return list(tries)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("name", IN_PLANS)
 def test_plan_in_virtual_time(name):
     assert_all_hold({name: plans.in_virtual_time(CASES[name])}, [name])

@@ -68,6 +68,7 @@ async def test_exception_kills_the_child_and_its_descendants(tmp_path: Path) -> 
     await eventually(lambda: not is_alive(numbers(log)), within=5, what="the grandchild ends too")
 
 
+@pytest.mark.slow
 async def test_a_child_does_not_outlive_a_parent_that_is_killed(tmp_path: Path) -> None:
     log = tmp_path / "log"
     command = [sys.executable, "-c", PARENT, str(tmp_path / "child")]
@@ -86,6 +87,7 @@ def numbers(log: Path) -> int:
     return int(lines[-1]) if lines else 0
 
 
+@pytest.mark.slow
 async def test_the_watcher_gets_all_output_with_times_and_the_log_keeps_it(tmp_path: Path) -> None:
     seen: list[tuple[float, bytes]] = []
     before = time.monotonic()
@@ -145,6 +147,7 @@ async def test_a_command_that_does_not_exist_fails_at_the_start(tmp_path: Path) 
     await child.close()
 
 
+@pytest.mark.slow
 async def test_a_child_can_be_started_again(tmp_path: Path) -> None:
     async with python("print('once')", tmp_path / "log") as child:
         await child.wait(10)

@@ -9,12 +9,12 @@ import threading
 import time
 from typing import TYPE_CHECKING
 
+import pytest
+
 from simulations.local.usage import cpu_seconds, memory, python_compiled
 
 if TYPE_CHECKING:
     from pathlib import Path
-
-    import pytest
 
 
 def test_cpu_time_of_a_process_is_the_kernels_own_clock() -> None:
@@ -42,6 +42,7 @@ def test_proportional_memory_is_no_more_than_resident() -> None:
     assert 1 << 20 < held.pss <= held.rss < 1 << 34
 
 
+@pytest.mark.slow
 def test_processes_measured_compile_their_modules_once_and_not_into_the_sources(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:

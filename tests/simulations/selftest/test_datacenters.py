@@ -50,7 +50,7 @@ def test_no_rule_is_broken(seed):
     assert main([f"-seed={seed}"]) == 0
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", FAULTS)
 def test_the_story_of_a_fault_is_right(fault):
     assert play(FAULTS[fault][1]).judge.violations == []

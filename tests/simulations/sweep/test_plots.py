@@ -91,7 +91,7 @@ def test_the_axis_keeps_the_values_apart(numbers, scale):
     assert spacing_of(list(numbers))[0] == scale
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("vary", ["steps[1].payload=$a_$,<b>&amp;", "nodes=3,4"])
 def test_text_stays_text_in_both_formats(tmp_path, vary):
     name = r"$\nosuch$ <script>"

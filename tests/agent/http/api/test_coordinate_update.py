@@ -39,6 +39,7 @@ async def lead():
         yield agent
 
 
+@pytest.mark.slow
 async def test_every_agent_accepts_and_lists_an_update(lead):
     async with server("follow", "dc1") as follow, running("web") as web:
         for agent in (follow, web):
@@ -51,6 +52,7 @@ async def test_every_agent_accepts_and_lists_an_update(lead):
                 assert entry in (await reader.get("/v1/coordinate/nodes")).json
 
 
+@pytest.mark.slow
 async def test_an_update_reaches_another_datacenter(lead):
     async with server("far", "dc2") as far:
         await join_wan(far, lead)

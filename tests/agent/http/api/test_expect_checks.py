@@ -98,6 +98,7 @@ async def test_extra_runs_do_not_use_up_the_failures_that_ride_out_a_restart(fle
     assert fleet.agents["w1"].agent.local.checks.recovered is None
 
 
+@pytest.mark.slow
 async def test_extra_runs_do_not_put_off_the_regular_ones(fleet):
     await fleet.register("w1", Interval="4s", FailuresBeforeCritical=3)
     fleet.sicken("w1")
@@ -108,6 +109,7 @@ async def test_extra_runs_do_not_put_off_the_regular_ones(fleet):
     assert answer["HasCritical"]
 
 
+@pytest.mark.slow
 async def test_a_broken_application_is_awaited_until_15_s_after_the_handler(fleet, either_release):
     await fleet.register("w1", Interval=either_release)
     fleet.sicken("w1")
@@ -166,6 +168,7 @@ async def test_only_a_token_that_may_fire_the_event_runs_checks(fleet):
     assert (by_reader["HasCritical"], by_writer["HasCritical"]) == (True, False)
 
 
+@pytest.mark.slow
 async def test_a_forwarded_request_outlasts_the_wait(monkeypatch):
     fleet = Fleet(None, None)
     monkeypatch.setattr("agent.watches.script.run_program", fleet.handle)
@@ -182,6 +185,7 @@ async def test_a_forwarded_request_outlasts_the_wait(monkeypatch):
         assert (await last_runs(here, "deploy?dc=dc1&expect=v2"))["HasCritical"]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("either_release")
 @pytest.mark.parametrize("ending", ["", " while critical"])
 async def test_a_lost_check_is_named_and_does_not_count(fleet, ending):

@@ -35,6 +35,7 @@ async def broken_deployment(fleet, lasting=9999.0, **check):
     return answer
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("restart", "is_confirmed"), [(6, True), (20, False)])
 async def test_a_lock_keeps_its_holder(fleet, leader, restart, is_confirmed):
     w1 = fleet.agents["w1"]
@@ -51,6 +52,7 @@ async def test_a_lock_keeps_its_holder(fleet, leader, restart, is_confirmed):
     assert leader.store.keys.get("lock").session == session
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("start", "is_confirmed_later"), [(20, True), (9999, False)])
 async def test_a_service_is_not_reaped(fleet, start, is_confirmed_later):
     answer = await broken_deployment(fleet, lasting=start, DeregisterCriticalServiceAfter="1m")
@@ -61,6 +63,7 @@ async def test_a_service_is_not_reaped(fleet, start, is_confirmed_later):
     assert (await confirm(fleet))[0]["Complete"] == is_confirmed_later
 
 
+@pytest.mark.slow
 async def test_only_an_expectation_counts_the_failure(fleet):
     member = (await broken_deployment(fleet))["Members"]["w1"]
     plain = await last_runs(fleet.agents["ci"], "deploy?where=app=w")
@@ -69,6 +72,7 @@ async def test_only_an_expectation_counts_the_failure(fleet):
     assert (plain["Complete"], plain["HasCritical"]) == (True, False)
 
 
+@pytest.mark.slow
 async def test_a_check_that_is_critical_anyway_is_called_so(fleet):
     member = (await broken_deployment(fleet, Status="critical"))["Members"]["w1"]
 
@@ -76,6 +80,7 @@ async def test_a_check_that_is_critical_anyway_is_called_so(fleet):
     assert "OnlyExtraRuns" not in member
 
 
+@pytest.mark.slow
 async def test_the_failure_outlasts_a_new_definition_of_the_check(fleet):
     await broken_deployment(fleet)
     await fleet.register("w1", Interval="999h")  # as a reload does
@@ -85,6 +90,7 @@ async def test_the_failure_outlasts_a_new_definition_of_the_check(fleet):
     assert not answer["Complete"]
 
 
+@pytest.mark.slow
 async def test_the_failure_counts_until_enough_good_results(fleet):
     await broken_deployment(fleet, lasting=16, SuccessBeforePassing=2)
     verdicts = []
@@ -95,6 +101,7 @@ async def test_the_failure_counts_until_enough_good_results(fleet):
     assert verdicts == [False, True]
 
 
+@pytest.mark.slow
 async def test_a_rollout_does_not_pass_a_dead_service_that_is_then_removed(fleet, monkeypatch):
     await broken_deployment(fleet)
     # The rollout's own run of the check has no result yet when the handler removes it.
@@ -109,6 +116,7 @@ async def test_a_rollout_does_not_pass_a_dead_service_that_is_then_removed(fleet
     assert f"{FAILED_ITS_RUNS}, and was removed" in text
 
 
+@pytest.mark.slow
 async def test_with_a_threshold_the_member_passes_and_its_failed_runs_are_counted(fleet):
     first = await broken_deployment(fleet, FailuresBeforeCritical=3)
     await deploy(fleet)
@@ -129,6 +137,7 @@ async def test_a_result_that_cannot_come_is_not_awaited(fleet, status):
     assert (answer["Complete"], seconds < 0.5) == (status == "passing", True)
 
 
+@pytest.mark.slow
 async def test_beside_such_a_check_a_regular_run_that_is_due_in_time_is_awaited(fleet):
     await fleet.register("w1", Interval="4s", Status="critical")
     await fleet.register("w1", "certificate", Interval=RARELY)
@@ -180,6 +189,7 @@ async def test_maintenance_is_excused_on_request_with_the_aliases_that_repeat_it
     assert (excusing["Complete"], excusing["Members"]["w1"]["Maintenance"]) == (True, True)
 
 
+@pytest.mark.slow
 async def test_a_dead_application_is_not_excused_even_behind_many_maintenances(fleet):
     await maintain(fleet, "maintenance")
     for number in range(9):  # more than a report names
@@ -193,6 +203,7 @@ async def test_a_dead_application_is_not_excused_even_behind_many_maintenances(f
     assert answer["Members"]["w1"]["Problem"] == 'check "service:web" is critical'
 
 
+@pytest.mark.slow
 async def test_neither_is_a_missing_service_nor_another_payload(fleet):
     await maintain(fleet, "maintenance")
     other = await last_runs(fleet.agents["ci"], "deploy?where=app=w&expect=v3&allow-maintenance")

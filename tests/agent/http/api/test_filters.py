@@ -89,6 +89,7 @@ async def test_segment_filters_the_members(services: TestAgent) -> None:
         assert len((await services.get(f"/v1/agent/members?{query}")).json) == count
 
 
+@pytest.mark.slow
 async def test_always_empty_lists_have_consuls_format(services: TestAgent) -> None:
     for path in ("catalog/connect/web", "health/connect/web", "health/ingress/web"):
         answer = await services.get(f"/v1/{path}")

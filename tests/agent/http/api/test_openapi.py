@@ -48,6 +48,7 @@ def test_the_plugin_of_schemathesis_is_not_loaded(pytestconfig):
     assert pytestconfig.pluginmanager.is_blocked("schemathesis")
 
 
+@pytest.mark.slow
 async def test_ordinary_requests_get_described_responses(agent):
     """Generated requests seldom name a member or an event that exists."""
     retried = f"id={UUID(int=1)}&receipts&member=two&member=gone&member=nobody"

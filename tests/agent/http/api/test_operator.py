@@ -87,6 +87,7 @@ async def test_servers_keep_both_rings_in_files_and_clients_one(tmp_path: Path) 
     assert not local_file(tmp_path / "client", "remote").exists()
 
 
+@pytest.mark.slow
 async def test_disabled_keyring_files_are_not_written(tmp_path: Path) -> None:
     async with pair(tmp_path, disable_keyring_file=True) as (server, _):
         assert (await change(server, "POST", NEW)).status == 200
@@ -157,6 +158,7 @@ async def test_keys_are_listed_per_pool_the_wan_first(tmp_path: Path) -> None:
     assert wan == lan | {"WAN": True, "Keys": {OLD: 1}, "PrimaryKeys": {OLD: 1}, "NumNodes": 1}
 
 
+@pytest.mark.slow
 async def test_a_rotation_reaches_every_member_and_its_file(tmp_path: Path) -> None:
     async with pair(tmp_path) as (server, client):
         for method, key, expected in (
@@ -314,7 +316,7 @@ async def test_r47_rotate_moves_everybody_and_shows_fingerprints_only(tmp_path: 
     )
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("operation", ["-list", f"-install={NEW}", "-rotate"])
 async def test_keyring_without_encryption_says_how_to_turn_it_on(operation: str) -> None:
     async with running(**WAN) as agent:

@@ -59,6 +59,7 @@ async def test_the_latest_lookup_decides_and_an_answer_of_its_own_does_not(ports
         await says(pod, "Ready")
 
 
+@pytest.mark.slow
 async def test_a_wrong_key_is_not_ready_until_it_meets_the_same_wrong_key(ports):
     port = ports.take()
     async with running("pool", encrypt=KEY) as pool:
@@ -73,6 +74,7 @@ async def test_a_wrong_key_is_not_ready_until_it_meets_the_same_wrong_key(ports)
                 await says(second, "Ready")
 
 
+@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_meeting_a_member_counts_for_the_rest_of_the_run_and_no_longer(ports, tmp_path):
     port = ports.take()

@@ -44,7 +44,7 @@ def senders(answer: Any, kind: str) -> list[str]:
     return sorted(reply["From"] for reply in answer.json["Replies"] if reply["Type"] == kind)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("query", "acks", "answers"),
     [
@@ -145,6 +145,7 @@ async def test_the_answer_says_how_a_handler_fared(pool, handler, state, problem
     assert (answer.json["Problem"], answer.json["Replies"]) == (problem, [])
 
 
+@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_handler_that_outlasts_the_query_is_a_problem(pool):
     pool[1].agent.cluster.query_handlers.others.append(lambda _query: asyncio.Future())
@@ -155,6 +156,7 @@ async def test_a_handler_that_outlasts_the_query_is_a_problem(pool):
     assert "still running" in answer.json["Problem"]
 
 
+@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_slow_answer_is_no_problem(pool):
     async def slow(_query):
@@ -172,6 +174,7 @@ async def test_a_slow_answer_is_no_problem(pool):
     )
 
 
+@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_member_that_does_not_reply_is_a_problem(pool):
     await pool[2].agent.cluster.close()
@@ -181,6 +184,7 @@ async def test_a_member_that_does_not_reply_is_a_problem(pool):
     assert answer.json["Problem"] == "no reply from 1 of 2 members"
 
 
+@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_sender_that_does_not_ask_for_outcomes_gets_none(pool):
     pool[1].agent.cluster.on_query("job", fails)

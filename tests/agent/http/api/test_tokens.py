@@ -95,6 +95,7 @@ def test_the_route_declares_that_it_is_secret_and_serves_this_agent_only() -> No
     assert (route.secret, route.forwards, route.writes) == (True, Forwards.NEVER, True)
 
 
+@pytest.mark.slow
 async def test_each_write_uses_the_same_token_as_in_consul(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

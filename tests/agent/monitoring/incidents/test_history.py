@@ -193,7 +193,7 @@ async def test_an_incident_keeps_its_length_when_the_clock_is_set(monkeypatch, s
         assert [round(seconds(entry)) for entry in await entries(agent)] == [15]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("state", "text"),
     [(State.LEFT, "left and came back"), (State.FAILED, "failed and returned, one after another")],
@@ -226,6 +226,7 @@ async def test_10000_members_make_few_entries_within_the_size(tmp_path):
     assert (tmp_path / "history.log").stat().st_size < ledger.MAX_ENTRY_BYTES
 
 
+@pytest.mark.slow
 async def test_a_lost_datacenter_and_a_missing_leader_are_incidents():
     async with (
         server("one", "dc1", dev=True, pool=STEADY) as one,
@@ -248,6 +249,7 @@ async def test_a_lost_datacenter_and_a_missing_leader_are_incidents():
             assert await lines(web) == [("dc1 had no leader (returned)", False)]
 
 
+@pytest.mark.slow
 async def test_an_agent_that_joins_later_gives_a_failure_the_same_id():
     async with (
         running("one", pool=STEADY) as one,

@@ -29,6 +29,7 @@ def alarm(fleet):
     return text.replace("`", "")
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("how", "step"), [("stops", EXPECTED), ("leaves", EXPECTED), ("dies", FAILED)]
 )
@@ -53,6 +54,7 @@ def test_all_views_name_the_server_and_the_alarm_is_not_held(play, how, step):
     play(story, server="a")
 
 
+@pytest.mark.slow
 def test_a_server_that_becomes_late_changes_the_words_and_sends_no_second_alarm(play):
     async def story(pool, fleet):
         await stop_server(fleet)
@@ -65,6 +67,7 @@ def test_a_server_that_becomes_late_changes_the_words_and_sends_no_second_alarm(
     play(story, server="a")
 
 
+@pytest.mark.slow
 def test_the_alarm_after_a_hold_does_not_advise_waiting(play):
     async def story(pool, fleet):
         await fleet.announce_maintenance("a", HOLD)
@@ -78,6 +81,7 @@ def test_the_alarm_after_a_hold_does_not_advise_waiting(play):
     play(story, server="a")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_planned", [True, False])
 def test_the_reason_of_a_maintenance_outlasts_its_server_but_not_its_end(play, is_planned):
     async def story(pool, fleet):
@@ -109,6 +113,7 @@ def test_the_reason_of_a_maintenance_outlasts_its_server_but_not_its_end(play, i
     play(story, server="a", prepare=open_server_port)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_planned", [True, False])
 def test_the_former_name_of_a_server_breaks_no_hold_and_is_not_to_be_started(play, is_planned):
     async def story(pool, fleet):
@@ -129,6 +134,7 @@ def test_the_former_name_of_a_server_breaks_no_hold_and_is_not_to_be_started(pla
     play(story, server="a")
 
 
+@pytest.mark.slow
 def test_a_longer_hold_does_not_give_a_second_time_of_return(play):
     async def story(pool, fleet):
         await fleet.announce_maintenance("a", EXPECT_BACK + 3600)
@@ -141,6 +147,7 @@ def test_a_longer_hold_does_not_give_a_second_time_of_return(play):
     play(story, server="a")
 
 
+@pytest.mark.slow
 def test_a_newcomer_does_not_miss_a_server_that_was_forced_to_leave(play):
     async def story(pool, fleet):
         await fleet.stop("c")
@@ -156,6 +163,7 @@ def test_a_newcomer_does_not_miss_a_server_that_was_forced_to_leave(play):
     play(story, server="a")
 
 
+@pytest.mark.slow
 def test_a_hidden_server_is_not_named_and_the_history_stores_none(play):
     async def story(_pool, fleet):
         await stop_server(fleet)

@@ -97,6 +97,7 @@ def test_a_crash_loop_is_one_trouble_whose_length_ignores_a_clock_that_is_set(pl
     play(story, names="a")
 
 
+@pytest.mark.slow
 def test_a_check_that_keeps_failing_pushes_out_only_its_own_troubles(play):
     async def story(pool, fleet):
         await pool.add("a", "disk")
@@ -109,6 +110,7 @@ def test_a_check_that_keeps_failing_pushes_out_only_its_own_troubles(play):
     play(story, names="a")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("how", ["kill", "stop"])
 def test_a_trouble_that_is_open_at_a_restart_goes_on(play, how):
     async def story(pool, fleet):
@@ -174,6 +176,7 @@ def test_an_end_without_a_recovery_is_not_called_one(play, how, ending, output):
     play(story, names="a")
 
 
+@pytest.mark.slow
 def test_a_reaped_check_is_told_as_removed_once(play):
     async def story(pool, fleet):
         check = {"CheckID": "orders", "TTL": "10h", "DeregisterCriticalServiceAfter": "1m"}
@@ -210,6 +213,7 @@ def test_a_job_that_became_overdue_during_a_stop_is_no_check_without_a_result(pl
     play(story, names="a")
 
 
+@pytest.mark.slow
 def test_a_copy_of_the_data_directory_has_no_past(play):
     async def story(pool, fleet):
         await outage(pool, "down")
@@ -222,6 +226,7 @@ def test_a_copy_of_the_data_directory_has_no_past(play):
     play(story, names="ab")
 
 
+@pytest.mark.slow
 def test_a_full_disk_only_delays_the_file(play):
     async def story(pool, fleet):
         fleet.disks.full.add("a")
@@ -251,6 +256,7 @@ def test_a_trouble_from_a_release_without_the_file_has_no_start(play):
     play(story, names="a")
 
 
+@pytest.mark.slow
 def test_a_maintenance_that_outlasts_its_hold_is_named_also_after_a_restart(play):
     async def story(pool, fleet):
         await pool.put("a", "maintenance?enable=true&for=1m")

@@ -62,6 +62,7 @@ async def test_a_quick_rollback_is_listed_between_two_rollouts(capsys):
     assert 'deploy "v2" (-where=dc=dc1)\n' in out
 
 
+@pytest.mark.slow
 @pytest.mark.virtual_time
 @pytest.mark.parametrize(("retention", "first"), [(3600, b"secret-1"), (0, None)])
 async def test_the_events_of_another_agent_outlast_a_restart(tmp_path, retention, first):

@@ -60,6 +60,7 @@ async def test_netdata(leader):
         assert f"# TYPE {name} gauge\n{name} 1\n" in text
 
 
+@pytest.mark.slow
 async def test_datadog(leader):
     await ask(
         leader,

@@ -36,6 +36,7 @@ async def reaches(agent, series):
     return await scrape(agent)
 
 
+@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_failure_moves_series_that_existed_from_the_start():
     async with running(pool=HASTY) as one:
@@ -59,6 +60,7 @@ async def test_a_failure_moves_series_that_existed_from_the_start():
     assert before.keys() <= after.keys()
 
 
+@pytest.mark.slow
 async def test_json_has_the_last_interval_and_text_has_totals_over_both_pools(leader):
     lan, wan = (pool.cluster.node.membership.meter for pool in (leader.agent.lan, leader.agent.wan))
     lan.observe("probe", 1.0)

@@ -228,7 +228,7 @@ def test_a_report_says_nothing_about_components_that_it_did_not_run() -> None:
 # Plots
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("plot", [LINES, DOTS, LANES], ids=["lines", "dots", "lanes"])
 def test_a_plot_is_a_png(plot: Plot, tmp_path: Path) -> None:
     path = tmp_path / "plot.png"
@@ -240,7 +240,7 @@ def test_a_plot_is_a_png(plot: Plot, tmp_path: Path) -> None:
     assert len(data) > 5000
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "plot",
     [
@@ -275,6 +275,7 @@ def test_plot_omits_empty_curves_and_marks_single_point_theory() -> None:
     assert axes.get_lines()[1].get_marker() == "_"
 
 
+@pytest.mark.slow
 def test_timeline_labels_plan_steps() -> None:
     for plot in (LANES, replace(LINES, log_x=False, log_y=False, plan=LANES.plan)):
         strip, axes = plots.figure_of(plot).axes
@@ -286,6 +287,7 @@ def test_timeline_labels_plan_steps() -> None:
         assert 2 in spans, "the pause lasts"
 
 
+@pytest.mark.slow
 def test_close_steps_share_a_count_label() -> None:
     often = [Timed(at, at, "fire", "node-000") for at in (1.0, 1.1, 1.2)]
 
@@ -331,6 +333,7 @@ def labels(plot: Lines) -> list[str]:
     ]
 
 
+@pytest.mark.slow
 def test_narrow_log_axis_has_minor_labels_and_counts_have_integer_ticks() -> None:
     few = [Curve("a", [(1, 30.0), (2, 230.0)])]
     counts = [Curve("a", [(1, 0.0), (2, 18.0)])]

@@ -1,0 +1,66 @@
+"""Deployment scripts in pools whose machines come and go."""
+
+import pytest
+
+from tests.agent.released.machines import GRACE, WEB
+
+pytestmark = pytest.mark.slow
+
+
+def test_a_runner_with_a_cached_data_directory_deploys_to_replaced_pods(machines):
+    """A CI runner keeps its data directory between jobs, and all pods are replaced meanwhile.
+
+    Only the runner's disk remembers the old pod. The next job must not wait for that pod, and must
+    not report success for an event that names it.
+    """
+    machines.start("old-pod", **WEB)
+    machines.start("runner", join="old-pod")
+    machines.gossip("runner", "event -where=app=web -handled deploy v1")
+    machines.wait(5)
+    machines.kill("runner")
+    machines.stop("old-pod")
+    machines.start("new-pod", **WEB)
+
+    machines.start("runner", join="new-pod")
+
+    machines.gossip("runner", "event -where=app=web -handled deploy v2")
+    machines.gossip("runner", "event -where=app=web -batch=1 deploy v3")
+    machines.gossip("runner", "event -member=old-pod deploy v4", status=2)
+    assert machines.ran == {"old-pod": ["v1"], "new-pod": ["v2", "v3"]}
+
+
+def test_a_replacement_verifies_a_deployment_after_a_hung_machine_was_forced_out(machines):
+    """A machine hangs in a pool with a long grace. The operator forces it out, and adds another.
+
+    The new machine deploys and checks the result. It must not count the removed one as away.
+    """
+    machines.start("web-1", **WEB, **GRACE)
+    machines.start("hung", join="web-1", **WEB, **GRACE)
+    machines.pause("hung")
+    machines.wait(10)
+    machines.gossip("web-1", "force-leave hung")
+    machines.wait(20)
+
+    machines.start("web-2", join="web-1", **WEB, **GRACE)
+
+    machines.gossip("web-2", "event -where=app=web -retain -handled deploy v1")
+    machines.gossip("web-2", "receipts -where=app=web -expect=v1 deploy")
+    assert machines.ran == {"web-1": ["v1"], "web-2": ["v1"]}
+
+
+def test_an_event_for_a_canary_is_retained_for_all_under_the_same_id(machines):
+    """A pipeline has one ID for each version. It tries the version on a canary first.
+
+    A later stage, at an agent that has joined since, retains that ID and payload for all machines.
+    The request is accepted, and each machine runs the version once.
+    """
+    event = "event -id=7c9e6679-7425-40de-944b-e07fc1f90ae7 -handled"
+    machines.start("canary", **WEB)
+    machines.gossip("canary", f"{event} -member=canary deploy v1")
+    machines.wait(5)
+    machines.start("web-1", join="canary", **WEB)
+
+    machines.gossip("web-1", f"{event} -retain -where=app=web deploy v1")
+
+    machines.wait(10)
+    assert machines.ran == {"canary": ["v1"], "web-1": ["v1"]}

@@ -1,0 +1,40 @@
+"""A handler of a ``members`` watch. It needs a real daemon, which orders the watches and the join."""
+
+import json
+
+import pytest
+
+from simulations.local.agent import our_agent
+from tests.support.agents import eventually, running
+
+pytestmark = pytest.mark.slow
+
+HANDLER = 'cd "$0"; if [ -e skipped ]; then cat >new; mv new backends; else cat >skipped; fi'
+
+
+def names_in(file):
+    return sorted(one["Name"] for one in json.loads(file.read_text()))
+
+
+async def test_a_handler_that_skips_its_first_run_gets_the_whole_pool(tmp_path, ports):
+    """The manual says that the watch first runs with the agent alone, so a handler skips that run.
+
+    It must run again for the join. Otherwise it writes no backends until the pool changes.
+    """
+    watch = {"type": "members", "args": ["sh", "-c", HANDLER, str(tmp_path)]}
+    config = tmp_path / "watch.json"
+    config.write_text(json.dumps({"watches": [watch]}))
+    backends = tmp_path / "backends"
+    async with running("web-1") as seed:
+        flags = [f"-config-file={config}", f"-retry-join={seed.gossip}"]
+        proxy = our_agent(
+            "proxy", ports=ports, folder=tmp_path, server=False, arguments=flags, fork=True
+        )
+        try:
+            await proxy.restart(within=60)
+            await eventually(lambda: backends.exists() and "web-1" in names_in(backends), within=45)
+        finally:
+            await proxy.process.close()
+
+    assert names_in(tmp_path / "skipped") == ["proxy"]
+    assert names_in(backends) == ["proxy", "web-1"]

@@ -41,8 +41,7 @@ jobs:
           persist-credentials: false
           fetch-depth: 0 # tests unpack an earlier release
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: mamba-org/setup-micromamba@v2
-        if: matrix.part == 'quick'
+      - uses: mamba-org/setup-micromamba@v2 # for the newest Python in quick, and Nomad in the others
         with:
           init-shell: none
       - run: .ci/run ${{ matrix.part }}

@@ -39,6 +39,8 @@ TESTS = (
     "tests/agent/http/test_app.py",
     "tests/agent/http/test_guard.py",
     "tests/simulations/fixture/test_clocks.py",
+    # These programs need anyio 4.6.0 or older to show that its lasting wrapper is recognized.
+    "tests/simulations/fixture/test_loop_choice.py::test_the_advised_names_mend_the_right_tests_and_change_no_other",
     "tests/simulations/fixture/test_virtual.py",
     "tests/gossip/wire/test_codec.py",
 )

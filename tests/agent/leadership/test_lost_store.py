@@ -73,7 +73,11 @@ async def test_a_stopped_server_refuses_a_wiped_etcd_until_one_command(etcd, sta
     await swap_disk(etcd, keep_as="disk")
     assert "etcd has lost its store" in await refusal(start)
     assert await follow_advice(await refusal(start), "restored") == 0
-    assert "began an empty one" in capsys.readouterr().out
+    output = capsys.readouterr()
+    assert "began an empty one" in output.out
+    assert "Warning" not in output.out
+    assert "are given up" in output.err
+    assert "anybody can run `gossip acl bootstrap`" in output.err
     async with start() as a:
         assert (await a.get("/v1/kv/k")).status == 404
 

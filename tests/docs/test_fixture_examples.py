@@ -2,17 +2,30 @@
 
 from __future__ import annotations
 
+import shutil
 import subprocess
 import sys
 from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.support.pages import blocks, section
+from tests.support.pages import ROOT, blocks, section
 from tests.support.prerequisites import require_socket_filters
 
 if TYPE_CHECKING:
     from pathlib import Path
+
+
+def output_of_pytest(folder: Path, *options: str) -> str:
+    done = subprocess.run(
+        [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", *options, str(folder)],
+        capture_output=True,
+        text=True,
+        timeout=60,
+        check=False,
+        cwd=folder,
+    )
+    return done.stdout
 
 
 @pytest.mark.slow
@@ -33,13 +46,17 @@ def test_the_fixture_example_passes_in_another_project(
         require_socket_filters()
     (tmp_path / "test_service.py").write_text(example)
 
-    done = subprocess.run(
-        [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", str(tmp_path)],
-        capture_output=True,
-        text=True,
-        timeout=60,
-        check=False,
-        cwd=tmp_path,
-    )
+    output = output_of_pytest(tmp_path)
 
-    assert done.stdout.splitlines()[-1].startswith("1 passed"), done.stdout
+    assert output.splitlines()[-1].startswith("1 passed"), output
+
+
+@pytest.mark.slow
+def test_the_counter_example_passes_with_its_corrected_class(tmp_path: Path) -> None:
+    """The costly search for the other class's bug is in tests/simulations/fixture/test_proof.py."""
+    folder = shutil.copytree(ROOT / "docs/examples/counter", tmp_path / "counter")
+    (folder / "conftest.py").write_text("import counter\ncounter.Counter = counter.DurableCounter")
+
+    output = output_of_pytest(folder, "--gossip-seed=1")
+
+    assert output.splitlines()[-1].startswith("1 passed"), output

@@ -10,9 +10,8 @@ from agent.commands.support.arguments import subcommand
 from agent.commands.support.base import Context, command_of
 from agent.flags import ParsedFlags, UsageError
 from simulations.__main__ import command_line
-from tests.support.internals import subcommands
+from tests.support.internals import parser_actions, parser_flags, subcommands
 from tests.support.surface.lines import requires, shown
-from tests.support.surface.private import parser_actions, parser_flags
 
 
 def commands():

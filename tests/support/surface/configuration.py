@@ -7,7 +7,7 @@ from agent.config import layers, serf_files
 from agent.config.spellings import SETTINGS
 from agent.decode import Body
 from agent.model import watches
-from tests.support.surface import private
+from tests.support import internals
 from tests.support.surface.lines import shown
 
 WATCH_NEEDS = {"key": {"key": "k"}, "keyprefix": {"prefix": "k"}, "service": {"service": "web"}}
@@ -24,7 +24,7 @@ def keys():
                 yield f"{name} = {shown(setting.default)}"
             if setting.reloadable:
                 yield f"{name} reloads"
-    for table in (private.serf_only_keys, private.serf_shared_keys, private.serf_added_keys):
+    for table in (internals.serf_only_keys, internals.serf_shared_keys, internals.serf_added_keys):
         for key in table(serf_files):
             yield f"serf-file {key}"
     yield from _definitions()
@@ -32,7 +32,7 @@ def keys():
 
 def _definitions():
     """Services, watches and the like have no table. Parse samples, and see which keys are read."""
-    readers = private.definition_readers(layers)
+    readers = internals.definition_readers(layers)
     with NamedTemporaryFile("w") as secret:
         secret.write("s" * 32)
         secret.flush()
@@ -63,8 +63,8 @@ def _samples(secret_file):
 
 def _keys_read(owner, body):
     """The parser ignores case and underscores, so these keys have neither."""
-    path = private.body_path(body).lower()
-    for key in private.asked_keys(body):
+    path = internals.body_path(body).lower()
+    for key in internals.asked_keys(body):
         yield f"{owner}.{path}{key}"
-    for inner in private.inner_bodies(body):
+    for inner in internals.inner_bodies(body):
         yield from _keys_read(owner, inner)

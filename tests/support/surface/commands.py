@@ -13,6 +13,9 @@ from simulations.__main__ import command_line
 from tests.support.internals import parser_actions, parser_flags, subcommands
 from tests.support.surface.lines import requires, shown
 
+PHRASES = {"tls": ("ca create", "cert create")}
+"""Subcommands of several words. `Command.words` has only the first."""
+
 
 def commands():
     for name in COMMANDS:
@@ -29,19 +32,52 @@ def commands():
             for flag in command.flags:
                 if _accepts(table, word, flag):
                     yield f"{name} {word} -{flag.name}"
+        if command.words and not _has_table(command):
+            yield from _subcommands_without_table(name, command)
+
+
+def _subcommands_without_table(name, command):
+    assert not _runs(command, "unknown"), f"cannot tell which subcommands {name} has"
+    for phrase in (*command.words, *PHRASES.get(name, ())):
+        if _runs(command, phrase):
+            yield f"{name} {phrase} runs"
 
 
 class _StopError(Exception):
     """Ends a command before it acts."""
 
 
+class _OnlyArguments:
+    """A context that stops a command when it asks for more, such as its flags or a client."""
+
+    def __init__(self, args):
+        self.args = args
+
+    def __getattr__(self, name):
+        raise _StopError
+
+
+def _runs(command, phrase):
+    """Whether the command's own code accepts a subcommand. Its `words` only serve completion."""
+    try:
+        command.run(_OnlyArguments(phrase.split()))
+    except UsageError:
+        return False
+    except _StopError:
+        pass
+    return True
+
+
+def _has_table(command):
+    return hasattr(inspect.getmodule(command.run), "subcommand")
+
+
 def _subcommand_table(command):
     """Return the table that the command gives to `subcommand`. Without one, all flags apply."""
-    module = inspect.getmodule(command.run)
-    if not hasattr(module, "subcommand"):
+    if not _has_table(command):
         return dict.fromkeys(command.words, ())
     with (
-        patch.object(module, "subcommand", side_effect=_StopError) as spy,
+        patch.object(inspect.getmodule(command.run), "subcommand", side_effect=_StopError) as spy,
         pytest.raises(_StopError),
     ):
         command.run(Context(ParsedFlags(), []))

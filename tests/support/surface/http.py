@@ -1,8 +1,14 @@
 """The routes of the HTTP API, and what its OpenAPI description says."""
 
+import asyncio
+
+from agent.http.api import tokens
 from agent.http.api.routes import ROUTES
 from agent.http.openapi.document import document
+from tests.support.agents import running
 from tests.support.surface.lines import requires, shown
+
+MEMBER_VIEWS = ("history", "explain")
 
 
 def routes():
@@ -15,6 +21,22 @@ def routes():
             yield f"{route.path} blocks"
         if route.filters:
             yield f"{route.path} filters"
+    for kind in tokens.KINDS:
+        yield f"/v1/agent/token/{kind} PUT"
+    # With a factory, the runner leaves the thread's current loop alone.
+    with asyncio.Runner(loop_factory=asyncio.new_event_loop) as runner:
+        views = runner.run(_served_member_views())
+    for view in views:
+        yield f"/v1/agent/members/<node>/{view} GET"
+
+
+async def _served_member_views():
+    async with running("one") as agent:
+        return [
+            view
+            for view in MEMBER_VIEWS
+            if (await agent.get(f"/v1/agent/members/one/{view}")).status == 200
+        ]
 
 
 def openapi():

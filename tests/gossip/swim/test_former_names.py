@@ -53,6 +53,8 @@ def test_nested_patches_restore_the_hook_of_the_flight_recorder(world):
     with patch.object(node.membership, "send_packet") as outer:
         with patch.object(node.membership, "send_packet"):
             pass
+        with pytest.MonkeyPatch.context() as inner:
+            inner.setattr(node.membership, "send_packet", print)
         assert node.membership.sender.send_packet is outer
 
     assert node.membership.sender.send_packet is hook

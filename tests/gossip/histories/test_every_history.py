@@ -80,7 +80,7 @@ def three_quick_steps(tmp_path_factory):
     """Search from one beginning, unless any worker has done that. Return the counts."""
 
     def search(start, has_past):
-        work = partial(check, part(start, 1, 3), Setting(QUICK, has_past))
+        work = partial(check, part(start, 2, 3), Setting(QUICK, has_past))
         return once(tmp_path_factory, f"quick histories {start} {has_past}", work)
 
     return search
@@ -115,7 +115,7 @@ def test_two_quick_steps_with_a_late_network(tally):
 
 @pytest.mark.slow
 @both_starts
-@parts(1)
+@parts(2)
 def test_three_quick_steps(start, has_past, three_quick_steps, tally):
     tally("histories of 3 quick steps", three_quick_steps(start, has_past))
 
@@ -132,7 +132,7 @@ def test_four_slow_steps(start, four_slow_steps, tally):
 @both_starts
 def test_three_quick_steps_need_the_pinned_excuses(has_past, three_quick_steps):
     # Backwards, to meet a worker that is still going through the parts.
-    starts = reversed(list(histories(1)))
+    starts = reversed(list(histories(2)))
     counts = sum((three_quick_steps(start, has_past) for start in starts), Counter())
 
     assert_pinned(counts, "3 quick steps with a past" if has_past else "3 quick steps")

@@ -106,6 +106,8 @@ def test_the_costs_of_all_workers_are_summed_by_folder(tmp_path):
     assert int(computes[2]) >= 1
     assert (int(waits[1]) >= 1, waits[2]) == (True, "0")
     assert lines[start + 4].startswith("The machine was idle for ")
+    files = [line.split()[3] for line in lines[start - 2 : start]]
+    assert files == ["test_some.py", "waits/test_waits.py"]
 
 
 @pytest.mark.slow

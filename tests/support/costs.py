@@ -1,4 +1,4 @@
-"""With ``--costs``, a run ends with the time of its tests by folder, and the machine's idle share.
+"""With ``--costs``, a run ends with the time of its tests by file and folder, and the idle share.
 
 Wall time includes waiting for a core. CPU time includes the child processes that a test waited for.
 A process that serves several tests, such as the browser, counts for the test at whose end it stops.
@@ -14,6 +14,8 @@ import pytest
 
 DEPTH = 3
 """Parts of a folder's path that tell it apart, as in tests/agent/http."""
+FILES = 10
+"""How many of the costliest files are shown."""
 _BEGAN = pytest.StashKey[float]()
 
 
@@ -35,11 +37,19 @@ class _Cost:
     cpu: float = 0.0
 
 
+def _write_table(reporter, title, costs, rows=None):
+    reporter.section(title)
+    reporter.write_line(f"{'tests':>6} {'wall, s':>8} {'CPU, s':>8}")
+    for name, cost in sorted(costs.items(), key=lambda row: -row[1].cpu)[:rows]:
+        reporter.write_line(f"{cost.tests:6} {cost.wall:8.0f} {cost.cpu:8.0f}  {name}")
+
+
 class _Costs:
     """Workers attach the CPU time to a test's last report. The main process adds the reports up."""
 
     def __init__(self):
         self._folders = defaultdict(_Cost)
+        self._files = defaultdict(_Cost)
         self._began = time.monotonic()
         self._ticks = _machine_ticks()
 
@@ -55,18 +65,17 @@ class _Costs:
         return report
 
     def pytest_runtest_logreport(self, report):
-        folder = Path(report.nodeid.partition("::")[0]).parent
-        cost = self._folders["/".join(folder.parts[:DEPTH]) or "."]
-        cost.tests += report.when == "teardown"
-        cost.wall += report.duration
-        cost.cpu += getattr(report, "cpu_seconds", 0.0)
+        file = Path(report.nodeid.partition("::")[0])
+        folder = "/".join(file.parent.parts[:DEPTH]) or "."
+        for cost in (self._files[file], self._folders[folder]):
+            cost.tests += report.when == "teardown"
+            cost.wall += report.duration
+            cost.cpu += getattr(report, "cpu_seconds", 0.0)
 
     def pytest_terminal_summary(self, terminalreporter):
         write = terminalreporter.write_line
-        terminalreporter.section("costs by folder")
-        write(f"{'tests':>6} {'wall, s':>8} {'CPU, s':>8}")
-        for folder, cost in sorted(self._folders.items(), key=lambda row: -row[1].cpu):
-            write(f"{cost.tests:6} {cost.wall:8.0f} {cost.cpu:8.0f}  {folder}")
+        _write_table(terminalreporter, "costliest files", self._files, FILES)
+        _write_table(terminalreporter, "costs by folder", self._folders)
         idle, total = (now - then for now, then in zip(_machine_ticks(), self._ticks, strict=True))
         seconds = time.monotonic() - self._began
         write(f"The machine was idle for {idle / max(total, 1):.0%} of these {seconds:.0f} s.")

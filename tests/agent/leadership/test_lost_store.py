@@ -15,7 +15,7 @@ from agent.store.etcd.client import encode, span
 from gossip.errors import ConfigError, GossipError
 from tests import ROOT
 from tests.support.agents import eventually
-from tests.support.etcd import etcd_cluster, follow_advice, swap_disk
+from tests.support.etcd import etcd_cluster, follow_advice, opened, put, swap_disk
 from tests.support.forwarding import server
 
 HEALTH = "/v1/operator/autopilot/health"
@@ -80,6 +80,36 @@ async def test_a_stopped_server_refuses_a_wiped_etcd_until_one_command(etcd, sta
     assert "anybody can run `gossip acl bootstrap`" in output.err
     async with start() as a:
         assert (await a.get("/v1/kv/k")).status == 404
+
+
+@pytest.mark.system
+async def test_restored_warns_until_the_empty_store_is_used(etcd, capsys):
+    async def restored():
+        assert await asyncio.to_thread(main, ["store", "restored", etcd.url()]) == 0
+        return capsys.readouterr()
+
+    first = await restored()
+    again = await restored()
+    assert again.out.startswith("Indexes continue at")
+    assert again.err == first.err
+    assert again.err.startswith("Warning: ")
+    assert "etcdctl" not in again.err  # etcd 3.6 restores only with etcdutl
+
+    async with opened(etcd.url()) as store:
+        await store.write(put("k"))
+    assert (await restored()).err == ""
+
+
+@pytest.mark.system
+async def test_the_warning_of_restored_is_a_field_of_its_one_json_document(etcd, capsys):
+    for is_first in (True, False):
+        assert await asyncio.to_thread(main, ["store", "restored", "-format=json", etcd.url()]) == 0
+        output = capsys.readouterr()
+        assert output.err == ""
+        result = json.loads(output.out)
+        assert result["Begun"] is is_first
+        assert "are given up" in result["Warning"]
+        assert not result["Warning"].startswith("Warning")
 
 
 @pytest.mark.system

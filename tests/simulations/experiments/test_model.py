@@ -223,11 +223,18 @@ def test_the_same_seed_gives_the_same_figures() -> None:
     assert plan(pool(200), [3]) == plan(pool(200), [3])
 
 
-@pytest.mark.slow
-def test_eager_mode_is_faster_without_more_packets() -> None:
-    figures = plan(pool(300), [1]).figures
+@pytest.fixture(scope="module")
+def planned():
+    """The result for 300 members, and the progress messages on the way."""
+    told = []
+    return plan(pool(300), [1], on_progress=told.append), told
 
-    ours, ticks = figures[OURS], figures[TICKS]
+
+@pytest.mark.slow
+def test_eager_mode_is_faster_without_more_packets(planned) -> None:
+    expected, _ = planned
+
+    ours, ticks = expected.figures[OURS], expected.figures[TICKS]
     assert ours["event known to all after, s"] < ticks["event known to 50 % after, s"] / 20
     assert ours["event, packets per member"] < 1.1 * ticks["event, packets per member"]
 
@@ -239,18 +246,18 @@ def test_a_pool_that_cannot_be_modelled_is_refused(wrong: dict[str, Any]) -> Non
 
 
 @pytest.mark.slow
-def test_progress_messages_are_distinct() -> None:
-    told: list[str] = []
-
-    plan(pool(1000), [1], on_progress=told.append)
+def test_progress_messages_are_distinct(planned) -> None:
+    _, told = planned
 
     assert len(told) > 20
     assert len(set(told)) == len(told)
 
 
 @pytest.mark.slow
-def test_the_curves_of_a_plan_are_shares_over_time() -> None:
-    event, death = plots(pool(300), plan(pool(300), [1]), 1)
+def test_the_curves_of_a_plan_are_shares_over_time(planned) -> None:
+    expected, _ = planned
+
+    event, death = plots(pool(300), expected, 1)
 
     for plot in (event, death):
         for curve in plot.curves:

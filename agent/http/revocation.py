@@ -7,6 +7,7 @@ of an event are most needed during an outage, and a new stream would not replay 
 from __future__ import annotations
 
 import asyncio
+import logging
 from contextlib import aclosing
 from typing import TYPE_CHECKING
 
@@ -14,6 +15,7 @@ from agent.acl.own_tokens import Lease
 from agent.acl.rights import UnknownTokenError
 from agent.http.endpoint import Forwards
 from gossip.errors import GossipError
+from gossip.system.tasks import Tasks
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
@@ -21,6 +23,8 @@ if TYPE_CHECKING:
     from agent.http.endpoint import Call, Route
 
 __all__ = ["until_revoked"]
+
+log = logging.getLogger(__name__)
 
 RECHECK_INTERVAL = 2.0
 """Seconds between two checks. A check per line would make the log wait for each lookup."""
@@ -31,7 +35,7 @@ async def until_revoked(
 ) -> AsyncGenerator[str]:
     """Pass lines on while the token allows the request. A silent stream ends too."""
     lease = Lease()
-    watcher = asyncio.create_task(_watch(route, call, lease))
+    watcher = Tasks(log).spawn(_watch(route, call, lease))
     try:
         async with aclosing(lease.stream(lines)) as leased:
             async for line in leased:
@@ -44,7 +48,12 @@ async def until_revoked(
 async def _watch(route: Route, call: Call, lease: Lease) -> None:
     while True:
         await asyncio.sleep(RECHECK_INTERVAL)
-        if await _is_revoked(route, call):
+        try:
+            is_revoked = await _is_revoked(route, call)
+        except Exception:
+            lease.revoke()  # or the stream could outlast its token
+            raise
+        if is_revoked:
             lease.revoke()
             return
 

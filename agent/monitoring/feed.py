@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from agent.monitoring.survey import Report
     from agent.pools.pool import Pool
     from gossip.events import Member
+    from gossip.system.tasks import Tasks
 
 __all__ = ["Feed"]
 
@@ -46,12 +47,13 @@ class Feed:
         ready: set once all members have been scanned since the first stream opened.
     """
 
-    def __init__(self, agent: Agent, pool: Pool, observer: Observer) -> None:
+    def __init__(self, agent: Agent, pool: Pool, observer: Observer, tasks: Tasks) -> None:
         self.pool = pool
         self.scans = 0
         self.ready = asyncio.Event()
         self._agent = agent
         self._observer = observer
+        self._tasks = tasks
         self._version = 0
         self._due: list[str] = []  # members whose path and round trip are read next
         self._listeners: set[asyncio.Event] = set()
@@ -63,7 +65,7 @@ class Feed:
         """Set `listener` after each scan."""
         if not self._listeners:
             self.ready.clear()
-            self._task = asyncio.create_task(self._follow())
+            self._task = self._tasks.keep("live views", self._follow)
         self._listeners.add(listener)
         try:
             yield

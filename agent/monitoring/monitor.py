@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from functools import cached_property
+from functools import cached_property, partial
 from typing import TYPE_CHECKING
 
 from agent.monitoring.incidents.tracker import Tracker
@@ -129,11 +129,11 @@ class Monitor:
         await self.follow_receivers()  # first, to hear of incidents that ended while it was down
         await self.incidents.start()
         await self.follow_receivers()  # for those that are still open
-        self._tasks.spawn(self._server_maintenance.watch())
+        self._tasks.keep("the maintenance of servers", self._server_maintenance.watch)
         if self.agent.wan is not None:
-            self._tasks.spawn(self.links.watch(self.agent.wan))
+            self._tasks.keep("the probes of datacenters", partial(self.links.watch, self.agent.wan))
         if self._etcd_certificates is not None:
-            self._tasks.spawn(self._etcd_certificates.watch())
+            self._tasks.keep("the certificates for etcd", self._etcd_certificates.watch)
 
     async def follow_receivers(self) -> None:
         """Notify the configured receivers. Call it after a reload."""
@@ -168,7 +168,7 @@ class Monitor:
         """What the streams of a pool share, by the pool's name."""
         from agent.monitoring.feed import Feed  # noqa: PLC0415 - at first use
 
-        return {pool.name: Feed(self.agent, pool, self) for pool in self.agent.pools}
+        return {pool.name: Feed(self.agent, pool, self, self._tasks) for pool in self.agent.pools}
 
     async def close(self) -> None:
         """Stop the background work, and store the history. Idempotent."""

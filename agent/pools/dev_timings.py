@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from functools import partial
 from typing import TYPE_CHECKING
 
 from gossip.config import Config
@@ -43,4 +44,4 @@ def warn_when_joined(pools: Sequence[Pool], tasks: Tasks) -> None:
                     joins.popitem()[1].close()
 
     for pool, events in joins.items():
-        tasks.spawn(watch(pool, events))
+        tasks.supervise("the warning about -dev", partial(watch, pool, events))

@@ -9,6 +9,7 @@ import asyncio
 import logging
 import os
 import time
+from functools import partial
 from math import ceil, inf
 from typing import TYPE_CHECKING
 
@@ -134,7 +135,9 @@ class OwnAbsence:
         if self._countdown is not None:
             self._countdown.cancel()
         if seconds > 0:
-            self._countdown = self._tasks.spawn(self._count_down(time.monotonic() + seconds))
+            self._countdown = self._tasks.keep(
+                "the maintenance window", partial(self._count_down, time.monotonic() + seconds)
+            )
 
     async def _count_down(self, end: float) -> None:
         left = end - time.monotonic()

@@ -66,7 +66,7 @@ class DiskHealth:
         """Record a failed write, and probe until the storage works again."""
         if not self._failure:
             log.error("writes fail until the disk works again error=%s", Value(reason))
-            self._tasks.spawn(self._recover())
+            self._tasks.keep("the recovery of the catalog", self._recover)
         self._failure = reason
 
     def _hangs(self) -> bool:

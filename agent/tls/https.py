@@ -13,6 +13,7 @@ import logging
 import ssl
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -132,7 +133,9 @@ class HttpsCertificates:
         if self._watching_dates is not None:
             self._watching_dates.cancel()
         self.current = certificate
-        self._watching_dates = self._tasks.spawn(log_daily("https", certificate.remarks))
+        self._watching_dates = self._tasks.keep(
+            "the expiry of certificates", partial(log_daily, "https", certificate.remarks)
+        )
 
 
 def _load(settings: HttpsSettings) -> Certificate:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import math
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import TYPE_CHECKING, TypeAlias
 
 from agent.events.recent import RING_SIZE, event_index
@@ -16,10 +16,12 @@ from agent.watches.serf_handlers import event_variables
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
+    from agent.model.watches import Plan
     from agent.watches.plan_runner import PlanRunner
     from gossip.api.handlers.event_reader import Begin, EventReader
     from gossip.api.handlers.selection import Taken
     from gossip.consul_events import FiredEvent
+    from gossip.system.tasks import Tasks
     from gossip.wire.receipt import Receipt
 
     Shows: TypeAlias = Callable[[str], bool]
@@ -41,45 +43,54 @@ async def watch_events(
     reader: EventReader,
     rights: Callable[[], Awaitable[Shows]],
     handle: Callable[[News, Begin], Awaitable[Receipt]],
+    tasks: Tasks,
 ) -> None:
     """Run `handle` at once, after each edit and for new events, until cancelled.
 
     `rights` is asked before each run, because the token may have changed.
     """
-    index, tried = event_index(()), None
+    index = event_index(())
+    tried: Plan | None = None
     clock, next_at = asyncio.get_running_loop().time, -math.inf
 
-    async def run(missed: int, begin: Begin) -> Receipt:
+    async def run(events: list[Taken], parts: list[bytes], missed: int, begin: Begin) -> Receipt:
         data, variables = (
             b"[%b]\n" % b",".join(parts),
             event_variables(events[-1] if events else None),
         )
         return await handle(News(index, None, data, missed, variables), begin)
 
-    while True:
-        plan = runner.plan
-        shows = await rights()
-        if plan is not runner.plan:
-            continue
-        reader.wake.clear()
-        if reader.to_repeat is None:
-            events, parts = await _next_run(reader, shows, may_skip=all(map(shows, plan.latest)))
-        else:
-            events = [taken for taken in reader.to_repeat if shows(taken.event.name)]
-            parts = [_json(taken.event) for taken in events]
-        if events:
-            index = event_index([events[-1].event])
-        if events or plan is not tried or (plan.idempotent and reader.missed):
-            tried = plan
-            next_at = max(next_at, clock() - BURST * RUN_INTERVAL) + RUN_INTERVAL
-            await reader.run(events, run)
-            if len(events) == MAX_EVENTS:  # more are waiting
-                next_at -= RUN_INTERVAL
-            await asyncio.sleep(next_at - clock())
-        else:
-            reader.save_progress()
-            runner.note_idle()
-            await reader.wake.wait()
+    async def follow() -> None:
+        nonlocal index, tried, next_at  # they outlast a restart, which must cause no run
+        reader.recover()
+        while True:
+            plan = runner.plan
+            shows = await rights()
+            if plan is not runner.plan:
+                continue
+            reader.wake.clear()
+            if reader.to_repeat is None:
+                events, parts = await _next_run(
+                    reader, shows, may_skip=all(map(shows, plan.latest))
+                )
+            else:
+                events = [taken for taken in reader.to_repeat if shows(taken.event.name)]
+                parts = [_json(taken.event) for taken in events]
+            if events:
+                index = event_index([events[-1].event])
+            if events or plan is not tried or (plan.idempotent and reader.missed):
+                tried = plan
+                next_at = max(next_at, clock() - BURST * RUN_INTERVAL) + RUN_INTERVAL
+                await reader.run(events, partial(run, events, parts))
+                if len(events) == MAX_EVENTS:  # more are waiting
+                    next_at -= RUN_INTERVAL
+                await asyncio.sleep(next_at - clock())
+            else:
+                reader.save_progress()
+                runner.note_idle()
+                await reader.wake.wait()
+
+    await tasks.repeat("a watch", follow)
 
 
 async def _next_run(

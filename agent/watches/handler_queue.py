@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from agent.watches.serf_handlers import event_variables, user_event
 from gossip.api.handlers.event_reader import warn_missed
 from gossip.api.handlers.runner import NotStartedError
+from gossip.system.tasks import is_cancelled
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -88,11 +89,12 @@ class HandlerQueue:
     async def run(self) -> None:
         """Run the handler for one event after the other, until cancelled."""
         reader, changes, bursts = self._reader, self._changes, self._bursts
+        if reader:
+            reader.recover()
         while True:
             self._wake.clear()
             if bursts and reader and not (changes and changes[0].position < bursts[0]):
-                await self._read(reader, bursts.popleft())
-                await self._flush(reader)
+                await self._run_burst(reader)
             elif changes:
                 if reader:
                     await self._read(reader, changes[0].position)
@@ -102,6 +104,16 @@ class HandlerQueue:
                     await self._read(reader, reader.end)
                 self._runner.note_idle()
                 await self._wake.wait()
+
+    async def _run_burst(self, reader: EventReader) -> None:
+        end = self._bursts.popleft()
+        try:
+            await self._read(reader, end)
+            await self._flush(reader)
+        except Exception:
+            if len(self._bursts) < QUEUE:  # otherwise it joins the next
+                self._bursts.appendleft(end)
+            raise
 
     async def _run_change(self) -> None:
         """Make one attempt with the oldest change. It stays queued if the handler does not start."""
@@ -119,6 +131,14 @@ class HandlerQueue:
                 await runner.pause(left)
                 return
             self._warn(1, "a member event expired while the handler could not be started")
+        except (Exception, asyncio.CancelledError):
+            if not is_cancelled():  # the handler may have run, so a restart must skip it
+                self._remove(change)
+                self._warn(1, "an internal error interrupted a member event")
+            raise
+        self._remove(change)
+
+    def _remove(self, change: _Change) -> None:
         if self._changes[0] is change:
             self._changes.popleft()
         else:  # it left the full queue during its run

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from agent.monitoring.metrics.formats import JsonReport, TextReport
@@ -46,11 +47,13 @@ class Reporter:
         self._agent, self._measured = agent, measured
         self._at_end: dict[Key, Series] = {}
         self.end_interval(max(time.time() - agent.started.timestamp(), INTERVAL))
-        measured.tasks.spawn(self._run_intervals())
+        measured.tasks.keep("metrics", self._run_intervals)
         self._autopilot: list[Series] = []
         self._checked = asyncio.Event()
         if agent.config.server:
-            measured.tasks.spawn(self._watch_servers(check_servers))
+            measured.tasks.keep(
+                "the metrics of servers", partial(self._watch_servers, check_servers)
+            )
 
     def end_interval(self, seconds: float) -> None:
         """Finish an interval of this length, and sample the broadcast queues."""

@@ -121,7 +121,7 @@ class Notifier:
             await asyncio.sleep(self._joined_at - time.monotonic())
             await outbox.run()
 
-        return _Running(outbox, self._tasks.spawn(run()))
+        return _Running(outbox, self._tasks.keep("notifications", run))
 
     def _add(self, incident: Incident) -> None:
         for outbox, _ in self._running.values():

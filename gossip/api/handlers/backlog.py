@@ -178,7 +178,11 @@ class Backlog:
                 continue
             self.position += 1
             if taken:
-                return Found(taken, self._reason_to_skip(taken, may_skip=may_skip))
+                try:
+                    return Found(taken, self._reason_to_skip(taken, may_skip=may_skip))
+                except Exception:
+                    self.position -= 1  # a restarted task takes it again
+                    raise
         return None
 
     def _reason_to_skip(self, taken: Taken, *, may_skip: bool) -> Skip | None:

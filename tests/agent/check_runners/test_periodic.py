@@ -57,3 +57,18 @@ def test_a_run_that_is_stopped_reports_nothing() -> None:
         assert found == []
 
     in_virtual_time(work())
+
+
+@pytest.mark.virtual_time
+async def test_a_probe_that_raises_keeps_its_interval():
+    began = []
+
+    async def probe():
+        began.append(asyncio.get_running_loop().time())
+        raise RuntimeError
+
+    tasks = Tasks(logging.getLogger(__name__))
+    Periodic(probe, 600, pytest.fail, tasks, lambda: 0.0)
+    await asyncio.sleep(1300)
+    await tasks.cancel()
+    assert [round(one - began[0]) for one in began] == [0, 600, 1200]

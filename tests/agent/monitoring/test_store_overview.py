@@ -5,6 +5,7 @@ import pytest
 from agent.store.etcd import advice
 from simulations.local import wait
 from tests.support.agents import eventually, running
+from tests.support.bugs import planted
 from tests.support.etcd import etcd_cluster, swap_disk
 from tests.support.forwarding import join, server
 
@@ -67,3 +68,21 @@ async def test_only_the_server_that_stepped_down_says_so(etcd):
         seen = await shown(stray, "stray has stepped down: a leads")
         assert "with the -store of a" in seen["Next"]
         assert "stepped down" not in (await a.get("/v1/agent/overview")).text
+
+
+async def test_the_barrier_and_the_election_recover_from_exceptions(etcd, monkeypatch):
+    monkeypatch.setattr("gossip.system.task_failures.PAUSES", (0.01,))
+    async with server("a", "dc1", store=etcd.url()) as a:
+        await eventually(lambda: a.agent.leads, within=30)
+        engine = a.agent.shared.engine
+        for target, task in (
+            ("barrier.read_head", "reads from etcd"),
+            ("election.Election._renew", "the election"),
+        ):
+            with planted(f"agent.store.etcd.{target}") as bug:
+                await eventually(lambda: bug.raised >= 3, within=30)
+                if not engine.barrier.is_down:
+                    await engine.election.withdraw()
+                assert f"{task} keeps failing" in (await a.get("/v1/agent/overview")).text
+            await eventually(lambda: a.agent.leads, within=30)
+            assert (await a.put("/v1/kv/key", b"value")).json is True

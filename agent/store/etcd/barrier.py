@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections import deque
 from typing import TYPE_CHECKING
 
 from agent.clock import now
@@ -29,6 +30,10 @@ log = logging.getLogger(__name__)
 HEARTBEAT = 1.0
 PROBE_INTERVAL = 0.25
 """Seconds between barriers during an outage."""
+MAX_CAUSES = 16
+"""Causes of one outage that are not logged again. Each member of etcd can have its own."""
+MAX_LOG_PAUSE = 600.0
+"""The pause between the logged causes of an outage doubles up to this many seconds."""
 
 
 class Barrier:
@@ -50,6 +55,9 @@ class Barrier:
         self._demand: Waiters[None] = Waiters()
         self._regroup = Regroup()
         self._waiting = 0  # for the next barrier
+        self._causes: deque[str] = deque(maxlen=MAX_CAUSES)  # logged in this outage
+        self._logged_at = 0.0
+        self._log_pause = 0.0
 
     async def cross(self) -> None:
         """Wait for a barrier that starts after this call. Raises `NoLeaderError`."""
@@ -79,6 +87,7 @@ class Barrier:
                     continue
                 if self.is_down:
                     log.info("etcd is available again")
+                    self._causes.clear()
                 self.is_down, self.passed_at = False, began
                 self._readers.wake(self._next - 1)
                 await self._regroup.pause(readers, now() - began)
@@ -88,8 +97,17 @@ class Barrier:
 
     def fail(self, error: EtcdError) -> None:
         """Begin an outage. Blocking queries end too, so that their clients can try another server."""
-        if not self.is_down:
+        if not self._causes:  # `is_down` is also set while a failed `run` waits for its restart
+            self._note_cause(error, PROBE_INTERVAL)
             log.error("etcd is unavailable; serving only stale reads error=%s", Value(error))
             self.is_down = True
             self._readers.fail_all(NoLeaderError)
             self._replica.mirror.watch.interrupt(NoLeaderError)
+        elif str(error) not in self._causes and now() - self._logged_at >= self._log_pause:
+            self._note_cause(error, min(2 * self._log_pause, MAX_LOG_PAUSE))
+            log.error("etcd is still unavailable, for another reason error=%s", Value(error))
+
+    def _note_cause(self, error: EtcdError, pause: float) -> None:
+        self._causes.append(str(error))
+        self._logged_at = now()
+        self._log_pause = pause

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
     from gossip.serf.queries.keys import KeyChange
 
-__all__ = ["KeyringFile", "read_keyring", "write_keyring"]
+__all__ = ["KeyringFile", "create_keyring", "read_keyring", "write_keyring"]
 
 logger = logging.getLogger(__name__)
 
@@ -86,6 +86,15 @@ def write_keyring(path: Path, keys: Sequence[bytes]) -> None:
     write_private(path, json.dumps([encode_key(key) for key in keys], indent=2).encode())
 
 
+async def create_keyring(path: Path, keys: Sequence[bytes]) -> None:
+    """Write a pool's first keyring in a thread. Raise `ConfigError` if that fails."""
+    try:
+        await asyncio.to_thread(write_keyring, path, keys)
+    except OSError as error:
+        raise ConfigError(f"cannot write keyring file {path}: {error.strerror or error}") from None
+    logger.info("keyring file %s is new, keys %s", path, _fingerprints(keys))
+
+
 class KeyringFile:
     """A cluster's keyring file, read at startup and written before each key change.
 
@@ -113,7 +122,7 @@ class KeyringFile:
         """
         if not keys:
             if configured:
-                await self._create(configured)
+                await create_keyring(self._path, configured)
             return tuple(configured)
         shown = _fingerprints(keys)
         if configured and configured[0] not in keys:
@@ -148,15 +157,6 @@ class KeyringFile:
                     "timed out writing keyring file %s; a change may be lost", self._path
                 )
         await self._tasks.cancel()
-
-    async def _create(self, keys: Sequence[bytes]) -> None:
-        try:
-            await asyncio.to_thread(write_keyring, self._path, keys)
-        except OSError as error:
-            raise ConfigError(
-                f"cannot write keyring file {self._path}: {error.strerror or error}"
-            ) from None
-        logger.info("keyring file %s is new, keys %s", self._path, _fingerprints(keys))
 
     async def _save(self, change: KeyChange) -> None:
         loop = asyncio.get_running_loop()

@@ -51,3 +51,11 @@ async def test_only_a_list_that_has_loaded_is_called_empty(page, status, feed, e
         await shows(page, "#events-summary", events)
         await shows(page, "#history", history)
         await expect(page.locator("#feed:empty")).to_have_attribute("data-empty", feed)
+
+
+async def test_a_warning_is_shown_as_text_under_a_green_headline(page):
+    async with staged(2) as pool:
+        pool.overview["Warnings"] = ["<img src=x> Run `gossip keyring -rotate - <key` now."]
+        await page.goto(pool.url)
+        await shows(page, "#verdict.alive #warnings", "Warning: <img src=x> Run")
+        await shows(page, "#warnings code", "gossip keyring -rotate - <key")

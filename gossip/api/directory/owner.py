@@ -28,6 +28,7 @@ addresses of its first join are compared.
 
 from __future__ import annotations
 
+from itertools import takewhile
 from typing import NamedTuple
 
 __all__ = [
@@ -72,6 +73,7 @@ class Owner(NamedTuple):
         has_changed_id: it has had another node ID under this name, and no pool has admitted it since.
         late_tags: the keys of the tags that clients of an agent's RPC have ever changed.
         homes: of an agent's name and its former names. A clone finds its original there.
+        retired: the keys that were removed from the running member, and not installed again.
     """
 
     name: str
@@ -88,6 +90,7 @@ class Owner(NamedTuple):
     homes: tuple[Home, ...] = ()
     has_changed_id: bool = False
     late_tags: tuple[str, ...] = ()
+    retired: tuple[str, ...] = ()
 
 
 class Change(NamedTuple):
@@ -170,8 +173,14 @@ def successor(record: Owner, start: Owner, change: Change) -> Owner:
     """Return the record that replaces the old one once the change has been dealt with."""
     keys = start.configured if change.replaces_keyring else start.keys or start.configured
     in_quarantine = record.in_quarantine or record.datacenter != start.datacenter
-    owner = start._replace(keys=keys, in_quarantine=in_quarantine, late_tags=record.late_tags)
+    owner = start._replace(
+        keys=keys, in_quarantine=in_quarantine, late_tags=record.late_tags, retired=record.retired
+    )
     if change.move:
+        if not set(keys).isdisjoint(record.keys):
+            # The keyring moves along. A record may show its rotations only in the order of `keys`.
+            earlier = tuple(takewhile(lambda key: key not in keys, record.keys))
+            owner = owner._replace(retired=remembered(record.retired, earlier))
         return owner
     if keys:
         owner = owner._replace(keys=remembered(record.keys, keys))

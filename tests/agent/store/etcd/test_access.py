@@ -197,3 +197,9 @@ async def test_tls_is_verified_in_both_directions(tmp_path, mutual):
                 assert "store_cert_file" in await refusal(url, ca_file=own.ca_file)
                 await enable_auth(etcd)
                 assert "without a common name" in await refusal(url, **files, **LOGIN)
+
+
+@pytest.mark.system
+async def test_an_etcd_without_users_may_have_lost_its_disk(etcd):
+    text = await refusal(etcd.url(), **LOGIN)
+    assert text.index("disk is not mounted") < text.index("auth enable")

@@ -403,3 +403,24 @@ async def test_a_newer_format_stops_the_start(etcd):
     with pytest.raises(ConfigError, match="format 2"):
         async with opened(etcd.url()):
             pass
+
+
+async def test_every_server_names_an_emptied_store_and_its_open_bootstrap(etcd, a, b, caplog):
+    await a.ensure_master_token("master")
+    await b.write(put("k"))
+    await etcd.members[0].call("kv/deleterange", span(b"gossip/"))
+    await a.write(put("first"))
+    await b.write(put("second"))
+    assert caplog.text.count("the store was emptied") == 2
+    assert caplog.text.count("the ACL bootstrap is open") == 2
+    assert "backup" not in caplog.text
+
+
+async def test_a_store_that_loses_only_some_records_is_not_called_emptied(etcd, a, caplog):
+    await a.ensure_master_token("master")
+    await a.write(put("k"))
+    for name in (b"bootstrap", b"last"):
+        await etcd.members[0].call("kv/deleterange", span(b"gossip/dc1/" + name))
+    await a.write(put("other"))
+    assert "the ACL bootstrap is open" in caplog.text
+    assert "the store was emptied" not in caplog.text

@@ -177,7 +177,7 @@ async def test_a_full_etcd_names_the_remedy_and_recovers(tmp_path):
         etcd_cluster(tmp_path, 1, "--quota-backend-bytes=4000000") as etcd,
         opened(etcd.url()) as store,
     ):
-        with pytest.raises(GossipError, match="alarm disarm"):  # noqa: PT012
+        with pytest.raises(GossipError, match=r"may have applied it.*alarm disarm"):  # noqa: PT012
             for number in range(200):
                 await store.write(put("k", b"%d" % number + LARGE))
         await store.confirm()

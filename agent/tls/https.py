@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from agent.config.blocks import HttpsSettings
     from gossip.system.tasks import Tasks
 
-__all__ = ["Certificate", "HttpsCertificates", "names_in"]
+__all__ = ["Certificate", "HttpsCertificates", "load_certificate", "names_in"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,7 +116,7 @@ class HttpsCertificates:
         """
         keeps = "HTTPS keeps its previous certificate"
         try:
-            loaded = await asyncio.to_thread(_load, settings)
+            loaded = await asyncio.to_thread(load_certificate, settings)
         except (ConfigError, OSError, ValueError) as error:  # also a vanished file, or a NUL
             if self.current is not None:
                 raise ConfigError(f"{error}; {keeps}") from None
@@ -138,7 +138,8 @@ class HttpsCertificates:
         )
 
 
-def _load(settings: HttpsSettings) -> Certificate:
+def load_certificate(settings: HttpsSettings) -> Certificate:
+    """Load the files. Blocks, and raises `ConfigError` for an unusable one."""
     if obstacle := https_obstacle(settings):
         raise ConfigError(obstacle)
     authorities = list(read_authorities(settings)) if settings.verify_incoming else []

@@ -68,20 +68,46 @@ def _may_quote(check: CheckDefinition, aliased: Aliased) -> bool:
 
 
 async def ask_catalog(
-    check: CheckDefinition, ask: Callable[[str, str], Awaitable[Answer]]
+    check: CheckDefinition, ask: Callable[[str, str], Awaitable[Answer]], service_token: str = ""
 ) -> Result:
-    """Evaluate an alias of another node. `ask(target, token)` runs a GET inside the agent."""
-    node, answers = check.alias_node, []
+    """Evaluate an alias of another node. `ask(target, token)` runs a GET inside the agent.
+
+    The catalog silently omits what a token may not read, so one token could miss a failure that the
+    other sees. The check therefore judges all that its own token and `service_token` may read.
+    """
+    node = check.alias_node
+    tokens = dict.fromkeys([check.token, service_token or check.token])
+    views = [await _read_node(node, token, ask) for token in tokens]
+    accepted = [view for view in views if view.status != 403]
+    for view in accepted or views:
+        if view.status != 200:
+            return Result(Status.CRITICAL, f"the catalog does not answer: status {view.status}")
+    if all(view.services is None for view in accepted):
+        return Result(Status.CRITICAL, f"Node {node} is not in the catalog")
+    services = [service for view in accepted for service in view.services or ()]
+    return judge(check, node, services, (one for view in accepted for one in view.checks))
+
+
+class _View(NamedTuple):
+    """What one token reads of a node. `services` is None if it does not see the node."""
+
+    status: int
+    services: Iterable[str] | None = None
+    checks: Iterable[Aliased] = ()
+
+
+async def _read_node(node: str, token: str, ask: Callable[[str, str], Awaitable[Answer]]) -> _View:
+    answers = []
     for path in ("catalog/node", "health/node"):
-        answer = await ask(f"/v1/{path}/{quote(node, safe='')}", check.token)
+        answer = await ask(f"/v1/{path}/{quote(node, safe='')}", token)
         if answer.status != 200:
-            return Result(Status.CRITICAL, f"the catalog does not answer: status {answer.status}")
+            return _View(answer.status)
         answers.append(json.loads(answer.body))
     known, checks = answers
     if known is None:
-        return Result(Status.CRITICAL, f"Node {node} is not in the catalog")
-    found = (
+        return _View(200)
+    found = [
         Aliased(one["Name"], Status(one["Status"]), one["Output"], one["ServiceID"], one["Type"])
         for one in checks
-    )
-    return judge(check, node, known["Services"], found)
+    ]
+    return _View(200, known["Services"], found)

@@ -53,12 +53,14 @@ class Runners:
 
     Attributes:
         ask_catalog: runs a GET inside the agent; set by `LocalState.use_catalog`.
+        service_token: see `LocalState.service_token`.
         token_digests: those of the secrets of ``http_tokens``; `LocalState` keeps them current.
         stats: counts ``runs``, script ``timeouts``, and runs that ``waited`` for a free slot.
     """
 
     def __init__(self) -> None:
         self.ask_catalog: Callable[[str, str], Awaitable[Answer]] | None = None
+        self.service_token: Callable[[str], str] = lambda _check_id: ""
         self.token_digests: frozenset[str] = frozenset()
         self.stats: Counter[str] = Counter(runs=0, timeouts=0, waited=0)
         self._names = Names()
@@ -123,7 +125,7 @@ class Runners:
     def _run(self, check: CheckDefinition, within: float) -> Awaitable[Result]:
         if check.kind == ALIAS:
             assert self.ask_catalog is not None  # noqa: S101 - see `start`
-            return ask_catalog(check, self.ask_catalog)
+            return ask_catalog(check, self.ask_catalog, self.service_token(check.id))
         if check.registrant is not None:
             check = replace(check, registrant=check.registrant.at_present(self.token_digests))
         return self._probes.run(check, within)

@@ -1,0 +1,104 @@
+"""A configured check uses the token of its service."""
+
+from contextlib import asynccontextmanager
+
+import pytest
+
+from agent.config.parse import parse
+from tests.agent.acl.test_resolver import ACLS, APP, certificates, primary, put  # noqa: F401
+from tests.support.agents import eventually, running
+from tests.support.forwarding import KEY, encrypted, join
+from tests.support.tls import PROVED
+
+NODE = 'node "web-1" { policy = "write" } service "" { policy = "read" }'
+WEB = 'name = "web" token = "app"'
+TTL = 'id = "c" name = "c" ttl = "1h" status = "passing"'
+SEES_NODE = 'node "db-1" { policy = "read" }'
+SEES_ALL = SEES_NODE + ' service "db" { policy = "read" }'
+
+
+@pytest.fixture
+def leader(primary):  # noqa: F811
+    return primary
+
+
+@pytest.fixture
+def client(leader, certificates):  # noqa: F811
+    @asynccontextmanager
+    async def start(text):
+        await put(leader, "acl/create", {"ID": "agent", "Rules": NODE})
+        config = parse(["-dev", f"-hcl={text}"])
+        settings = {"services": config.services, "checks": config.checks, **encrypted(KEY), **ACLS}
+        tls = certificates.settings(**PROVED)
+        async with running("web-1", tls=tls, acl_agent_token="agent", **settings) as one:
+            await join(one, leader)
+            await eventually(lambda: one.agent.sync.in_step, within=60)
+            yield one
+
+    return start
+
+
+async def fail_until_not_passing(one, leader):
+    target = "/v1/health/service/web?passing&token=master"
+    answer = await leader.get(target)
+    assert answer.json
+    assert (await put(one, "agent/check/fail/c", {})).status == 200
+    while answer.json:
+        assert one.agent.sync.refusals() == []
+        answer = await leader.get(f"{target}&index={answer.index}&wait=1s")
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize(
+    "text",
+    [
+        f"service {{ {WEB} check {{ {TTL} }} }}",
+        f'service {{ {WEB} check {{ {TTL} token = "outdated" }} }}',
+        f'service {{ {WEB} }} check {{ {TTL} service_id = "web" }}',
+    ],
+    ids=["inside", "with a refused token", "beside"],
+)
+async def test_a_failed_service_stops_passing(leader, client, text):
+    async with client(text) as one:
+        await fail_until_not_passing(one, leader)
+
+
+@pytest.mark.slow
+async def test_the_agents_token_still_writes_when_the_services_is_destroyed(leader, client):
+    async with client(f"service {{ {WEB} check {{ {TTL} }} }}") as one:
+        await put(leader, "acl/update", {"ID": "agent", "Rules": f"{NODE} {APP}"})
+        await put(leader, "acl/destroy/app", {})
+        await fail_until_not_passing(one, leader)
+
+
+async def test_a_clients_check_does_not_borrow_the_token():
+    async with running(services=parse(["-dev", f"-hcl=service {{ {WEB} }}"]).services) as one:
+        check = {"Name": "c", "TTL": "1h", "ServiceID": "web"}
+        assert (await put(one, "agent/check/register", check, "")).status == 200
+        assert one.agent.local.service_token("c") == ""
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize(
+    ("of_service", "anonymous"),
+    [(SEES_ALL, ""), (SEES_ALL, SEES_NODE), (SEES_NODE, SEES_ALL), (None, SEES_ALL)],
+    ids=["only the service's", "the service's sees more", "it sees less", "it is destroyed"],
+)
+async def test_an_alias_sees_what_either_token_may_read(leader, monkeypatch, of_service, anonymous):
+    monkeypatch.setattr("agent.check_runners.runners.ALIAS_INTERVAL", 0.05)
+    check = {"Name": "disk", "ServiceID": "db", "Status": "warning"}
+    node = {"Node": "db-1", "Address": "127.0.0.9", "Service": {"Service": "db"}, "Check": check}
+    await put(leader, "catalog/register", node)
+    await put(leader, "acl/update", {"ID": "anonymous", "Rules": anonymous})
+    if of_service is None:
+        await put(leader, "acl/destroy/app", {})
+    else:
+        await put(leader, "acl/update", {"ID": "app", "Rules": of_service})
+    config = parse(["-dev", f'-hcl=service {{ {WEB} check {{ id = "c" alias_node = "db-1" }} }}'])
+    local = leader.agent.local
+    local.use_catalog(leader.http.ask)
+
+    local.follow(leader.agent.config.replace(services=config.services))
+
+    await eventually(lambda: local.checks.get("c").entry.output)
+    assert local.checks.get("c").entry.status == "warning"

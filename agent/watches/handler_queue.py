@@ -63,6 +63,8 @@ class HandlerQueue:
         self._changes: deque[_Change] = deque(maxlen=QUEUE)
         self._bursts: deque[int] = deque(maxlen=QUEUE)
         self._dropped = 0
+        self._started: _Change | None = None
+        runner.count_changes = self._count_changes
         self.end_burst()
 
     def put(self, call: Invocation) -> None:
@@ -121,12 +123,14 @@ class HandlerQueue:
         self._warn(dropped, "the handler is too slow for member events")
         change, runner = self._changes[0], self._runner
         runner.holdup.hold(change.arrived_at)
+        self._started = change
         try:
             if not self._wants(change.call):
                 self._warn(1, "its edited filter excludes this member event")
             elif not await runner.run(partial(self._handle, change.call), while_leaving=True):
                 self._warn(1, "the handler was interrupted in a member event")
         except NotStartedError:
+            self._started = None
             if (left := change.arrived_at + self._retention - self._clock()) > 0:
                 await runner.pause(left)
                 return
@@ -165,6 +169,9 @@ class HandlerQueue:
         return await self._handle(
             user_event(event.name, event.ltime, event.payload, missed, variables)
         )
+
+    def _count_changes(self) -> int:
+        return sum(self._wants(one.call) for one in self._changes if one is not self._started)
 
     def _wants(self, call: Invocation) -> bool:
         return any(one.takes(call.kind, call.name) for one in self._runner.plan.filters)

@@ -1,0 +1,103 @@
+"""A reload opens nothing and drops nothing in silence."""
+
+import pytest
+
+from agent.config.openings import openings
+from agent.config.parse import parse
+from agent.daemon.reload import Reloader
+from tests.agent.daemon.test_reload import reload
+from tests.agent.watches.test_event_handlers import handling
+from tests.agent.watches.test_missed import fire
+from tests.support.agents import eventually, running
+from tests.support.tls import PROVED, Certificates
+
+RPC = {"rpc_addr": "127.0.0.1:1", "rpc_auth": "the-rpc-key"}
+FILES = 'ca_file="ca" cert_file="cert" key_file="key"'
+HTTPS = FILES + " ports { https=8501 }"
+
+
+async def warning_of(one, **changes):
+    config = one.agent.config.replace(**changes)
+    watches = one.monitor.watches
+    reloader = Reloader(
+        one.agent, lambda: config, lambda: watches and watches.follow(config.all_watches)
+    )
+    one.agent.reloader = reloader.reload
+    answer = await one.put("/v1/agent/reload")
+    assert (answer.status, answer.text) == (200, "")
+    return answer.headers.get("x-reload-warning", "")
+
+
+@pytest.mark.parametrize("address", ["", "127.0.0.1:2"])
+async def test_a_port_that_the_files_no_longer_name_keeps_its_key(address):
+    async with running(**RPC) as one:
+        for _ in range(2):
+            assert await reload(one, rpc_addr=address, rpc_auth="") == ["rpc_addr", "rpc_auth"]
+            assert one.agent.config.rpc_auth == RPC["rpc_auth"]
+
+
+async def test_removing_only_the_key_works_and_warns():
+    async with running(**RPC) as one:
+        assert "rpc_auth is now off" in await warning_of(one, rpc_auth="")
+        assert one.agent.config.rpc_auth == ""
+
+
+async def test_turning_tls_off_warns_the_client_and_the_log_once(tmp_path, caplog):
+    async with running(tls=Certificates(tmp_path).settings(**PROVED)) as one:
+        assert "TLS is now off" in await warning_of(one, tls=parse(["-dev"]).tls)
+        assert await warning_of(one) == ""
+    assert caplog.text.count("TLS is now off") == 1
+
+
+@pytest.mark.parametrize(
+    ("kept", "removed", "warning"),
+    [
+        ("", FILES, "TLS is now off at the server port"),
+        (FILES, "verify_incoming=true", "verify_incoming is now off at the server port"),
+        (FILES, "verify_outgoing=true", "TLS is now off for requests"),
+        (FILES + " verify_outgoing=true", "verify_server_hostname=true", "hostname is now off"),
+        (HTTPS, "verify_incoming_https=true", "off for HTTPS"),
+        (HTTPS, 'tls { https { tls_min_version="TLSv1_3" } }', "accepts TLS 1.2"),
+        ("", 'http_config { block_endpoints=["/v1/kv"] }', "no longer has /v1/kv"),
+        ("", "strict_merge=true", "strict_merge is now off"),
+    ],
+)
+def test_only_the_loss_of_a_protection_warns(kept, removed, warning):
+    strict = parse(["-dev", f"-hcl={kept} {removed}"])
+    lax = parse(["-dev", f"-hcl={kept}"])
+    [found] = openings(strict, lax)
+    assert warning in found
+    assert [*openings(lax, strict), *openings(strict, strict)] == []
+
+
+@pytest.mark.parametrize(
+    ("handlers", "reason"),
+    [
+        ((), "it was removed"),
+        (("user:a,user:b=true",), "changed too much"),
+        (("user:b=sleep 600",), "its filter has changed"),
+        (("user:a=true",), ""),
+        (("user:a,user:b=sleep 600",), ""),
+    ],
+)
+async def test_a_reload_names_the_waiting_events_that_it_drops(handlers, reason):
+    async with running() as one, handling(one, "user:a=sleep 600") as watches:
+        await fire(one, "a", "a", "b", "a")
+        await eventually(lambda: watches.stats()["handling"])
+        warning = await warning_of(one, event_handlers=handlers)
+
+    start = "dropped 2 waiting events (event handler for user:a to sleep)" if reason else ""
+    assert warning.partition(": ")[0] == start
+    assert reason in warning
+
+
+@pytest.mark.slow
+async def test_a_member_event_counts_only_while_it_waits():
+    handlers = "member-join=sleep 600", "member-join,member-update=sleep 601"
+    async with running() as one, handling(one, *handlers, "member-update=true") as watches:
+        await eventually(lambda: watches.stats()["handling"] == 2, within=60)
+        await one.agent.change_tags({"a": "b"}, ())
+        await eventually(lambda: watches.runs()["handled"], within=60)
+        [warning] = watches.follow([])
+
+    assert warning.startswith("dropped 1 waiting event (event handler for member-join,member-upd")

@@ -32,6 +32,7 @@ JOBS = {
         "force-leave": "Put a failed member into the left state",
         "maint": "Take the node or a service out of service, or bring it back",
         "tags": "Set or delete tags of the agent",
+        "validate": "Check a configuration without starting an agent",
         "reload": "Make the agent read its configuration again",
     },
     "Keys, certificates and tokens": {

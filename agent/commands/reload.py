@@ -35,7 +35,8 @@ COMMAND = Command(
     "[options]",
     "Makes the agent reread its files and apply the reloadable settings, such as tags, log "
     "level, join addresses, timeouts, HTTP rules and limits, and tokens. Changed settings that "
-    "need a restart are listed. An invalid configuration changes nothing.",
+    "need a restart are listed. An invalid configuration changes nothing. It warns if the "
+    "reload turns a protection off, or drops events that waited for a handler.",
     flags=HTTP_FLAGS,
     examples=(("gossip reload", "Apply changes to the configuration files."),),
     run=run,

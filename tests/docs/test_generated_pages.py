@@ -53,7 +53,7 @@ def test_every_route_is_listed() -> None:
 def test_every_subcommand_and_flag_is_listed(name: str) -> None:
     command, text = command_of(name), section("reference/commands", f"gossip {name}")
     flags = text + section("reference/commands", "Common flags")
-    if name == "agent":
+    if name in {"agent", "validate"}:
         flags += page("reference/configuration")
 
     assert [word for word in command.words if word not in text] == []

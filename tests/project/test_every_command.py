@@ -73,6 +73,7 @@ WITH_AN_AGENT = [
     "events",
     "info",
     "top",
+    "validate -dev etc",
     "reload",
     "tags -set stage=live -delete canary",
     "services register -name=web",

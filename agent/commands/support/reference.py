@@ -41,7 +41,7 @@ def _section(command: Command) -> Iterator[str]:
     shown = [flag for flag in command.flags if flag not in common and not flag.hidden]
     if own := [flag for flag in shown if not _is_of_agent(flag)]:
         yield f"{_flags(own)}\n"
-    if command.name == "agent":
+    if command.name in {"agent", "validate"}:
         yield f"{_CONFIGURATION} lists its flags, each beside its key.\n\n"
     elif borrowed := sorted(f"`-{flag.name}`" for flag in shown if _is_of_agent(flag)):
         yield f"{_CONFIGURATION} describes {', '.join(borrowed)} and the agent's other flags.\n\n"

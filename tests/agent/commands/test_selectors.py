@@ -15,7 +15,7 @@ SETTINGS = {
 """Flags with a value that select nothing."""
 
 
-@pytest.mark.parametrize("name", sorted(COMMANDS.keys() - {"agent", "init", "tls"}))
+@pytest.mark.parametrize("name", sorted(COMMANDS.keys() - {"agent", "init", "tls", "validate"}))
 def test_every_flag_with_one_value_is_a_known_selector_or_setting(name):
     flags = [flag for flag in command_of(name).flags if flag not in HTTP_FLAGS]
 

@@ -8,6 +8,7 @@ import pytest
 from agent.config.blocks import Ports
 from gossip.api.directory.directory import Directory
 from gossip.wire.keyring import encode_key
+from tests import ROOT
 from tests.agent.released.machines import SERVER, new_machines
 
 pytestmark = pytest.mark.slow
@@ -69,6 +70,20 @@ def test_a_later_wan_pool_inherits_the_current_keys(machines, before, encrypt):
     machines.gossip("b", f"join -wan {machines.ip('a')}", status=1)
     assert keys(machines, "remote") == [NEW]
     assert warnings(machines) == []
+
+
+def test_a_client_that_rotated_its_key_on_0_9_2_inherits_the_current_one(machines):
+    """That release wrote the record, which lists both keys and no removal."""
+    for name in ("owner", "node-id"):
+        shutil.copy(ROOT / "tests/data/agent-0.9.2" / name, machines.data_dir("a"))
+        (machines.data_dir("a") / name).chmod(0o600)
+    keyring(machines, "local").parent.mkdir(mode=0o700)
+    keyring(machines, "local").touch(mode=0o600)
+    keyring(machines, "local").write_text(json.dumps([NEW]))
+
+    machines.start("a", **SERVER, encrypt=OLD)
+
+    assert keys(machines, "remote") == [NEW]
 
 
 @pytest.mark.quick

@@ -90,6 +90,7 @@ async def test_the_log_counts_a_crowd_of_joins_and_names_every_failure(monkeypat
     assert "member" not in titles  # the library's own lines
 
 
+@pytest.mark.slow
 async def test_the_history_does_not_let_a_crowd_of_joins_pile_up(monkeypatch):
     monkeypatch.setattr(tracker, "MIN_PAUSE", 600)
     monkeypatch.setattr(tracker, "HEARTBEAT", 600)

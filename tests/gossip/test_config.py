@@ -115,6 +115,7 @@ def test_the_profiles_take_every_setting_with_its_type() -> None:
     assert settings.Changes.__annotations__.keys() - settings.Settings.__annotations__ == {"name"}
 
 
+@pytest.mark.slow
 def test_help_describes_every_setting() -> None:
     # In another process, because the loader that pytest uses for modules has no sources.
     program = "import gossip, pydoc; print(pydoc.plain(pydoc.render_doc(gossip.Config)))"

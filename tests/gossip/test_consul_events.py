@@ -13,6 +13,7 @@ from tests.support.agents import running
 ID = "b54fe110-7af5-cafc-d1fb-afc8ba432b1c"
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("query", "for_us", "for_our_services"),
     [

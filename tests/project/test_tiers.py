@@ -94,6 +94,21 @@ def test_a_tier_runs_its_tests_and_counts_the_others(options, passed, last, tmp_
 
 
 @pytest.mark.slow
+def test_only_the_system_tier_imports_a_file_that_is_marked_as_a_whole(tmp_path):
+    marked = "import pytest\npytestmark = pytest.mark.slow\ndef test_slow(): ...\n"
+    for name in ("test_a.py", "test_b.py"):
+        (tmp_path / name).write_text(marked + "open('imported', 'w').close()")
+    with_a_quick_test = marked + "@pytest.mark.quick\ndef test_kept(): ..."
+
+    lines = lines_of(with_a_quick_test, tmp_path, "--tier=quick")
+
+    assert lines[-2].startswith("1 passed")
+    assert "and 2 whole files are left" in lines[-1]
+    assert not (tmp_path / "imported").exists()
+    assert lines_of(with_a_quick_test, tmp_path, "--tier=system")[-2].startswith("3 passed")
+
+
+@pytest.mark.slow
 def test_the_costs_of_all_workers_are_summed_by_folder(tmp_path):
     (tmp_path / "waits").mkdir()
     (tmp_path / "waits/test_waits.py").write_text(WAITS)

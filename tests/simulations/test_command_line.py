@@ -32,7 +32,7 @@ def shown(text: str) -> list[list[str]]:
     return [shlex.split(line) for line in lines]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("name", COMMANDS)
 def test_the_help_of_every_command_says_what_it_does_and_shows_examples_of_it(name: str) -> None:
     parser = COMMANDS[name]

@@ -2,7 +2,8 @@
 
 A test is in the system tier if it is marked `system` or `slow`, or runs on uvloop. So are all
 cases but the first of a test that is marked `sampled`. The marker `quick` overrides `slow` and
-`sampled`. Without ``--tier``, pytest runs both tiers.
+`sampled`. Without ``--tier``, pytest runs both tiers. The quick tier does not even import a file
+that is marked as a whole, because each worker collects for itself.
 
 A test that uses a peer, a browser, root or a namespace fails unless it is marked `system`. It fails
 on every machine, so its author notices it, and not a user who lacks these.
@@ -11,7 +12,9 @@ PYTEST_DONT_REWRITE: the helpers import this plugin before pytest does.
 """
 
 import os
+import re
 import sys
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -37,7 +40,11 @@ SPECIAL_PROGRAMS = {
 _SYSTEM = {"system", "interop", "as_root"}
 """The last two markers imply the first."""
 _COMMANDS = {"quick": "make test", "system": "make test-system"}
-_LEFT = pytest.StashKey[int]()
+_LEFT = pytest.StashKey[str]()
+_LEFT_FILES = pytest.StashKey[set]()
+_MARKED_FILE = re.compile(
+    r"^pytestmark = .*\bpytest\.mark\.(system|interop|as_root|slow)\b", re.MULTILINE
+)
 _running = []
 """The test that is being set up, called or torn down."""
 
@@ -61,7 +68,15 @@ def _is_marked(item, names):
     return any(mark.name in names for mark in item.iter_markers())
 
 
+@cache
+def _is_system_file(path):
+    text = path.read_text("utf-8")
+    return bool(_MARKED_FILE.search(text)) and "mark.quick" not in text
+
+
 def _tier(item):
+    if _is_system_file(item.path):  # so that no test can be missing from both tiers
+        return "system"
     marks = {mark.name for mark in item.iter_markers()}
     case = getattr(item, "callspec", None)
     if marks & _SYSTEM or (case and "uvloop" in case.id.split("-")):
@@ -83,7 +98,16 @@ def pytest_configure(config):
     config.addinivalue_line(
         "markers", "gathers: uses the results of other tests, so it is not first"
     )
+    config.stash[_LEFT_FILES] = set()
     sys.addaudithook(_audit)
+
+
+def pytest_ignore_collect(collection_path, config):
+    is_candidate = config.getoption("tier") == "quick" and collection_path.match("test_*.py")
+    if is_candidate and _is_system_file(collection_path):
+        config.stash[_LEFT_FILES].add(collection_path)
+        return True
+    return None
 
 
 def _timeout(item):
@@ -115,9 +139,11 @@ def pytest_collection_modifyitems(config, items):
         left = [item for item in items if _tier(item) != tier]
         items[:] = [item for item in items if _tier(item) == tier]
         config.hook.pytest_deselected(items=left)
-        config.stash[_LEFT] = len(left)
+        config.stash[_LEFT] = f"{len(left):,} more tests"
+        if files := config.stash[_LEFT_FILES]:
+            config.stash[_LEFT] += f" and {len(files)} whole files"
         if hasattr(config, "workeroutput"):  # with xdist, only the workers collect
-            config.workeroutput["left"] = len(left)
+            config.workeroutput["left"] = config.stash[_LEFT]
     _spread_long_tests(items, int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1")))
 
 
@@ -141,4 +167,4 @@ def pytest_unconfigure(config):
     reporter = config.pluginmanager.get_plugin("terminalreporter")
     if reporter and _LEFT in config.stash and not hasattr(config, "workeroutput"):
         other = next(text for tier, text in _COMMANDS.items() if tier != config.getoption("tier"))
-        reporter.write_line(f"{config.stash[_LEFT]:,} more tests are left to `{other}`.")
+        reporter.write_line(f"{config.stash[_LEFT]} are left to `{other}`.")

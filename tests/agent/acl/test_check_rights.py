@@ -82,6 +82,7 @@ async def application(head):
         yield f"http://localhost:{server.sockets[0].getsockname()[1]}/", seen
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("source", ["192.0.2.9", "127.0.0.1"])
 @pytest.mark.parametrize("headers", [{}, {MARK: [""]}, {MARK.lower(): ["token=reader"]}])
 async def test_a_token_cannot_read_the_key_through_a_check(source, headers):
@@ -107,6 +108,7 @@ async def test_a_redirect_from_another_host_gains_nothing():
         assert "403 Forbidden" in await result(one, {"HTTP": address})
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("path", "headers", "status"),
     [
@@ -154,6 +156,7 @@ async def test_a_check_that_a_check_registers_is_limited_too():
         assert "403 Forbidden" in await output(one, "inner")
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("headers", "prefix"),
     [
@@ -248,6 +251,7 @@ async def test_a_restart_keeps_the_rights_that_the_file_names(tmp_path, is_old, 
             await eventually(lambda: status in one.agent.local.checks.get("probe").entry.output)
 
 
+@pytest.mark.slow
 async def test_an_alias_of_a_token_mirrors_another_node_without_its_output():
     async with running(server=True, bootstrap=True, **WITH_TOKENS) as one:
         one.agent.local.use_catalog(one.http.ask)

@@ -71,6 +71,7 @@ def every_request(one):
             yield route, method, route.path + rest
 
 
+@pytest.mark.sampled
 @pytest.mark.promise(
     "Other machines need a token, for reading too.",
     "From another machine, a token counts only over HTTPS.",
@@ -151,6 +152,7 @@ async def test_without_local_trust_loopback_is_like_another_machine():
         assert answer.body.decode() == NEEDS_HTTPS
 
 
+@pytest.mark.slow
 async def test_a_reload_ends_the_waits_of_those_who_now_need_a_token():
     feed = "/v1/event/feed?wait=5m"
     async with running() as one, asyncio.timeout(20):
@@ -170,6 +172,7 @@ async def test_a_reload_ends_the_waits_of_those_who_now_need_a_token():
         assert (await one.get("/v1/event/feed?wait=1ms")).status == 200
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("value", "warnings"), [(None, 1), (True, 0), (False, 0)])
 async def test_local_trust_is_warned_of_until_it_is_chosen(caplog, value, warnings):
     async with running(http_tokens=TOKENS, http_config={"trust_local": value}) as one:

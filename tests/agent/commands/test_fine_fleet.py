@@ -54,6 +54,7 @@ async def test_a_retired_member_is_addressed_but_not_called_away(flags, capsys, 
     assert answer["Selection"]["Retired"] == ["retired"]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("flags", [[], ["-batch=1", "-dry-run"]])
 async def test_only_another_retained_payload_gets_a_warning(flags, capsys, caplog, monkeypatch):
     monkeypatch.setattr("agent.commands.rollout.Interrupts", nullcontext)  # it runs in a thread

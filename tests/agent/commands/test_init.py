@@ -189,6 +189,7 @@ def test_a_newer_invitation_of_the_pool_changes_nothing(init, folder, invited):
     assert contents(folder) == before
 
 
+@pytest.mark.slow
 def test_a_certificate_is_renewed_beside_edited_files(init, folder):
     assert "add -datacenter" in init("-ci=deploy").err
     init(PROD, "-bind=127.0.0.1", "-ci=deploy")

@@ -81,6 +81,7 @@ def test_a_unit_is_critical_unless_it_is_active_and_steady(
     assert (config.enable_local_script_checks, config.enable_script_checks) == (True, False)
 
 
+@pytest.mark.slow
 def test_a_check_of_0_7_0_is_kept_and_its_successor_named(init, folder):
     path = folder / "check-web.service.hcl"
     assert "is kept" not in init(*POOL, "-check=web").err

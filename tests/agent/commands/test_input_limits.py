@@ -22,6 +22,7 @@ class Endless(io.RawIOBase):
         return len(buffer)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("command", "error"),
     [

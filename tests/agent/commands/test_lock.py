@@ -49,7 +49,7 @@ def sessions(gossip, prefix):
     return [session["ID"] for session in listed if prefix in session["Name"]]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("flag", "code"), [("-n=1", 0), ("-n=2", 0), ("-child-exit-code", 2), ("-shell=false", 1)]
 )

@@ -140,6 +140,7 @@ def test_short_commands_import_nothing_heavy(fake: FakeAgent, argv: list[str]) -
     assert not imported & HEAVY
 
 
+@pytest.mark.slow
 def test_a_watch_shows_a_change_when_it_happens_and_ends_with_0(
     fake: FakeAgent, watch: Follower
 ) -> None:
@@ -152,6 +153,7 @@ def test_a_watch_shows_a_change_when_it_happens_and_ends_with_0(
     assert watch.interrupt() == (0, "")
 
 
+@pytest.mark.slow
 def test_a_follower_shows_an_event_when_it_happens_and_ends_with_0(
     fake: FakeAgent, tail: Follower
 ) -> None:
@@ -181,6 +183,7 @@ def test_a_closed_pipe_ends_the_command_cleanly(fake: FakeAgent) -> None:
         assert process.stderr.read() == ""
 
 
+@pytest.mark.slow
 def test_a_follower_ends_when_its_pipe_is_closed(fake: FakeAgent, tail: Follower) -> None:
     fake.add_event(event(1))
     assert tail.line()
@@ -192,6 +195,7 @@ def test_a_follower_ends_when_its_pipe_is_closed(fake: FakeAgent, tail: Follower
     assert tail.process.stderr.read() == ""
 
 
+@pytest.mark.slow
 def test_text_that_the_terminal_lacks_is_escaped(fake: FakeAgent) -> None:
     fake.members = [member("w\u00e9b")]
     done = subprocess.run(

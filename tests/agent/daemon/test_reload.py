@@ -62,6 +62,7 @@ async def test_an_unchanged_configuration_names_nothing_and_changes_nothing() ->
         assert one.agent.cluster.members_version == version
 
 
+@pytest.mark.slow
 async def test_http_rules_and_limits_are_reloaded() -> None:
     async with running() as one:
         held = await asyncio.open_connection("127.0.0.1", one.port)
@@ -117,6 +118,7 @@ async def test_tokens_and_signal_settings_are_reloaded() -> None:
         assert "secret" not in (await one.get("/v1/agent/self")).text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("key", ["start_join", "retry_join"])
 async def test_new_addresses_are_joined_at_once_even_with_existing_members(key: str) -> None:
     async with running("one") as one, running("two") as two, running("three") as three:
@@ -128,6 +130,7 @@ async def test_new_addresses_are_joined_at_once_even_with_existing_members(key: 
         assert one.agent.seeds.addresses == (two.gossip,)
 
 
+@pytest.mark.slow
 async def test_new_servers_are_joined_in_the_wan_pool() -> None:
     async with running("one", **WAN) as one, running("two", datacenter="dc2", **WAN) as two:
         assert await reload(one, start_join_wan=(two.wan_gossip,)) == []

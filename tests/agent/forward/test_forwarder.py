@@ -241,6 +241,7 @@ async def test_no_more_than_a_few_servers_are_asked() -> None:
         assert sum(len(came) for _, came in taken) == ATTEMPTS
 
 
+@pytest.mark.slow
 async def test_an_answer_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("agent.forward.post.MAX_ANSWER", 1000)
 
@@ -319,6 +320,7 @@ async def test_a_forwarded_blocking_query_waits_at_the_server_and_returns() -> N
         assert (answer.json, answer.index) == ("7", 8)
 
 
+@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_the_wait_of_a_blocking_query_extends_the_deadline(
     monkeypatch: pytest.MonkeyPatch,

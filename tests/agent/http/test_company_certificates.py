@@ -169,6 +169,7 @@ async def test_a_ca_may_have_the_serial_number_0():
         assert await fire(one, presenting("leaf")) == 200
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("purpose", "begins", "warning"),
     [("CLIENT_AUTH", -1, "lacks serverAuth"), ("SERVER_AUTH", 1, "is not valid yet")],
@@ -182,6 +183,7 @@ async def test_a_reload_warns_of_what_clients_reject(issuing, caplog, purpose, b
     assert warning in caplog.text
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("extensions", "status"), [([], 200), ([NAMES], 421)])
 async def test_the_common_name_counts_only_without_alternative_names(issuing, extensions, status):
     issue("ci.example", issuing, *extensions)

@@ -95,6 +95,7 @@ async def test_queries_end_a_few_at_a_time(how):
             assert {one.recv(4096)[9:12] for one in crowd.sockets} == {status}
 
 
+@pytest.mark.slow
 async def test_queries_begin_a_few_at_a_time():
     async with crowd_of(COUNT) as crowd:
         crowd.waiters.wake(None)

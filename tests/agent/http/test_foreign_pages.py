@@ -99,6 +99,7 @@ async def test_nothing_is_served_on_the_server_port(page: str, key: bytes | None
         assert untouched(one)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("strict", [None, False])
 async def test_an_image_request_to_a_non_loopback_address_changes_nothing(
     strict: bool | None,

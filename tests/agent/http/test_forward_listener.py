@@ -320,6 +320,7 @@ async def test_a_client_behind_nat_is_told_the_source_address_and_the_remedy() -
             assert STRANGER.format("127.0.0.99") in (await sender.put(target, b"1")).text
 
 
+@pytest.mark.slow
 async def test_without_a_key_a_proxy_on_the_machine_of_a_member_is_no_member() -> None:
     async with server("one", "dc1") as one:
         answer = await post(one, seal(fire(), None, b""), more="X-Forwarded-For: 127.0.0.1\r\n")

@@ -212,6 +212,7 @@ async def slow_socket(port: int) -> Client:
     return Client(*await asyncio.open_connection(sock=sock, limit=1024))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("keep_alive", [True, False])
 async def test_h10_slowloris_s4_a_client_that_does_not_read_is_cut_off(
     big: TestAgent, keep_alive: bool

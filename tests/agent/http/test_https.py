@@ -89,6 +89,7 @@ async def reload(one, https, **changes):
     return restart
 
 
+@pytest.mark.slow
 async def test_the_port_is_reported_and_ignores_the_rules_of_the_server_port(certificates):
     rpc = certificates.server(verify_incoming=True)
     async with (
@@ -123,6 +124,7 @@ async def test_bodies_of_many_records_arrive_whole():
             assert await answer.read() == value
 
 
+@pytest.mark.slow
 @pytest.mark.promise("The HTTPS port serves nothing without TLS 1.2 or later.")
 async def test_plain_http_and_older_versions_are_refused():
     older = client_tls(version=ssl.TLSVersion.TLSv1_2)
@@ -201,6 +203,7 @@ async def test_unusable_settings_prevent_neither_start_nor_reload(tmp_path, keys
     assert reason in json.dumps(shown["Stats"])
 
 
+@pytest.mark.slow
 async def test_a_reload_opens_the_port_once_it_has_a_certificate_and_is_free(caplog):
     with socket.create_server(("127.0.0.1", 0)) as busy:
         async with running(ports=replace(PORTS, https=busy.getsockname()[1])) as one:
@@ -304,6 +307,7 @@ async def test_all_clients_of_a_burst_are_served(monkeypatch):
         assert await asyncio.gather(*(fire(one) for _ in range(20))) == [200] * 20
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("name", "cause"), [("expired", "has expired"), ("gone", "not served")])
 async def test_a_reload_says_that_https_still_does_not_work(certificates, name, cause):
     certificates.make("expired", days=1, ago=3)

@@ -63,6 +63,7 @@ async def test_earlier_log_lines_are_not_replayed(one: TestAgent) -> None:
         assert (await next_line(reader)).endswith("after")
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("query", "seen"),
     [

@@ -3,6 +3,7 @@
 import pytest
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("method", "target"),
     [
@@ -31,6 +32,7 @@ async def test_a_read_warns_of_a_second_value(one, target, caplog):
     assert "only the first counts" in caplog.text
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     "query",
     ["name=a&name=a", "name=a&name=", "wait=1s&wait=2s", "tag=a&tag=b&node-meta=a&node-meta=b"],

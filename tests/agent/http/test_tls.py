@@ -154,6 +154,7 @@ async def test_a_refusal_names_file_and_reason(
         assert reason.format(certificates.folder) in answer.text
 
 
+@pytest.mark.slow
 async def test_a_client_that_speaks_neither_tls_nor_http_is_disconnected(
     certificates: Certificates,
 ) -> None:
@@ -169,7 +170,7 @@ async def test_a_client_that_speaks_neither_tls_nor_http_is_disconnected(
 # The gate
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("sent", [b"", HELLO[:1], HELLO, None])
 async def test_silent_clients_are_cut_during_the_handshake_and_after(
     sent: bytes | None, certificates: Certificates
@@ -345,6 +346,7 @@ async def test_connections_from_before_a_reload_end_with_their_next_answer(
         writer.close()
 
 
+@pytest.mark.slow
 async def test_a_reload_with_a_damaged_certificate_changes_nothing(
     certificates: Certificates,
 ) -> None:
@@ -371,6 +373,7 @@ async def test_an_agent_with_an_expired_certificate_runs_and_says_so(
     assert record.getMessage().startswith(f"tls: {path} has expired on ")
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("certificate", "ca", "is_server", "reason"),
     [

@@ -105,6 +105,7 @@ async def test_near_agent_refers_to_the_agent_that_received_the_request() -> Non
             assert nodes[0]["Node"] == agent.name
 
 
+@pytest.mark.slow
 async def test_without_a_leader_servers_and_clients_say_so() -> None:
     async with server("one", "dc1") as one, running("web", datacenter="dc1") as web:
         answer = await one.get("/v1/catalog/nodes")

@@ -312,6 +312,7 @@ async def test_force_leave_works_on_a_leader_not_seen_since_the_restart(
         assert await register(new, "web") == (200, "true")
 
 
+@pytest.mark.slow
 async def test_a_clock_that_jumps_back_changes_nothing(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -41,6 +41,7 @@ async def test_consuls_bodies_are_taken_and_ignored_fields_are_logged(
         assert SECRET not in caplog.text
 
 
+@pytest.mark.slow
 async def test_misspelt_fields_are_rejected(leader: TestAgent) -> None:
     for case in MISSPELT:
         answer = await send(leader, case)

@@ -70,6 +70,7 @@ async def test_a_rollout_warns_once_at_its_start():
     assert NEVER_MET in json.loads(out)["Warnings"][0]
 
 
+@pytest.mark.slow
 @virtual_time
 async def test_the_overview_names_recent_callers_with_another_key():
     async with running(pool=CALM, **KEY) as one:
@@ -127,6 +128,7 @@ async def test_a_lockout_outlasts_a_restart_and_is_closed_without_seeds(tmp_path
         assert "no longer looks for its pool" in str(receiver.bodies[-1])
 
 
+@pytest.mark.slow
 @virtual_time
 async def test_an_agent_whose_only_seed_is_itself_reports_nothing():
     async with hook() as receiver, notifying(receiver) as one:

@@ -139,6 +139,7 @@ async def test_a_second_site_that_has_failed_is_not_named(start):
     assert await problem(ours, "namesake") is None
 
 
+@pytest.mark.slow
 async def test_a_member_that_has_admitted_both_names_both(start, monkeypatch):
     monkeypatch.setattr("agent.pools.names.Identities.admit", lambda *_: None)
     seed = await start("web-1")

@@ -73,6 +73,7 @@ async def test_a_bystander_asks_the_accuser():
     assert MemberSuspected not in [type(event) async for event in plain]
 
 
+@pytest.mark.slow
 async def test_evidence_hides_members_that_the_token_may_not_read():
     acls = {"acl_datacenter": "dc1", "acl_default_policy": "deny", "acl_master_token": "master"}
     async with server("lead", "dc1", KEY, bootstrap=True, **acls) as lead:

@@ -129,6 +129,7 @@ async def test_a_refusal_is_forgotten_when_its_address_falls_silent():
         assert "Check the network" in (await overview(one))["Next"]
 
 
+@pytest.mark.slow
 async def test_both_sides_tell_of_a_refusal_by_one_side(monkeypatch):
     async with running(pool={"push_pull_interval": 0.1}) as one, running("seed") as seed:
         monkeypatch.setattr(seed.agent.lan, "_rule", lambda member: "Member is unwanted")
@@ -155,6 +156,7 @@ def test_only_a_live_member_refutes_an_accusation(state):
     assert "refuted" not in tell(Change(2, 0.0, "old", state, state)).text
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("due_in", "is_refused", "state"),
     [(600, False, "expected"), (600, True, "isolated"), (-1, False, "isolated")],

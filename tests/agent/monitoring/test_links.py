@@ -96,6 +96,7 @@ async def test_probes_are_rare_delay_nothing_open_no_incident_and_see_the_repair
         assert "sent" not in stats(one)  # the connections of users' requests were not used
 
 
+@pytest.mark.slow
 async def test_a_genuine_server_is_not_probed():
     async with site("one", "dc1") as one, site("far", "dc2") as far:
         await join_wan(far, one)
@@ -131,6 +132,7 @@ async def test_a_silent_wan_seed_may_be_retired():
             assert "retry_join_wan" in (await overview(one, query))["Next"]
 
 
+@pytest.mark.slow
 async def test_several_servers_that_reach_only_each_other_are_not_well():
     async with (
         site("one", "dc1", retry_join_wan=("127.0.0.1:1",)) as one,

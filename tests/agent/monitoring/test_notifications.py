@@ -158,6 +158,7 @@ async def test_a_receiver_that_is_down_is_named_and_tried_again_also_after_a_res
     assert SECRET not in f"{seen} {caplog.text} {(tmp_path / 'notifications.json').read_text()}"
 
 
+@pytest.mark.sampled
 @virtual_time
 @pytest.mark.parametrize("stops", [False, True])
 async def test_messages_are_stored_once_the_disk_has_room(scene, tmp_path, caplog, stops):
@@ -175,6 +176,7 @@ async def test_messages_are_stored_once_the_disk_has_room(scene, tmp_path, caplo
     assert caplog.text.count("the disk is full") == 1
 
 
+@pytest.mark.slow
 @virtual_time
 async def test_no_message_is_dropped_in_silence(scene, monkeypatch, caplog):
     monkeypatch.setattr(outbox, "MAX_WAITING", 3)
@@ -199,6 +201,7 @@ async def test_no_message_is_dropped_in_silence(scene, monkeypatch, caplog):
     assert one.monitor.metrics.notifications == counts
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("rejections", "told"), [(3, [OPEN]), (4, [])])
 @virtual_time
 async def test_a_rejected_message_is_tried_a_few_times(scene, rejections, told):
@@ -228,6 +231,7 @@ async def test_the_whole_pool_waits_as_long_as_the_receiver_asks(scene, seconds)
     assert seconds <= taken_at - refused_at < seconds + 20
 
 
+@pytest.mark.slow
 @virtual_time
 async def test_malformed_queries_change_nothing(scene, caplog):
     chat = await scene.hook()

@@ -142,6 +142,7 @@ async def test_many_checks_are_bounded_and_readers_share_requests():
     assert len(seen["Checks"][0]["Output"]) == MAX_OUTPUT
 
 
+@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_stream_at_a_client_pushes_a_critical_check():
     async with server("one", "dc1", dev=True, pool=CALM) as one, running("web", pool=CALM) as web:
@@ -199,6 +200,7 @@ async def test_each_token_gets_only_the_checks_that_it_may_read(tmp_path):
         assert (seen["Headline"], seen["More"]) == ("1 check is critical: secret on web", 0)
 
 
+@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_failure_in_maintenance_names_the_end_of_the_hold():
     async with running("one", pool=STEADY) as one, running("web", pool=STEADY) as web:

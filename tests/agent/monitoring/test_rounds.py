@@ -61,6 +61,7 @@ async def test_a_date_suppresses_neither_an_alarm_nor_an_end(scene):
     assert chat.told == [OPEN, RESOLVED, RESOLVED]
 
 
+@pytest.mark.slow
 @virtual_time
 async def test_the_first_round_of_an_agent_that_does_not_count_is_not_repeated(scene):
     chat = await scene.hook()
@@ -134,6 +135,7 @@ async def test_an_end_that_has_waited_through_a_restart_closes_no_newer_alarm(sc
     assert chat.told == [OPEN, RESOLVED, OPEN]
 
 
+@pytest.mark.slow
 @virtual_time
 async def test_a_misdated_alarm_is_not_ended_again(scene):
     chat = await scene.hook()
@@ -147,6 +149,7 @@ async def test_a_misdated_alarm_is_not_ended_again(scene):
     assert chat.told == []
 
 
+@pytest.mark.slow
 @virtual_time
 async def test_an_alarm_that_was_posted_without_knowing_the_past_gets_its_end(scene):
     chat = await scene.hook()

@@ -58,6 +58,7 @@ async def test_an_absence_outlasts_its_observer_until_force_leave(tmp_path, leav
             assert observer.agent.lan.absences.is_removed("web")
 
 
+@pytest.mark.slow
 async def test_a_promise_ends_with_the_return(tmp_path):
     async with member("one", tmp_path) as one:
         async with member("web", tmp_path) as web:
@@ -112,6 +113,7 @@ async def test_a_hold_counts_down_and_ends(tmp_path):
         await holds(web, -inf)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("skew", [-900, 900])
 async def test_a_wrong_clock_does_not_move_the_end_of_a_hold(tmp_path, skew):
     async with member("one", tmp_path) as one, member("web", tmp_path) as web:

@@ -92,6 +92,7 @@ async def test_r16_seeds_and_the_members_of_the_last_run_are_both_tried(tmp_path
         assert known.agent.cluster.node.members.get("seed") is not None
 
 
+@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_r16_clients_with_another_live_seed_promptly_find_a_server_that_returns() -> None:
     async with AsyncExitStack() as stack:
@@ -127,6 +128,7 @@ async def test_r17_a_late_seed_is_joined_between_the_attempts_of_the_default_int
             assert not a.agent.seeds.isolated
 
 
+@pytest.mark.slow
 @pytest.mark.virtual_time
 @pytest.mark.parametrize("is_joined", [False, True])
 async def test_only_an_agent_that_is_alone_warns_of_seeds_that_are_gone(
@@ -194,6 +196,7 @@ async def test_a_late_seed_gives_its_earlier_events_only_to_a_member_with_histor
         assert bool(late.agent.events.recent("earlier")) == has_history
 
 
+@pytest.mark.sampled
 @pytest.mark.virtual_time
 @pytest.mark.parametrize("setting", ["retry_join", "start_join", None])
 async def test_a_newcomer_with_seeds_skips_the_old_events_of_a_member_that_dials_it_first(
@@ -212,6 +215,7 @@ async def test_a_newcomer_with_seeds_skips_the_old_events_of_a_member_that_dials
             assert bool(new.agent.events.recent("old")) == (setting is None)
 
 
+@pytest.mark.slow
 async def test_a_newcomer_that_is_joined_while_it_starts_still_skips_old_events() -> None:
     async with running("pool") as pool, running("other") as other:
         await pool.agent.user_events.sender.fire("old")

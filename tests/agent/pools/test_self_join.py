@@ -16,6 +16,7 @@ async def reason(agent):
     return (await agent.get("/v1/agent/overview")).json["Reason"]
 
 
+@pytest.mark.sampled
 @pytest.mark.virtual_time
 @pytest.mark.parametrize("key", ["start_join", "retry_join"])
 @pytest.mark.parametrize("is_shared", [False, True])

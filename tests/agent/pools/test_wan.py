@@ -105,6 +105,7 @@ async def test_a_segment_of_the_wan_is_400() -> None:
         assert (answer.status, answer.text) == (400, "Cannot provide a segment with wan=true")
 
 
+@pytest.mark.slow
 async def test_s16_a_wan_change_wakes_only_wan_queries() -> None:
     async with server("a") as a, server("b", "dc2") as b:
         lan = (await a.get("/v1/agent/members")).index
@@ -183,11 +184,13 @@ async def test_a_datacenter_whose_servers_left_is_forgotten_and_a_failed_one_is_
 # Join
 
 
+@pytest.mark.slow
 async def test_a_wan_join_leaves_the_lan_pools_apart() -> None:
     async with two_datacenters() as (a, b):
         assert (await statuses(a), await statuses(b)) == ({"a": 1}, {"b": 1})
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("kind", ["start_join_wan", "retry_join_wan"])
 async def test_configured_addresses_are_joined(kind: str) -> None:
     async with server("a") as a, server("b", "dc2", **{kind: (a.wan_gossip,)}) as b:
@@ -289,6 +292,7 @@ async def test_r24_a_lone_server_that_joins_its_own_wan_port_stays_in_two_pools(
             assert await statuses(agent, "?wan=1") == {f"{name}.dc1": 1}
 
 
+@pytest.mark.slow
 async def test_a_copied_node_id_is_refused_on_both_sides(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
@@ -456,6 +460,7 @@ async def test_r19_force_leave_of_a_running_server_of_another_datacenter_is_refu
 # Leave
 
 
+@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_server_that_has_left_the_wan_pool_brings_no_other_in(
     caplog: pytest.LogCaptureFixture,

@@ -41,6 +41,7 @@ def test_collections_are_rare_and_the_middle_generation_stays_small(usual):
     assert generations == [0, 1, 0, 1]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("is_chunked", [False, True])
 async def test_a_large_body_ends_the_rarer_collections(usual, is_chunked):
     async def fire(size):

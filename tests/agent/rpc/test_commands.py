@@ -90,6 +90,7 @@ async def test_join_counts_the_nodes_reached(one: RpcAgent, start_agent: StartAg
     await eventually(lambda: len(two.agent.cluster.members()) == 2)
 
 
+@pytest.mark.slow
 async def test_a_failed_join_returns_a_count_and_a_line_per_address(one: RpcAgent) -> None:
     raw = await one.raw()
     raw.send(
@@ -105,6 +106,7 @@ async def test_a_failed_join_returns_a_count_and_a_line_per_address(one: RpcAgen
     assert values[4] == {"Num": 0}
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("replay", [False, True])
 async def test_a_join_replays_older_events_only_when_asked(
     one: RpcAgent, start_agent: StartAgent, replay: bool

@@ -71,7 +71,7 @@ async def test_acks_and_answers_of_the_members_end_with_done(
     assert response == {"From": "two", "Payload": b"ok!", "Type": "response"}
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("filters", "asked"),
     [
@@ -134,6 +134,7 @@ async def test_an_answer_that_is_too_large_or_too_late_is_an_error(one: RpcAgent
             await client.request("respond", {"ID": 9, "Payload": b"late"})
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("body", "error"),
     [
@@ -187,6 +188,7 @@ def test_pending_queries_have_a_bound_and_the_oldest_goes_first() -> None:
 # Keys
 
 
+@pytest.mark.slow
 async def test_keys_are_installed_used_listed_and_removed(start_agent: StartAgent) -> None:
     one, two = await start_agent("one", encrypt=KEY), await start_agent("two", encrypt=KEY)
     async with one.client() as client:
@@ -224,6 +226,7 @@ async def test_a_key_error_includes_each_members_message(start_agent: StartAgent
     assert list(body["Messages"]) == ["one"]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("key", ["xx", "", "no key!", KEY[:-4]])
 async def test_an_invalid_key_is_rejected_without_being_echoed(
     start_agent: StartAgent, key: str

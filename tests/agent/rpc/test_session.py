@@ -93,6 +93,7 @@ async def test_commands_require_authentication_when_a_key_is_set(start_agent: St
     assert await raw.values(2) == [answer(3), answer(4)]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("given", ["", "wrong", KEY + "x", KEY[:-1], "k\u00e4y", None])
 async def test_a_wrong_key_is_refused_in_serfs_words(
     start_agent: StartAgent, given: str | None, caplog: pytest.LogCaptureFixture
@@ -192,7 +193,7 @@ async def test_a_browser_cannot_command_the_agent_by_the_body_of_a_request(
     assert one.agent.cluster.stats()["event_time"] == "2"
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("command", "body"),
     [

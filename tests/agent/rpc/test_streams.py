@@ -88,6 +88,7 @@ async def test_a_user_event_is_serfs_record_byte_for_byte(one: RpcAgent) -> None
     assert await raw.exactly(len(expected)) == expected
 
 
+@pytest.mark.slow
 async def test_members_come_and_go_as_events(one: RpcAgent, start_agent: StartAgent) -> None:
     seen: list[Any] = []
     async with one.client() as client:
@@ -293,6 +294,7 @@ def backlog(one: RpcAgent) -> int:
     )
 
 
+@pytest.mark.slow
 async def test_r42_a_client_that_does_not_read_events_loses_some_and_goes_on_later(
     one: RpcAgent,
 ) -> None:
@@ -318,6 +320,7 @@ async def test_r42_a_client_that_does_not_read_events_loses_some_and_goes_on_lat
     assert got >= QUEUE
 
 
+@pytest.mark.slow
 async def test_r42_a_slow_log_watcher_is_notified_of_lost_lines(one: RpcAgent) -> None:
     line = entry("x" * 400)
     raw = await stuck(one, "monitor", {"LogLevel": "INFO"}, lambda: one.agent.logs.publish(line))

@@ -108,6 +108,7 @@ async def test_waiting_events_run_after_an_edit_or_are_reported(
     assert len(cursor_files(data)) == 1
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("edit", ["", "; true"])
 async def test_a_cursor_without_its_second_line_keeps_its_place(tmp_path, edit):
     file, data = tmp_path / "told", tmp_path / "data"
@@ -140,6 +141,7 @@ async def test_an_edited_event_handler_keeps_member_events_and_coalescable_ones(
     assert sorted(words(file)) == ["member-join", "new", "new", "user", "user"]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("idempotent", "expected", "missed"), [(False, "", 1), (True, "a", 0)], ids=["once", "again"]
 )

@@ -130,6 +130,7 @@ async def test_an_idle_watch_gets_its_event_from_a_burst_that_overflows_the_list
         await eventually(lambda: [len(run) for run in told(file)] == [0, 1])
 
 
+@pytest.mark.slow
 async def test_a_missed_notice_reaches_the_next_run_of_every_handler_once(
     one: TestAgent, tmp_path: Path
 ) -> None:

@@ -117,6 +117,7 @@ async def test_an_event_that_expires_during_the_attempts_is_missed(outage, caplo
     assert received(receiver) == [("b", "1")]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("kind", ["refused", "hangs"])
 async def test_a_stop_before_the_request_is_sent_is_no_interruption(tmp_path, outage, kind):
     outage.kind, data = kind, str(tmp_path)
@@ -133,6 +134,7 @@ async def test_a_stop_before_the_request_is_sent_is_no_interruption(tmp_path, ou
     assert received(receiver) == [("a", "2")]
 
 
+@pytest.mark.slow
 async def test_a_key_watch_gets_the_newest_value_when_its_webhook_is_back(leader, outage):
     async with receiving() as receiver:
         config = {"path": f"http://127.0.0.1:{receiver.port}/"}

@@ -55,6 +55,7 @@ async def test_a_command_whose_only_program_cannot_run_is_not_started(command, c
     assert "id=e1" in caplog.text
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     "command",
     [

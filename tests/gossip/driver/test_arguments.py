@@ -132,6 +132,7 @@ async def test_another_event_loop_is_refused(start_node: StartNode, call: Call) 
         await asyncio.to_thread(lambda: asyncio.run(outcome(call, cluster)))
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("rounds", range(12))
 async def test_a_join_ends_when_the_cluster_is_closed_in_its_middle(
     start_node: StartNode, rounds: int

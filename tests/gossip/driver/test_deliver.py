@@ -67,6 +67,7 @@ def test_a_receipt_with_standard_error_is_still_a_pair():
     assert {receipt} == {Receipt(ReceiptState.FAILED, 3)}
 
 
+@pytest.mark.slow
 def test_cancelling_or_closing_ends_the_wait():
     async def test(pool):
         await pool.pause("node2")

@@ -139,6 +139,7 @@ async def test_a_pool_without_encryption_has_no_keys(start: Start, tmp_path: Pat
     assert files(tmp_path) == []
 
 
+@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_unresponsive_member_is_awaited_and_reported(start: Start) -> None:
     clusters = await pool(start, 3)
@@ -196,6 +197,7 @@ def refuse_to_use(_key: bytes) -> None:
     raise AssertionError
 
 
+@pytest.mark.slow
 async def test_r47_a_failed_member_keeps_the_old_key_in_use(start: Start) -> None:
     clusters = await pool(start, 3, **SOON_FAILED)
     await clusters[2].close()

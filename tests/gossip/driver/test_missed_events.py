@@ -130,6 +130,7 @@ async def test_a_join_by_hand_delivers_what_was_missed_in_lamport_order(pool: Cl
 PEERS = b"alive: member 127.0.0.1:1\nalive: pool 127.0.0.1:2\n"
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("content", "expected"),
     [

@@ -343,6 +343,7 @@ async def test_a_handler_may_close_its_cluster(start_node: StartNode) -> None:
 # A lost name
 
 
+@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_r14_name_conflict_loser_shuts_down_when_pools_merge(
     start_node: StartNode,

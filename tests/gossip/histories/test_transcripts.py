@@ -17,6 +17,7 @@ MAX_LINES, MAX_COLUMNS = 36, 100
 each_transcript = pytest.mark.parametrize("path", PATHS, ids=lambda path: path.stem)
 
 
+@pytest.mark.sampled
 @each_transcript
 def test_a_transcript_is_what_the_core_does(path):
     stored = path.read_text("utf-8")

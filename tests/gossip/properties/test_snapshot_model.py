@@ -133,6 +133,7 @@ TestSnapshotMachine = pytest.mark.slow(SnapshotMachine.TestCase)
 TestSnapshotMachine.settings = MACHINES
 
 
+@pytest.mark.slow
 @given(data=st.binary(max_size=400), rejoin=st.booleans())
 def test_r38_any_bytes_give_a_state(data: bytes, rejoin: bool) -> None:
     snapshot = Snapshot.replay(data, rejoin_after_leave=rejoin)

@@ -46,6 +46,7 @@ async def outcomes(calls):
     return Counter(type(result) for result in results)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["node1", "node2"])
 async def test_each_outcome_of_a_handler_has_its_error(gossip_cluster, name):
     caller, member = gossip_cluster["node1"], gossip_cluster[name]
@@ -187,6 +188,7 @@ async def test_a_stranger_at_the_address_runs_no_handler(gossip_cluster):
     await stranger.close()
 
 
+@pytest.mark.slow
 async def test_a_recorded_request_does_not_run_again(gossip_cluster):
     member, codec = gossip_cluster["node2"], stream_codec(KEY, label="east")
     runs = serve(member)
@@ -247,6 +249,7 @@ async def test_a_channel_is_kept_while_it_is_used(gossip_cluster):
     assert list(numbers) == [1, 2, 3, 4, 1]
 
 
+@pytest.mark.slow
 async def test_a_caller_keeps_a_bounded_number_of_channels(gossip_cluster, monkeypatch):
     monkeypatch.setattr(asking, "MAX_CHANNELS", 1)
     names = ["node2", "node2", "node3", "node2"]
@@ -270,7 +273,7 @@ async def test_a_member_closes_the_channel_of_a_silent_caller(gossip_cluster):
     writer.close()
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("turns", [0, 1, 2, None])
 async def test_closing_ends_the_calls(gossip_cluster, turns):
     caller = gossip_cluster["node1"]

@@ -32,6 +32,7 @@ def key_of(cluster, *names):
     return next(k for k in keys if tuple(m.name for m in cluster.owners(k, len(names))) == names)
 
 
+@pytest.mark.slow
 async def test_a_closing_member_finishes_its_calls_and_refuses_new_ones(gossip_cluster):
     caller, member, other = (gossip_cluster[name] for name in gossip_cluster.names)
     serve(other)
@@ -91,6 +92,7 @@ async def test_every_call_to_a_stalled_member_ends_at_its_failure(gossip_cluster
     assert ended == {gossip.AnswerLostError: 1, gossip.AskTimeoutError: 1}
 
 
+@pytest.mark.slow
 async def test_the_time_in_a_stall_counts_against_a_request(gossip_cluster):
     caller, member, left = gossip_cluster["node1"], gossip_cluster["node2"], []
     member.on_query("write", lambda query: left.append(query.deadline - now()))
@@ -170,6 +172,7 @@ async def test_calls_and_failed_handlers_are_counted(gossip_cluster):
     assert member.telemetry().stats.items() >= {"asks_received": 2, "handlers_failed": 3}.items()
 
 
+@pytest.mark.slow
 async def test_wrong_arguments_are_named(gossip_cluster):
     caller = gossip_cluster["node1"]
     for call in (
@@ -184,6 +187,7 @@ async def test_wrong_arguments_are_named(gossip_cluster):
         await caller.ask_owner(42, "echo")
 
 
+@pytest.mark.slow
 async def test_the_successor_of_an_ended_owner_is_asked_at_once(gossip_cluster):
     caller, runs = gossip_cluster["node1"], serve(gossip_cluster["node3"])
     key = key_of(caller, "node2", "node3")
@@ -207,6 +211,7 @@ async def test_an_unreachable_owner_keeps_its_key_until_it_has_failed(gossip_clu
     assert caller.member("node2").status is gossip.MemberStatus.FAILED
 
 
+@pytest.mark.slow
 async def test_no_successor_is_asked_if_the_handler_may_have_run(gossip_cluster):
     caller = gossip_cluster["node1"]
     first, second = serve(gossip_cluster["node2"], 500), serve(gossip_cluster["node3"])

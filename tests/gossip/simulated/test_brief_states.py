@@ -53,6 +53,7 @@ def test_an_idle_pool_with_a_full_ring_sends_less_than_a_tenth(days, newcomers, 
     assert brief < idle_bytes(pool, 60) / 10
 
 
+@pytest.mark.slow
 def test_only_periodic_exchanges_are_brief_and_unnumbered_events_always_travel(states):
     pool = EventPool(push_pull_interval=2.0)
     one, other, plain = pool.members(3, plain=1)

@@ -185,6 +185,7 @@ def test_events_that_fit_a_packet_only_without_their_stamp_keep_their_order() ->
 # Pulls
 
 
+@pytest.mark.slow
 def test_with_tcp_blocked_a_hole_is_given_up_after_a_minute() -> None:
     pool = EventPool()
     sender, _, blocked = pool.members(3)

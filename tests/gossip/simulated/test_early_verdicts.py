@@ -61,7 +61,7 @@ def test_a_restart_within_the_grace_is_not_announced_at_any_phase(loss):
     assert not announcements(pool)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("down", [2.2, 2.5, 2.8, 3.1, 4])
 def test_a_longer_restart_is_not_announced_once_it_is_over(down):
     pool = Pool()

@@ -53,6 +53,7 @@ def test_an_event_that_came_stripped_is_not_delivered_again_with_its_stamp() -> 
     assert again.node.event_log.runs.digest == pool[sender.name].node.event_log.runs.digest
 
 
+@pytest.mark.slow
 def test_a_lost_log_tail_is_fetched_again_and_its_cursors_give_a_gap() -> None:
     pool = EventPool()
     sender, _, victim = pool.members(3)

@@ -75,6 +75,7 @@ def test_a_join_through_a_member_who_is_gone_fails_and_through_another_works() -
     assert cat.statuses() == {"cat": ALIVE, "bob": ALIVE}
 
 
+@pytest.mark.slow
 def test_new_tags_are_seen_everywhere() -> None:
     pool = Pool(seed=4)
     hosts = pool.joined(10)
@@ -91,7 +92,7 @@ def test_new_tags_are_seen_everywhere() -> None:
 # the same name again
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("wait", [0.0, 1.5, 3.0])
 def test_r25_a_process_restarted_with_new_tags_shows_them_everywhere_soon(wait: float) -> None:
     pool = Pool(seed=5)
@@ -128,6 +129,7 @@ def test_a_process_restarted_after_it_was_declared_failed_is_back_at_once() -> N
     assert whole(pool)
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("ip", [None, "10.77.0.1"])
 def test_r12_after_a_clean_leave_the_name_may_return_at_once_from_anywhere(ip: str | None) -> None:
     pool = Pool(seed=7)

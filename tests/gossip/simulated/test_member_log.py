@@ -67,6 +67,7 @@ async def test_a_name_can_neither_forge_a_line_nor_reach_the_terminal(gossip_clu
     assert all(line.isprintable() for line in info.messages)
 
 
+@pytest.mark.slow
 async def test_changes_that_the_journal_has_lost_are_counted(gossip_cluster, info):
     one = gossip_cluster["node1"]
     for _ in range(JOURNAL_SIZE + 3):

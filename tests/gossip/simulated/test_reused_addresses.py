@@ -145,7 +145,7 @@ def test_a_failed_member_that_only_tcp_reaches_is_joined_again(tcp_ping):
     world.run_until(lambda: sees(again, first), 40)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_dead_machines_in_the_snapshot_do_not_delay_the_rejoin_by_a_tcp_timeout(seed):
     world = World(seed)

@@ -246,6 +246,7 @@ def test_replay_command_reproduces_a_plan_file_failure(
     assert capsys.readouterr().out == output
 
 
+@pytest.mark.slow
 def test_single_run_reports_progress() -> None:
     told: list[str] = []
 
@@ -254,6 +255,7 @@ def test_single_run_reports_progress() -> None:
     assert told == [*(f"second {n} of 12" for n in range(12)), "waiting for calm"]
 
 
+@pytest.mark.slow
 def test_a_seed_is_replayed_at_exactly_its_length() -> None:
     minutes = 0.2 + 1 / 30
     replay = run_seed(3, minutes).replay
@@ -324,6 +326,7 @@ def test_scale_prints_its_figures(capsys: pytest.CaptureFixture[str]) -> None:
     assert "idle node-seconds per CPU second" in capsys.readouterr().out
 
 
+@pytest.mark.slow
 def test_scale_says_what_died_beside_its_figures(capsys):
     assert main(["scale", "--nodes", "3", "--seconds", "0.1", "--json"]) == 0
 

@@ -231,6 +231,7 @@ def test_commands_from_a_pipe_are_answered_and_the_demo_ends_with_its_last_agent
     assert steps[-3:] == ["command_refused", "command_done", "ended"]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("ending", "flags"),
     [("", ["--interactive"]), ("EXIT=1", ["--exit"]), ("</dev/null", []), ("| cat", [])],

@@ -63,6 +63,7 @@ def test_shortening_tells_when_the_failure_does_not_repeat_or_the_bound_ends_it(
     assert (bounded.runs, bounded.exhausted, bounded.items) == (3, True, (0, 1, 2, 3, 4))
 
 
+@pytest.mark.slow
 def test_drawn_faults_stay_in_their_window_and_on_their_nodes():
     seen = set()
     for seed in range(200):

@@ -71,6 +71,7 @@ async def test_a_server_that_joins_the_lan_is_brought_into_the_wan_pool(
         await eventually(shown, within=10, what=f"{agent.name} sees {name}")
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("role", ["server", "client"])
 async def test_an_event_for_another_datacenter_arrives_there_and_only_there(
     datacenters: LocalDatacenters, role: str

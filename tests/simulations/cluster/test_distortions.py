@@ -59,6 +59,7 @@ def test_each_cure_gives_the_time_of_a_settled_pool(at, joined):
     assert warnings == ["", ""]
 
 
+@pytest.mark.slow
 def test_the_plans_own_backlog_is_not_blamed_on_the_joins():
     _, *warnings = outcome(fire(0, count=50), fire(0.1), nodes=6, joined=True)
 
@@ -91,6 +92,7 @@ def test_the_plans_of_the_guide_get_no_warning(tmp_path, name):
     assert JOINS not in " ".join(caveats(plan, record))
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("rates", "warns"), [([0.79], False), ([0.8], True), ([0.6, 0.6], True)])
 def test_a_heavy_loss_at_a_node_is_said_to_spare_tcp(rates, warns):
     _, *warnings = outcome(*({"at": 2, "do": "loss", "nodes": "last:1", "rate": r} for r in rates))
@@ -108,6 +110,7 @@ def test_a_loss_with_to_fails_the_node_as_on_real_agents():
     assert not of_run
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("at", "has_time"), [(1.5, True), (15, False)])
 def test_a_force_leave_has_a_time_only_while_the_member_seems_alive(at, has_time):
     steps = [

@@ -120,6 +120,7 @@ def test_no_plan_or_two_are_bad_usage(arguments):
         main(arguments)
 
 
+@pytest.mark.slow
 def test_cluster_picks_a_seed_and_shows_it(tmp_path, monkeypatch, capsys):
     seeds = []
     monkeypatch.setattr(

@@ -203,6 +203,7 @@ def test_a_pause_counts_once_and_only_while_its_process_is_paused():
 # Traffic
 
 
+@pytest.mark.slow
 def test_an_idle_member_sends_a_ping_and_an_ack_each_second_and_the_joins_do_not_count():
     settings = {"eager": False}
     steps = [{"at": 20, "do": "heal"}]
@@ -282,6 +283,7 @@ def test_the_recorded_views_equal_the_member_lists(coalesce_period, monkeypatch)
     assert {0, LEAVING, LEFT} <= seen
 
 
+@pytest.mark.slow
 def test_recording_a_kill_reads_no_whole_member_list(monkeypatch):
     monkeypatch.setattr(Host, "statuses", lambda _host: pytest.fail("a pass over all members"))
 

@@ -79,6 +79,7 @@ def loses_writes(steps, _seed):
     return [failure(moments=[(GUILTY.at, GUILTY.nodes[0])])] if GUILTY.step in steps else []
 
 
+@pytest.mark.slow
 def test_all_runs_and_written_plans_have_the_same_network(search):
     _, plans = search(loses_writes, "--shrink")
 
@@ -87,13 +88,14 @@ def test_all_runs_and_written_plans_have_the_same_network(search):
     assert with_faults(Plan.parse({"chaos": {"faults": ["kill"]}}), ()).network == "auto"
 
 
+@pytest.mark.slow
 def test_the_fault_that_the_evidence_points_at_is_tried_first(search):
     _, plans = search(loses_writes, "--shrink")
 
     assert [plan.steps for plan in plans[1:]] == [(GUILTY.step,), (), (GUILTY.step,)]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.parametrize("jobs", ["1", "3"])
 def test_the_first_failure_is_kept_beside_the_smallest(search, jobs):
     output, _ = search(loses_writes, "--shrink", "--jobs", jobs)
@@ -281,6 +283,7 @@ def test_seeds_draw_the_faults_that_they_drew_in_0_4_0():
     assert digest(as_the_fixture) == "99c517bdda0734fa"
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("chaos", "low", "high"), [({}, 0.05, 0.25), ({"end_early": False}, 0.6, 0.8)]
 )
@@ -354,6 +357,7 @@ def test_consistency_takes_the_durations_of_plans():
     assert [duration(text) for text in ("1m30s", "0.5h", "60s")] == [90, 1800, 60]
 
 
+@pytest.mark.slow
 def test_the_page_has_one_command_and_links_to_the_first_failure(search):
     search(loses_writes, "--shrink")
 

@@ -178,6 +178,7 @@ def test_a_paused_node_that_is_called_failed_has_a_figure_and_words(seconds, fig
     assert bool(after) == bool(words)
 
 
+@pytest.mark.slow
 def test_run_takes_a_number_of_nodes_and_so_does_its_replay(tmp_path, capsys):
     path = saved(tmp_path, {"at": 0, "do": "expect", "nodes": A, "failed": B}, seconds=1)
 

@@ -182,6 +182,7 @@ def test_an_unmet_expectation_shows_its_output_and_logs_as_text(tmp_path, monkey
     assert page.count("<img") == 1
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("status", "said"), [(None, ""), (0, ""), (3, "exit status 3"), (-11, "signal 11")]
 )

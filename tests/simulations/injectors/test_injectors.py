@@ -79,6 +79,7 @@ def test_fixture_in_virtual_time(name, gossip_cluster, tmp_path):
     assert_all_hold(gossip_cluster.run(fixtures.run_cases(gossip_cluster, runs, tmp_path)), [name])
 
 
+@pytest.mark.slow
 def test_fixture_in_virtual_time_refuses(gossip_cluster):
     assert gossip_cluster.run(wrongly_accepted(gossip_cluster, "fixture in virtual time")) == []
 

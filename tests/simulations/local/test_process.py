@@ -42,6 +42,7 @@ def python(code: str, log: Path, **settings: object) -> Process:
     return Process("child", [sys.executable, "-c", code], log=log, **settings)  # type: ignore[arg-type]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("environment", [{}, {"PYTHONDONTWRITEBYTECODE": "1"}])
 async def test_a_child_keeps_its_bytecode_unless_told_otherwise(tmp_path, monkeypatch, environment):
     monkeypatch.setenv("PYTHONDONTWRITEBYTECODE", "1")
@@ -51,6 +52,7 @@ async def test_a_child_keeps_its_bytecode_unless_told_otherwise(tmp_path, monkey
         assert await child.wait(30) == bool(environment)
 
 
+@pytest.mark.slow
 async def test_exception_kills_the_child_and_its_descendants(tmp_path: Path) -> None:
     log = tmp_path / "log"
     child = python(WITH_CHILD, log)
@@ -121,6 +123,7 @@ async def test_a_child_that_ignores_sigterm_is_killed_after_the_bound(tmp_path: 
         assert await child.stop(within=0.2) == -signal.SIGKILL
 
 
+@pytest.mark.slow
 async def test_lines_sent_reach_its_standard_input(tmp_path: Path) -> None:
     async with python("print(input()[::-1])", tmp_path / "log", commanded=True) as child:
         child.send("abc")

@@ -160,6 +160,7 @@ def test_format_json_before_the_subcommand_prints_only_the_document(runs, monkey
     assert document["summary"][0]["mean"] == 5
 
 
+@pytest.mark.slow
 def test_the_manual_explains_every_column_and_field(runs, capsys):
     sweep("--json")
 
@@ -229,6 +230,7 @@ def test_more_seeds_and_values_add_only_their_runs(runs):
     assert column("false_alarms") == list("333444")
 
 
+@pytest.mark.slow
 def test_a_folder_with_the_name_of_an_included_plan_resumes(runs):
     assert sweep("--out=loss", "--seeds=1", plan="loss") == 0
     assert sweep("--out=loss", plan="loss") == 0

@@ -48,6 +48,7 @@ async def test_events_are_shown_as_aside_until_somebody_decides(moved, one, acti
         assert (await overview(moved))["State"] != "aside"
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("action", ["adopt", "discard"])
 async def test_a_request_for_only_some_events_changes_nothing(moved, action):
     for query in ("name=deploy", "where=app=web", "dc=other"):

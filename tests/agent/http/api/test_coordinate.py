@@ -93,6 +93,7 @@ async def test_segment_filters_the_nodes(one: TestAgent) -> None:
     assert len((await one.get("/v1/coordinate/nodes")).json) == 1, "not the answer of a segment"
 
 
+@pytest.mark.slow
 async def test_a_blocking_query_ends_with_the_next_probe() -> None:
     async with AsyncExitStack() as stack:
         one, _ = await both(stack)
@@ -139,6 +140,7 @@ async def test_errors_match_consuls(one: TestAgent) -> None:
     assert (await one.put("/v1/coordinate/nodes")).status == 405
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("target", ENDPOINTS)
 async def test_with_coordinates_off_every_endpoint_says_so(target: str) -> None:
     async with running(disable_coordinates=True) as one:
@@ -153,6 +155,7 @@ async def test_with_coordinates_off_every_endpoint_says_so(target: str) -> None:
 # Datacenters
 
 
+@pytest.mark.slow
 async def test_without_a_wan_pool_our_own_datacenter_is_listed_with_its_servers() -> None:
     async with AsyncExitStack() as stack:
         _, two = await both(stack, **SERVER)
@@ -171,6 +174,7 @@ async def test_a_client_that_knows_no_server_lists_an_empty_datacenter(one: Test
     ]
 
 
+@pytest.mark.slow
 async def test_servers_of_the_wan_pool_are_listed_by_datacenter_ours_first(one: TestAgent) -> None:
     async with AsyncExitStack() as stack:
         pool = []

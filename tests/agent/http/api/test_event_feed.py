@@ -146,6 +146,7 @@ def count_calls(monkeypatch, module, name):
     return results
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("query", ["", "pretty", "name=big"])
 async def test_waiting_readers_share_one_encoding_and_take_turns(one, monkeypatch, query):
     readers = [asyncio.create_task(page(one, f"after=now&wait=1m&{query}")) for _ in range(8)]
@@ -213,6 +214,7 @@ async def test_a_wait_takes_a_slot_and_ends_with_an_event_of_its_name():
         assert [entry["Seq"] for entry in (await waiting)[0]] == [3]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     "query", ["after=7", "after=%ff", "limit=0", "limit=-1", "limit=x", "wait=soon", "filter=a"]
 )
@@ -225,6 +227,7 @@ async def test_blocking_the_list_blocks_the_feed():
         assert (await agent.get(FEED)).status == 403
 
 
+@pytest.mark.slow
 async def test_a_token_limits_events_and_origins_also_after_a_wait():
     acls = {"acl_datacenter": "dc1", "acl_default_policy": "deny", "acl_master_token": "master"}
     async with server("lead", "dc1", KEY, bootstrap=True, **acls) as lead:

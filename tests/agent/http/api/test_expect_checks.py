@@ -66,6 +66,7 @@ async def confirm(fleet, query=""):
     return answer, clock() - began
 
 
+@pytest.mark.sampled
 async def test_a_slow_start_is_confirmed_at_its_first_good_result(fleet, either_release):
     await fleet.register("w1", Interval=either_release, Status="critical")
     fleet.sicken("w1", lasting=6)
@@ -77,6 +78,7 @@ async def test_a_slow_start_is_confirmed_at_its_first_good_result(fleet, either_
     assert 5 < seconds < 9
 
 
+@pytest.mark.slow
 async def test_a_check_that_needs_several_good_results_gets_them(fleet):
     await fleet.register("w1", Interval=RARELY, SuccessBeforePassing=3)
     fleet.sicken("w1", lasting=4)
@@ -87,6 +89,7 @@ async def test_a_check_that_needs_several_good_results_gets_them(fleet):
     assert answer["Complete"]
 
 
+@pytest.mark.slow
 async def test_extra_runs_do_not_use_up_the_failures_that_ride_out_a_restart(fleet):
     await fleet.register("w1", Interval=RARELY, FailuresBeforeCritical=3)
     fleet.sicken("w1", lasting=8)
@@ -125,6 +128,7 @@ async def test_a_broken_application_is_awaited_until_15_s_after_the_handler(flee
     assert seconds_later < 1
 
 
+@pytest.mark.slow
 async def test_a_member_that_passes_on_an_old_status_is_named(fleet):
     await fleet.register("w1", Interval=RARELY)
     await deploy(fleet)
@@ -147,6 +151,7 @@ async def test_a_failure_after_a_good_result_is_not_awaited(fleet):
     assert (answer["Complete"], seconds < 0.5) == (False, True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("status", ["passing", "critical"])
 async def test_a_ttl_check_is_not_awaited(fleet, status):
     check = json.dumps({"Name": "job", "TTL": "1m", "Status": status}).encode()
@@ -158,6 +163,7 @@ async def test_a_ttl_check_is_not_awaited(fleet, status):
     assert (answer["Complete"], seconds < 0.5) == (status == "passing", True)
 
 
+@pytest.mark.slow
 async def test_only_a_token_that_may_fire_the_event_runs_checks(fleet):
     await fleet.register("w1", Interval=RARELY, Status="critical")
     await deploy(fleet)

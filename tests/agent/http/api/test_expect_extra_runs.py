@@ -127,6 +127,7 @@ async def test_with_a_threshold_the_member_passes_and_its_failed_runs_are_counte
     assert "FailedRuns" not in without_runs["Members"]["w1"]  # those were of the earlier handler
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("status", ["passing", "critical"])
 async def test_a_result_that_cannot_come_is_not_awaited(fleet, status):
     await fleet.register("w1", Interval=RARELY, Status=status)
@@ -150,6 +151,7 @@ async def test_beside_such_a_check_a_regular_run_that_is_due_in_time_is_awaited(
     assert 4 < seconds < 10
 
 
+@pytest.mark.slow
 async def test_beside_such_a_check_a_heartbeat_still_has_time_to_return(fleet):
     w1 = fleet.agents["w1"]
     await fleet.register("w1", "certificate", Interval=RARELY)
@@ -177,6 +179,7 @@ async def add_alias(fleet, service):
     await asyncio.sleep(1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("what", ["maintenance", "service/maintenance/web"])
 async def test_maintenance_is_excused_on_request_with_the_aliases_that_repeat_it(fleet, what):
     await maintain(fleet, what)

@@ -84,6 +84,7 @@ async def test_every_read_rejects_unsupported_filters_and_scopes(services: TestA
             assert answer.status == 400, (path, query)
 
 
+@pytest.mark.slow
 async def test_segment_filters_the_members(services: TestAgent) -> None:
     for query, count in {"": 1, "segment=_all": 1, "segment=": 1, "segment=x": 0}.items():
         assert len((await services.get(f"/v1/agent/members?{query}")).json) == count

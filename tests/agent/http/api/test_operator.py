@@ -142,6 +142,7 @@ async def test_r49_self_warns_as_long_as_a_verify_flag_is_off() -> None:
     assert "encrypt_verify_incoming is off" in stats["agent"]["warnings"]
 
 
+@pytest.mark.slow
 async def test_keys_are_listed_per_pool_the_wan_first(tmp_path: Path) -> None:
     async with pair(tmp_path) as (server, _):
         wan, lan = (await server.get(PATH)).json
@@ -176,6 +177,7 @@ async def test_a_rotation_reaches_every_member_and_its_file(tmp_path: Path) -> N
         assert json.loads(local_file(tmp_path / "server", "remote").read_text()) == [NEW]
 
 
+@pytest.mark.slow
 async def test_refusals_name_pool_and_node(tmp_path: Path) -> None:
     async with pair(tmp_path) as (server, _):
         missing = await change(server, "PUT", NEW)
@@ -186,6 +188,7 @@ async def test_refusals_name_pool_and_node(tmp_path: Path) -> None:
     assert "server: Removing the primary key is not allowed" in primary.text
 
 
+@pytest.mark.slow
 async def test_a_client_leaves_the_keys_to_a_server_even_if_that_is_down() -> None:
     async with running("client", encrypt=OLD) as client:
         async with running("server", encrypt=OLD, **WAN) as server:

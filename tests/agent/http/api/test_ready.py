@@ -35,6 +35,7 @@ async def test_an_agent_without_seeds_is_ready(one):
     assert await probe(one) == "Ready"
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("setting", ["retry_join", "start_join"])
 async def test_a_seed_that_names_only_the_agent_counts_once_it_is_looked_up(ports, setting):
     port = ports.take()

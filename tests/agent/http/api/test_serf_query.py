@@ -71,6 +71,7 @@ async def test_a_query_ends_when_all_have_answered(
     assert (senders(answer, "ack"), senders(answer, "response")) == (acks, answers)
 
 
+@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_query_waits_for_members_that_may_answer(pool: list[TestAgent]) -> None:
     pool[0].agent.answering.append(lambda _name: True)  # as with a stream of the RPC
@@ -122,7 +123,7 @@ async def says_nothing(_query):
     return None
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 @pytest.mark.virtual_time
 @pytest.mark.parametrize(
     ("handler", "state", "problem"),
@@ -211,6 +212,7 @@ async def test_of_two_handlers_one_may_answer_and_the_other_fail(one, failing):
     assert answer.json["Outcomes"] == [{"From": "one", "State": "failed", "Exit": 3}]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("selector", ["dc=dc2", "service=web", "filter=x", "tag=a=b&tag=c"])
 async def test_a_selector_that_cannot_be_applied_is_refused(one, selector):
     assert (await one.put(f"/v1/agent/query/wipe?{selector}")).status == 400

@@ -30,6 +30,7 @@ async def pair():
         yield one, two
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("connect", "outcome"), [(dropped, "timed out after 3 s"), (refused, "refused")]
 )

@@ -95,6 +95,7 @@ async def test_a_member_that_stays_down_after_a_partition_is_a_failure():
     assert (partition["Members"], partition["Ending"]) == (["a", "b"], "returned")
 
 
+@pytest.mark.slow
 async def test_flapping_is_one_entry_and_a_lasting_failure_is_another():
     async with watching(*"abc") as (agent, others):
         for _ in range(7):
@@ -267,6 +268,7 @@ async def test_an_agent_that_joins_later_gives_a_failure_the_same_id():
     assert (second.id, second.start) == (first.id, pytest.approx(first.start, abs=2))
 
 
+@pytest.mark.slow
 async def test_a_restart_resumes_or_ends_incidents_and_explain_knows_the_past(tmp_path):
     async with watching(*"abcd", data_dir=str(tmp_path)) as (agent, others):
         others.fail(*"abc", tcp=Tcp.REFUSED)
@@ -308,6 +310,7 @@ async def test_a_step_of_the_clock_is_a_gap(monkeypatch, step, text):
     assert max(step, 0) <= seconds(gap) < max(step, 0) + 60
 
 
+@pytest.mark.slow
 async def test_a_token_learns_no_hidden_name():
     acl = {"acl_datacenter": "dc1", "acl_default_policy": "deny", "acl_master_token": "root"}
     rules = 'agent "" {policy="read"} node "web" {policy="read"} event "d" {policy="read"}'
@@ -340,6 +343,7 @@ async def test_a_token_learns_no_hidden_name():
     assert [one["Name"] for one in seen["Events"]] == ["deploy"]
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize("since", ["12", "-1h", "0", "1e9d", "%00"])
 async def test_a_wrong_since_is_refused(since):
     async with running(pool=QUIET) as agent:

@@ -144,6 +144,7 @@ def test_a_clock_that_was_set_back_during_a_stop_gives_no_negative_length(play):
     play(story, names="a")
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("how", "ending", "output"),
     [
@@ -197,6 +198,7 @@ def test_a_reaped_check_is_told_as_removed_once(play):
     play(story, names="a")
 
 
+@pytest.mark.slow
 def test_a_job_that_became_overdue_during_a_stop_is_no_check_without_a_result(play):
     async def story(pool, fleet):
         await update(pool, "passing", "backed up", 1)

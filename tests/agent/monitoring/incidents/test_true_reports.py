@@ -122,6 +122,7 @@ def test_a_job_stays_overdue_across_restarts(play, ttl, expires_before_stop, is_
     play(story, names="a")
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("new_ttl", "told"), [("25h", ["open a"]), ("200h", [])])
 def test_an_overdue_job_keeps_consuls_status_and_is_judged_by_its_present_ttl(play, new_ttl, told):
     async def story(pool, fleet):
@@ -197,6 +198,7 @@ def test_a_daily_check_runs_early_with_a_backoff_until_it_has_passed(play):
     play(story, names="a")
 
 
+@pytest.mark.sampled
 @pytest.mark.parametrize(("delay", "status"), [(0, "critical"), (DELAY, "passing")])
 def test_no_early_run_without_the_setting_or_for_a_check_that_starts_well(play, delay, status):
     async def story(pool, fleet):

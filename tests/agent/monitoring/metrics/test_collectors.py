@@ -43,6 +43,7 @@ async def test_telegraf(leader):
     assert "ServiceTags" in checks[0]
 
 
+@pytest.mark.slow
 async def test_netdata(leader):
     own, _, health, _ = await ask(
         leader, "agent/self agent/checks operator/autopilot/health coordinate/nodes"
@@ -98,6 +99,7 @@ async def test_zabbix(one):
     assert 0 < text["process_open_fds"] < text["process_max_fds"]
 
 
+@pytest.mark.slow
 async def test_prometheus(leader):
     await ask(leader, "agent/self catalog/services?stale health/service/consul?stale&wait=120000ms")
     text, by_accept = await leader.get(TEXT), await leader.get(JSON, Accept="text/plain")

@@ -135,6 +135,7 @@ def test_a_seed_gives_the_same_numbers_again(name) -> None:
 # Running
 
 
+@pytest.mark.slow
 def test_parallel_and_serial_runs_agree() -> None:
     def measured(jobs: int) -> list[tuple[int, int, float]]:
         return sorted(

@@ -73,10 +73,11 @@ async def ask_catalog(
     """Evaluate an alias of another node. `ask(target, token)` runs a GET inside the agent.
 
     The catalog silently omits what a token may not read, so one token could miss a failure that the
-    other sees. The check therefore judges all that its own token and `service_token` may read.
+    other sees. A check without a token therefore judges all that the default token and
+    `service_token` may read. Its own token stands alone, since it may be narrow on purpose.
     """
     node = check.alias_node
-    tokens = dict.fromkeys([check.token, service_token or check.token])
+    tokens = dict.fromkeys([check.token, check.token or service_token])
     views = [await _read_node(node, token, ask) for token in tokens]
     accepted = [view for view in views if view.status != 403]
     for view in accepted or views:

@@ -134,5 +134,5 @@ def _retired_text(pool: Pool) -> str:
     return (
         f"{text} If its other members have the current key, put that first in serf/{path.name}"
         " and restart this agent. In any case, run `gossip keyring -rotate - <key` with the"
-        " current key."
+        " current key, or with a new one if the warning stays."
     )

@@ -1,9 +1,12 @@
 """A configured check uses the token of its service."""
 
 from contextlib import asynccontextmanager
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
+from agent.check_runners.alias import ask_catalog
 from agent.config.parse import parse
 from tests.agent.acl.test_resolver import ACLS, APP, certificates, primary, put  # noqa: F401
 from tests.support.agents import eventually, running
@@ -102,3 +105,14 @@ async def test_an_alias_sees_what_either_token_may_read(leader, monkeypatch, of_
 
     await eventually(lambda: local.checks.get("c").entry.output)
     assert local.checks.get("c").entry.status == "warning"
+
+
+async def test_an_alias_with_its_own_token_reads_only_with_that():
+    """A narrow token may be meant to hide the other services of the aliased node."""
+    text = 'check { name = "c" alias_node = "db-1" token = "narrow" }'
+    (check,) = parse(["-dev", f"-hcl={text}"]).checks
+    ask = AsyncMock(return_value=SimpleNamespace(status=403))
+
+    await ask_catalog(check, ask, "wide")
+
+    assert {call.args[1] for call in ask.call_args_list} == {"narrow"}

@@ -100,6 +100,7 @@ class Barrier:
         if not self._causes:  # `is_down` is also set while a failed `run` waits for its restart
             self._note_cause(error, PROBE_INTERVAL)
             log.error("etcd is unavailable; serving only stale reads error=%s", Value(error))
+            self._client.forget_login()
             self.is_down = True
             self._readers.fail_all(NoLeaderError)
             self._replica.mirror.watch.interrupt(NoLeaderError)

@@ -13,7 +13,7 @@ from gossip.errors import ConfigError
 from simulations.local.ports import Ports
 from simulations.local.scratch import ScratchFolder
 from tests.support.agents import eventually
-from tests.support.etcd import etcd_cluster, leading, opened, put
+from tests.support.etcd import etcd_cluster, leading, opened, put, swap_disk
 from tests.support.tls import Certificates
 
 LOGIN = {"user": "gossip", "password": "s3cret"}
@@ -203,3 +203,14 @@ async def test_tls_is_verified_in_both_directions(tmp_path, mutual):
 async def test_an_etcd_without_users_may_have_lost_its_disk(etcd):
     text = await refusal(etcd.url(), **LOGIN)
     assert text.index("disk is not mounted") < text.index("auth enable")
+
+
+@pytest.mark.system
+async def test_a_running_server_names_the_lost_disk_too(etcd, caplog):
+    await enable_auth(etcd)
+    async with opened(etcd.url(), **LOGIN) as store:
+        await store.write(put("k"))
+
+        await swap_disk(etcd, keep_as="disk")
+
+        await eventually(lambda: "disk is not mounted" in caplog.text, within=40)

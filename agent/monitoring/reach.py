@@ -45,7 +45,9 @@ def with_cause(finding: Finding, pool: Pool, *, may_name: bool) -> Finding:
         elif may_name:
             text = shorten(refusal.reason, MAX_REFUSAL)
             reasons.insert(0, f"{pool.cluster.config.name} has refused a member. {text}.")
-    if pool.cluster.internals.ignores_configured_key and finding.state != "differ":
+    internals = pool.cluster.internals
+    is_retired = internals.directory.is_configured_key_retired  # its holders must stay out
+    if internals.ignores_configured_key and not is_retired and finding.state != "differ":
         step = (
             "If it has missed a rotation, stop it, put that key first in serf/*.keyring, and start"
             " it (see docs/reference/security.md). To move it to another pool, delete those files instead."

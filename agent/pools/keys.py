@@ -46,11 +46,9 @@ async def inherit_keys(config: AgentConfig, lan: Pool) -> None:
 
 def _inherits(config: AgentConfig, lan: Pool) -> bool:
     directory = lan.cluster.internals.directory
-    current = _fingerprints(lan)
-    if not (current and directory.has_run_before):
+    if not (lan.cluster.gossip_keys() and directory.has_run_before):
         return False
-    former = {*directory.held_keys, *directory.retired_keys}.difference(current)
-    if config.gossip_keys and fingerprint(config.gossip_keys[0]) not in former:
+    if config.gossip_keys and not directory.is_configured_key_retired:
         return False
     files_of_wan = (
         config.keyring_path("remote"),

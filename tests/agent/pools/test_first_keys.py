@@ -172,3 +172,13 @@ def test_a_key_that_is_installed_again_is_not_retired(machines):
     rotate(machines)
     machines.gossip("a", f"keyring -install={OLD}")
     assert warnings(machines) == []
+
+
+@pytest.mark.parametrize("is_retired", [True, False])
+def test_a_lone_agent_is_not_advised_to_return_to_its_retired_key(machines, is_retired):
+    run_and_rotate(machines)
+
+    machines.start("a", encrypt=OLD if is_retired else encode_key(b"x" * 32))
+
+    overview = str(machines.get("a", "/v1/agent/overview"))
+    assert ("put that key first" in overview) != is_retired

@@ -19,7 +19,6 @@ from agent.deploy.deployments import (
     Version,
     version_of,
 )
-from agent.events.absence import known_members, status_of
 from agent.events.parts import part_id
 from agent.events.rollouts.records import MAX_REPORTED
 from gossip.consul_events import EVENT_PREFIX, fired_event, meant_for
@@ -31,6 +30,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
     from agent.events.rollouts.records import RolloutRecords
+    from agent.events.roster import Roster
     from gossip.aio import Cluster
     from gossip.consul_events import FiredEvent
     from gossip.events import Member, UserEvent
@@ -62,10 +62,12 @@ class KnownEvents:
         selected: list[Member],
         reports: Mapping[str, Report],
         *,
+        roster: Roster,
         is_retired: Callable[[str], bool],
     ) -> None:
         self.deployments: list[Deployment] = []
         self._cluster = cluster
+        self._roster = roster
         self._records = records
         self._name = name
         self._is_retired = is_retired
@@ -83,7 +85,7 @@ class KnownEvents:
         turns = dict(self._last_turns())
         brought = dict(self._brought())
         await self._apply_service_filters([*found, *turns.values(), *brought.values()])
-        members = {member.name: member for member in known_members(self._cluster)}
+        members = {member.name: member for member in self._roster.members()}
         for deployment in _newest_first(found):
             if not (deployment.is_unfinished and self._is_withdrawn(deployment, members)):
                 self.deployments.append(deployment)
@@ -136,7 +138,7 @@ class KnownEvents:
                 continue
             if run.rank[1] in known:
                 self._reports[member] = report._replace(last=run, before_move=None)
-            elif not (report.has_handler or status_of(self._cluster, run.origin)):
+            elif not (report.has_handler or self._roster.status_of(run.origin)):
                 self._reports[member] = report._replace(before_move=None)
 
     def _rollouts(self) -> Iterator[Deployment]:

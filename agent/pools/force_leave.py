@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from agent.events.look_up import is_listed
 from agent.logs.lines import Value
 from agent.model.entries import folded
-from agent.pools.look_up import is_listed
 from gossip.errors import GossipError, LimitError
 from gossip.events import MemberStatus
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
-from agent.events.absence import status_of
+from agent.events.roster import recorded_status
 from gossip.swim.evidence import State
 from gossip.wire.report import Rollout, Turn
 
@@ -51,14 +51,14 @@ class Retirements:
     def _recorded(self, event: str, member: str) -> Turn:
         """Return the last turn of a member that the pool has forgotten, or else an empty one."""
         none = Turn(member)
-        if status_of(self._cluster, member):
+        if recorded_status(self._cluster, member):
             return none
         turns = (self._records.turns(event, one.id) for one in self._records.named(event))
         return max((one.get(member, none) for one in turns), default=none)
 
     def note_force_leave(self, member: str) -> bool:
         """Note one at this agent. Return whether it has retired a member that a rollout missed."""
-        if status_of(self._cluster, member) and not self._is_retired(member):
+        if recorded_status(self._cluster, member) and not self._is_retired(member):
             return False  # it runs, and will refute that
         found = [(one, turn) for one, turn in self._records.open_turns() if turn.member == member]
         for rollout, turn in found:

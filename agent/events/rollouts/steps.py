@@ -12,7 +12,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple
 from uuid import uuid4
 
-from agent.events.absence import AWAY, status_of
+from agent.events.absence import AWAY
 from agent.events.parts import filter_for, part_id
 from agent.events.rollouts.records import Note, can_store, checksum_of
 from agent.events.rollouts.rivals import Winner, find_winner, rivals_of
@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from collections.abc import Container, Mapping, Sequence
 
     from agent.events.rollouts.records import RolloutRecords
+    from agent.events.roster import Roster
     from agent.events.sending import EventSender, Fired
     from gossip.aio import Cluster
     from gossip.consul_events import TagSelector
@@ -87,12 +88,15 @@ class Steps:
     def __init__(
         self,
         cluster: Cluster,
+        roster: Roster,
         sender: EventSender,
         records: RolloutRecords,
         event: FiredEvent,
+        *,
         age: int,
     ) -> None:
         self._cluster = cluster
+        self._roster = roster
         self._sender = sender
         self._records = records
         self._age = age
@@ -191,8 +195,7 @@ class Steps:
     ) -> Fired:
         rollout = InRollout(self._event.id, self._age, step, in_maintenance)
         event = replace(self._event, id=ident, node_filter=filter_for(members), rollout=rollout)
-        cluster = self._cluster
-        if any(cluster.member(name) and not cluster.gives_receipts(name) for name in members):
+        if any(map(self._roster.cannot_confirm, members)):
             event, tags = replace(event, rollout=None), None  # it could not fetch a large event
         # Our keys can make an event too large for gossip, although its payload is allowed.
         try:
@@ -227,7 +230,7 @@ class Steps:
             name, self.question_for(name, question)._replace(event=ident)
         )
         if isinstance(report, NoReport):
-            return Look(self._status(name), receipt, report, silence)
+            return Look(self._status(name), receipt, report, self._roster.silence_of(name, silence))
         status = MemberStatus.LEAVING if report.is_leaving else self._status(name)
         return Look(status, self._outcome(report, receipt), report)
 
@@ -239,7 +242,7 @@ class Steps:
         return question
 
     def _status(self, name: str) -> MemberStatus:
-        return status_of(self._cluster, name)
+        return self._roster.status_of(name)
 
     def gone(self) -> list[str]:
         """Return the members that have had their turns, and have left or failed since."""

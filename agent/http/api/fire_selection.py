@@ -13,6 +13,7 @@ from agent.http.error_responses import HttpError
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
+    from agent.events.roster import Roster
     from agent.events.selectors import Selector
     from agent.http.endpoint import Call
     from gossip.events import Member
@@ -20,10 +21,10 @@ if TYPE_CHECKING:
 __all__ = ["matching", "may_read", "require_node_read"]
 
 
-async def matching(call: Call, selector: Selector) -> list[Member]:
+async def matching(call: Call, roster: Roster, selector: Selector) -> list[Member]:
     """Return the selected members. Raise `HttpError` if the token may not read them."""
     try:
-        return await selection.matching(call.agent.cluster, selector, partial(may_read, call))
+        return await selection.matching(roster.members(), selector, partial(may_read, call))
     except RefusedError as error:
         raise HttpError(403, str(error)) from None
 

@@ -79,6 +79,9 @@ class Machines(Sites):
     def pause(self, name):
         self.fleet.loop.machines[name].pause()
 
+    def resume(self, name):
+        self.fleet.loop.machines[name].resume()
+
     def wait(self, seconds):
         self.run(asyncio.sleep(seconds))
 
@@ -101,7 +104,7 @@ class Machines(Sites):
         return {one["Name"]: STATUS[one["Status"]] for one in self.get(name, "/v1/agent/members")}
 
     def gossip(self, name, command, *, status=0):
-        """Run a command at a machine, and check its exit status."""
+        """Run a command at a machine, check its exit status, and return its output."""
         output = io.StringIO()
         with (
             patch.object(Client, "request", staticmethod(partial(self._answer, name))),
@@ -112,6 +115,7 @@ class Machines(Sites):
         ):
             found = main(shlex.split(command))
         assert found == status, f"gossip {command} exits with {found}:\n{output.getvalue()}"
+        return output.getvalue()
 
     def _answer(self, name, method, path, query=None, *, body=None, **_):
         query = dict(query or {})

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from gossip.aio import Cluster
     from gossip.wire.serf import MemberInfo
 
-__all__ = ["is_listed"]
+__all__ = ["is_listed", "look_up"]
 
 LOOK_UP = "_serf_conflict"
 """The query that Serf, Consul and our agents answer with their record of a name."""
@@ -28,15 +28,26 @@ async def is_listed(
     matches: Callable[[MemberInfo], bool] = lambda _record: True,
     within: float | None = None,
 ) -> bool:
-    """Return whether any member has a matching record of a name.
+    """Return whether any member has a matching record of a name; see `look_up`."""
+    records = await look_up(cluster, name, by=by, until=matches, within=within)
+    return any(record is not None and matches(record) for record in records.values())
 
-    It returns at the first such record, or as soon as all have answered.
+
+async def look_up(
+    cluster: Cluster,
+    name: str,
+    *,
+    by: Sequence[str],
+    until: Callable[[MemberInfo], bool],
+    within: float | None,
+) -> dict[str, MemberInfo | None]:
+    """Return the record of a name at each member that answers, or None if that member has none.
 
     Args:
         cluster: the pool to ask.
         name: the name to look up.
         by: the members to ask; empty for all.
-        matches: decides whether a record counts.
+        until: the first record that it accepts ends the look-up, as does the last member's answer.
         within: seconds to wait for silent members; None for the default of queries.
 
     Raises:
@@ -45,15 +56,15 @@ async def is_listed(
     """
     waiting = set(by) or {one.name for one in cluster.members() if one.status is MemberStatus.ALIVE}
     payload = name.encode("utf-8", "surrogateescape")
+    records: dict[str, MemberInfo | None] = {}
     async with cluster.query(LOOK_UP, payload, nodes=by, timeout=within) as replies:
         async for reply in replies:
             record = _record_in(reply.payload) if isinstance(reply, QueryAnswer) else None
-            if record is not None and matches(record):
-                return True
+            records[reply.node] = record
             waiting.discard(reply.node)
-            if not waiting:
+            if not waiting or (record is not None and until(record)):
                 break
-    return False
+    return records
 
 
 def _record_in(answer: bytes) -> MemberInfo | None:

@@ -1,0 +1,246 @@
+"""Decides who counts as a member now, for events, rollouts, receipts and key operations.
+
+The member list is not enough, because an agent knows of members that it does not list:
+
+    the member                                        counts as
+    ------------------------------------------------  ------------------------------------------
+    is listed                                         its status in the list
+    left before this agent started or joined          away
+    was suspected by the pool when this agent joined  alive if a running member vouches for it,
+                                                      and otherwise away
+    is a peer that only this agent's disk remembers   away, and *awaited*
+
+So an unlisted member counts only if a running member vouches for it. It is then silent, as it is at an
+agent that lists it. An away member owes no receipt, but gets an event by tag when it returns. A slow
+machine and a replaced one leave the same snapshot, so an awaited peer cannot be more than away. It
+still blocks ``receipts -expect`` and key rotation, which promise something about every machine.
+
+A join's state has the suspects, but does not show which of them were forced to leave. The *roll call*
+therefore asks other members, the *witnesses*, for their record of each. If they are silent, or the
+roll call runs out of time, the suspect counts: the member that sent the state has vouched for it,
+and nobody has contradicted that. Without such suspects, nothing is sent or awaited.
+
+`RollCall.take` is the only source of a `Roster`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from dataclasses import replace
+from math import inf
+from typing import TYPE_CHECKING, NamedTuple
+
+from agent.events.absence import AWAY
+from agent.events.look_up import look_up
+from gossip.errors import LimitError
+from gossip.events import MemberStatus
+from gossip.serf.tags import is_capable, is_our_kind
+from gossip.swim.addresses.claims import ID_TAG
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+    from gossip.aio import Cluster
+    from gossip.events import Member
+    from gossip.wire.serf import MemberInfo
+
+__all__ = ["SUSPECTED", "RollCall", "Roster", "recorded_members", "recorded_status"]
+
+FIRST_WITNESSES = 8
+"""Members that are asked first. The others are asked only if none of these knows the suspect."""
+MAX_QUESTIONS = 16
+"""Suspects about which the witnesses are asked at a time."""
+QUESTION_TIME = 1.0
+"""Seconds for which a silent witness is awaited."""
+ROLL_CALL_TIME = 2.0
+"""Most seconds by which a roll call delays a request."""
+ANSWER_LIFETIME = 1.0
+"""Seconds for which an answer is reused, so that concurrent requests share their questions."""
+SUSPECTED = "the pool has suspected it since before this agent joined"
+
+
+def recorded_members(cluster: Cluster) -> list[Member]:
+    """Return the listed members, and those that left before this agent started.
+
+    The former name of a renamed member is left out, since that member answers under its new one.
+    To judge a result, use `Roster.members`, which also has the unlisted suspects.
+    """
+    members = cluster.members() + [departure.member for departure in cluster.internals.departures()]
+    running = _node_ids(one for one in members if one.status is MemberStatus.ALIVE)
+    return [
+        one
+        for one in members
+        if one.status is not MemberStatus.LEFT or one.tags.get(ID_TAG) not in running
+    ]
+
+
+def recorded_status(cluster: Cluster, name: str) -> MemberStatus:
+    """Return the status of one of the `recorded_members`, or `NONE` for any other name."""
+    if member := cluster.member(name):
+        return member.status
+    return MemberStatus.LEFT if cluster.internals.departure(name) else MemberStatus.NONE
+
+
+class Roster:
+    """The members for one request. It follows the member list, but asks no witness again.
+
+    `vouched` are the unlisted suspects that counted at the roll call.
+    """
+
+    def __init__(self, cluster: Cluster, vouched: Iterable[Member]) -> None:
+        self._cluster = cluster
+        self._vouched = {one.name: replace(one, status=MemberStatus.ALIVE) for one in vouched}
+        self._metas = {name: cluster.internals.unlisted_meta(name) for name in self._vouched}
+
+    def members(self) -> list[Member]:
+        """Return the `recorded_members` and the `suspects`."""
+        return recorded_members(self._cluster) + self.suspects()
+
+    def suspects(self) -> list[Member]:
+        """Return the unlisted suspects that count. They are alive, as at an agent that lists them."""
+        return [one for name, one in self._vouched.items() if self._is_suspect(name)]
+
+    def status_of(self, name: str) -> MemberStatus:
+        """Return the status of one of the `members`, or `NONE` for any other name."""
+        if self._is_suspect(name):
+            return MemberStatus.ALIVE
+        return recorded_status(self._cluster, name)
+
+    def awaited(self) -> list[Member]:
+        """Return the peers of the last start that are not among the `members`, as after a power cut."""
+        return self._not_among_members(self._cluster.internals.awaited_members())
+
+    def unconfirmed(self) -> list[Member]:
+        """Return the `awaited` peers, and the suspects that nobody vouches for. All are away."""
+        suspects = self._not_among_members(self._cluster.internals.unlisted_suspects())
+        return list({one.name: one for one in self.awaited() + suspects}.values())
+
+    def gives_receipts(self, name: str) -> bool:
+        """Whether a listed member or one of the `suspects` can say what became of an event."""
+        if self._is_suspect(name):
+            return is_capable(self._metas[name])
+        return self._cluster.gives_receipts(name)
+
+    def cannot_confirm(self, name: str) -> bool:
+        """Whether a member is known to give no receipts. Of other unlisted ones, that is unknown."""
+        is_known = self._is_suspect(name) or self._cluster.member(name) is not None
+        return is_known and not self.gives_receipts(name)
+
+    def is_our_kind(self, name: str) -> bool:
+        """Whether a member runs this software, whether it is listed or not."""
+        internals = self._cluster.internals
+        if self._cluster.member(name):
+            return self._cluster.is_our_kind(name)
+        return bool(internals.departure(name)) or is_our_kind(internals.unlisted_meta(name))
+
+    def silence_of(self, name: str, observed: str) -> str:
+        """Return why a member gave no report. A call to an unlisted one only finds it unknown."""
+        return SUSPECTED if observed and self._is_suspect(name) else observed
+
+    def _is_suspect(self, name: str) -> bool:
+        return name in self._vouched and not recorded_status(self._cluster, name)
+
+    def _not_among_members(self, unlisted: list[Member]) -> list[Member]:
+        if not unlisted:
+            return []
+        listed_ids = _node_ids(self._cluster.members())  # a member may have been renamed
+        return [
+            one
+            for one in unlisted
+            if not self.status_of(one.name) and one.tags.get(ID_TAG) not in listed_ids
+        ]
+
+
+class _Answer(NamedTuple):
+    """Whether a suspect counts, and the loop's time at which the witnesses said so."""
+
+    counts: bool
+    at: float
+
+
+_UNASKED = _Answer(counts=True, at=-inf)
+
+
+class RollCall:
+    """Asks the witnesses of one pool which unlisted suspects still count."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        self._answers: dict[str, _Answer] = {}
+        self._turn = asyncio.Lock()
+
+    async def take(self) -> Roster:
+        """Return the members as of now. Call this after any wait for the agent's join.
+
+        Raises:
+            GossipError: the cluster is closed.
+        """
+        if self._suspects():
+            with suppress(TimeoutError):
+                async with asyncio.timeout(ROLL_CALL_TIME), self._turn:
+                    await self._renew_answers()
+        vouched = (one for one in self._suspects() if self._answer(one.name).counts)
+        return Roster(self._cluster, vouched)
+
+    def _suspects(self) -> list[Member]:
+        """Return the unlisted suspects, except those that have left or were renamed since."""
+        cluster = self._cluster
+        suspects = cluster.internals.unlisted_suspects()
+        if not suspects:
+            return []
+        running = _node_ids(one for one in cluster.members() if one.status is MemberStatus.ALIVE)
+        return [
+            one
+            for one in suspects
+            if not cluster.leave_announced(one.name) and one.tags.get(ID_TAG) not in running
+        ]
+
+    def _answer(self, name: str) -> _Answer:
+        return self._answers.get(name, _UNASKED)
+
+    async def _renew_answers(self) -> None:
+        """Begin with the oldest answers, so that a roll call continues one that ran out of time."""
+        self._answers = {one.name: self._answer(one.name) for one in self._suspects()}
+        expired_at = asyncio.get_running_loop().time() - ANSWER_LIFETIME
+        expired = [name for name, answer in self._answers.items() if answer.at < expired_at]
+        waiting = iter(sorted(expired, key=lambda name: self._answers[name].at))
+        await asyncio.gather(*(self._ask_about(waiting) for _ in expired[:MAX_QUESTIONS]))
+
+    async def _ask_about(self, names: Iterator[str]) -> None:
+        for name in names:
+            counts = await self._is_vouched_for(name)
+            if counts is None:
+                counts = self._answer(name).counts
+            self._answers[name] = _Answer(counts, asyncio.get_running_loop().time())
+
+    async def _is_vouched_for(self, name: str) -> bool | None:
+        """Return the witnesses' answer, or None if those that may know the suspect are silent."""
+        cluster = self._cluster
+        alive = (one.name for one in cluster.members() if one.status is MemberStatus.ALIVE)
+        witnesses = [one for one in alive if one != cluster.config.name]
+        if not witnesses:
+            return False
+        try:
+            records = await self._records(name, witnesses[:FIRST_WITNESSES])
+            if len(witnesses) > FIRST_WITNESSES and not any(records.values()):
+                records |= await self._records(name, [])  # they may all be newcomers too
+        except LimitError:  # too many queries are open
+            return None
+        if known := [record for record in records.values() if record]:
+            return any(map(_is_present, known))
+        return False if records.keys() >= set(witnesses) else None
+
+    async def _records(self, name: str, witnesses: list[str]) -> dict[str, MemberInfo | None]:
+        return await look_up(
+            self._cluster, name, by=witnesses, until=_is_present, within=QUESTION_TIME
+        )
+
+
+def _is_present(record: MemberInfo) -> bool:
+    """A failed member counts too: an agent that lists it reports it as down."""
+    return record.status not in AWAY
+
+
+def _node_ids(members: Iterable[Member]) -> set[str]:
+    return {node_id for one in members if (node_id := one.tags.get(ID_TAG))}

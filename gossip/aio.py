@@ -625,7 +625,8 @@ class Cluster(PoolInsight):
         Unlike `fire`, it coalesces only if asked to. With `handled`, it also waits for the handlers
         of agents and of `on_event`, and the receipts are complete only if at least one has run.
         A member that leaves without an outcome is `left`. The call waits for its return, unless it
-        is a worker. A worker that leaves before its handler begins has no receipt.
+        is a worker. A worker that leaves before its handler begins has no receipt. Nor has a member
+        that the pool has suspected since before this one joined, because it is not listed here.
 
         A member that has not reached its pool has only its own receipt. That is incomplete while
         `retry_join` or the cluster's `seeds` wait for an answer, or if an address answered and

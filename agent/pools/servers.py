@@ -11,6 +11,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from agent.model.entries import SERF_CHECK
 from agent.model.tags import (
     ELECTED,
     FORWARD_TAG,
@@ -21,15 +22,16 @@ from agent.model.tags import (
     may_lead,
     rank_of,
 )
-from agent.version import REVISION
+from agent.version import REVISION, is_ours
 from gossip.events import MemberStatus
 from gossip.swim.addresses.claims import ID_TAG
 from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Callable, Iterable, Mapping
 
     from agent.model.tags import Rank
+    from agent.store.store import Store
     from gossip.aio import Cluster
     from gossip.events import Member
     from gossip.wire.address import Address
@@ -130,11 +132,15 @@ class ServerMembers:
 class Servers:
     """The servers of all datacenters.
 
-    `datacenter` is our own. `wan` is None on clients and when the WAN pool is disabled.
+    `datacenter` is our own. `wan` is None on clients and when the WAN pool is disabled. `store`
+    returns the store, if this agent answers from it.
     """
 
-    def __init__(self, lan: Cluster, wan: Cluster | None, datacenter: str) -> None:
+    def __init__(
+        self, lan: Cluster, wan: Cluster | None, datacenter: str, store: Callable[[], Store | None]
+    ) -> None:
         self.datacenter = datacenter
+        self._store = store
         self._lan = _Pool(lan)
         self._wan = None if wan is None else _Pool(wan)
         self._former_names: set[str] = set()
@@ -213,24 +219,46 @@ class Servers:
 
     def clusters_with(self, ip: str) -> list[Cluster]:
         """Return the pools in which this address belongs to a LAN agent or a WAN server."""
-        found = [self._lan.cluster] if ip in self._lan.agents(self.datacenter) else []
+        members = self._lan.members_at(self.datacenter, ip)
+        found = [self._lan.cluster] if any(map(self._is_agent, members)) else []
         if self._wan is not None and ip in self._wan.hosts():
             found.append(self._wan.cluster)
         return found
+
+    def _is_agent(self, member: Member) -> bool:
+        """Whether a member's address vouches for a request. That of a plain Serf node does not.
+
+        Our clients may have any role. With a custom one, a client is refused if its node was
+        registered by hand, because its first sync would delete that node's services. A server
+        without the catalog cannot tell, so it refuses, and the client tries the next server.
+        """
+        if member.tags.get("role") in {"consul", "node"}:
+            return True
+        store = self._store()
+        if store is None or not is_ours(member.tags.get("build", "")):
+            return False
+        node = store.catalog.node_entry(member.name)
+        if node is None:
+            return True
+        if not node.id:
+            return False
+        # With another ID, serfHealth shows that the node was an agent's, as before a rebuild.
+        has_serf_check = store.catalog.check(member.name, SERF_CHECK) is not None
+        return node.id == member.tags.get(ID_TAG) or has_serf_check
 
     def _pool(self, datacenter: str) -> _Pool | None:
         return self._lan if datacenter == self.datacenter else self._wan
 
 
 class _Pool:
-    """Caches the servers and agents of one pool until a member changes."""
+    """Caches the servers and addresses of one pool until a member changes."""
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
         self.members = ServerMembers(cluster)
         self._servers: dict[str, list[Server]] = {}
-        self._agents: dict[str, set[str]] = {}
-        self._servers_version = self._agents_version = -1
+        self._places: dict[tuple[str, str], list[Member]] = {}
+        self._servers_version = self._places_version = -1
 
     def servers(self) -> Mapping[str, list[Server]]:
         """Alive servers by datacenter."""
@@ -241,15 +269,16 @@ class _Pool:
                     self._servers.setdefault(server.dc, []).append(server)
         return self._servers
 
-    def agents(self, datacenter: str) -> set[str]:
-        """Addresses of the alive agents of a datacenter, servers and clients."""
-        if self._agents_version != self.cluster.members_version:
-            self._agents_version, self._agents = self.cluster.members_version, {}
+    def members_at(self, datacenter: str, ip: str) -> list[Member]:
+        """Return the running members of a datacenter that have this address."""
+        if self._places_version != self.cluster.members_version:
+            self._places_version, self._places = self.cluster.members_version, {}
             present = (MemberStatus.ALIVE, MemberStatus.LEAVING)
             for member in self.cluster.members():
-                if member.status in present and member.tags.get("role") in {"consul", "node"}:
-                    self._agents.setdefault(member.tags.get("dc", ""), set()).add(member.addr)
-        return self._agents.get(datacenter, set())
+                if member.status in present:
+                    place = member.tags.get("dc", ""), member.addr
+                    self._places.setdefault(place, []).append(member)
+        return self._places.get((datacenter, ip), [])
 
     def hosts(self) -> set[str]:
         """Addresses of all alive servers."""

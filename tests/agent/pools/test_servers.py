@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, cast
 import pytest
 
 from agent.pools.servers import Server, Servers, server_of
+from agent.store.store import Store
 from gossip.events import Member, MemberStatus
 
 if TYPE_CHECKING:
@@ -38,7 +39,7 @@ def member(name: str, ip: str = "10.0.0.1", status: MemberStatus = ALIVE, **tags
 
 
 def servers(lan: FakeCluster, wan: FakeCluster | None = None) -> Servers:
-    return Servers(cast("Cluster", lan), cast("Cluster | None", wan), "dc1")
+    return Servers(cast("Cluster", lan), cast("Cluster | None", wan), "dc1", lambda: Store(None))
 
 
 def names(found: list[Server]) -> list[str]:
@@ -114,6 +115,15 @@ def test_agents_of_our_datacenter_and_servers_of_all_forward_to_us() -> None:
         assert bool(found.clusters_with(f"10.0.0.{last}")) is (last <= 3)
     assert found.clusters_with("10.2.0.1") == [cast("Any", wan)]
     assert found.clusters_with("10.2.0.2") == []
+
+
+def test_a_client_of_ours_forwards_to_us_whatever_its_role() -> None:
+    lan = FakeCluster(
+        member("ours", "10.0.0.1", role="web", build="0.9.2:gossip-agent"),
+        member("other", "10.0.0.2", role="web", build="1.8.7:02abcdef"),
+    )
+    assert servers(lan).clusters_with("10.0.0.1") == [cast("Any", lan)]
+    assert servers(lan).clusters_with("10.0.0.2") == []
 
 
 def test_tags_are_read_again_only_after_a_change() -> None:

@@ -14,6 +14,7 @@ if TYPE_CHECKING:
 
 __all__ = [
     "DEFAULTS",
+    "KEYRING_ADVICE",
     "SAME",
     "TRANSLATED",
     "WITHOUT_EFFECT",
@@ -22,6 +23,11 @@ __all__ = [
     "translate",
 ]
 
+KEYRING_ADVICE = (
+    "the keys are kept in data_dir, and without them gossip would not be encrypted: copy the file to"
+    " serf/local.keyring there, with mode 0600"
+)
+"""The error for Serf's ``keyring_file``, as a key or as a flag."""
 DEFAULTS: Mapping[str, Any] = {
     "data_dir_optional": True,
     "leave_on_terminate": False,
@@ -121,11 +127,7 @@ def _profile(name: str) -> dict[str, Any]:
 def _keyring_file(path: str) -> dict[str, Any]:
     if not path:
         return {}
-    raise ValueError(
-        "the keys are kept in data_dir, and without them "
-        "gossip would not be encrypted: copy the file to"
-        " serf/local.keyring there, with mode 0600"
-    )
+    raise ValueError(KEYRING_ADVICE)
 
 
 TRANSLATED: Mapping[str, tuple[str, Callable[[str], dict[str, Any]]]] = {

@@ -375,3 +375,17 @@ def test_a_host_that_no_certificate_can_name_gets_a_warning(init):
     said = init(PROD, "-bind=127.0.0.1", "-ci=deploy", "-allow-host=deploy.test:8501").err
 
     assert "deploy.test:8501 is not in the certificate" in said
+
+
+def test_the_reconnect_timeouts_are_written(init, folder):
+    code, _, err = init(PROD, "-reconnect-timeout=10m", "-reconnect-timeout-wan=9h")
+
+    assert code == 0, err
+    assert (read(folder).reconnect_timeout, read(folder).reconnect_timeout_wan) == (600, 9 * 3600)
+
+
+def test_the_flag_for_serfs_keyring_is_refused_with_advice(init, folder):
+    code, _, err = init(PROD, "-keyring-file=/nonexistent/keys")
+
+    assert (code, folder.exists()) == (1, False)
+    assert "serf/local.keyring" in err

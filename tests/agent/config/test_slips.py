@@ -82,6 +82,7 @@ def test_an_origin_that_no_browser_sends_gets_a_warning(origin, remedy):
         ('check { name="a" ttl="1d" }', 'write a day as "24h"'),
         ("report_checks = 1m", 'needs quotes, like "10s", in line 1'),
         ("\nreport_checks = 1h30m\nports { }", 'needs quotes, like "10s", in line 2'),
+        ('silence_grace = "90s"', 'did you mean "gossip_lan": {"silence_grace": '),
         ("check { interval = 1.5s }", "needs quotes"),
         ('check { name="a" tcp="a:1" intervall="5s" status="passing" }', "keys: intervall$"),
         ('service { name="a" token="t" check { tll="5s" } }', "keys: Check.tll$"),
@@ -93,8 +94,16 @@ def test_an_error_hints_at_what_was_meant(text, hint):
         read(text)
 
 
-def test_a_flag_that_is_only_a_key_names_the_key():
-    with pytest.raises(AgentConfigError) as caught:
-        parse(["-dev", "-reconnect-timeout=10m"])
+def test_the_flag_for_serfs_keyring_gets_the_advice_of_its_key():
+    with pytest.raises(AgentConfigError, match=r"copy the file to serf/local\.keyring") as caught:
+        parse(["-dev", "-keyring-file", "/nonexistent/keys"])
 
-    assert read(re.search(r"-hcl='(.*)'", str(caught.value))[1]).reconnect_timeout == 600
+    assert len(caught.value.errors) == 1
+
+
+def test_the_reconnect_timeouts_are_flags():
+    config = parse(["-dev", "-reconnect-timeout=10m", "-reconnect-timeout-wan=9h"])
+
+    assert (config.reconnect_timeout, config.reconnect_timeout_wan) == (600, 9 * 3600)
+    with pytest.raises(AgentConfigError, match="flag -reconnect-timeout: 59s is below the minimum"):
+        parse(["-dev", "-reconnect-timeout=59s"])

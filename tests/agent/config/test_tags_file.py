@@ -49,3 +49,13 @@ def test_no_file_is_written_that_would_stop_the_next_start(tmp_path, name, is_us
     config = parse([DATA, f"-config-dir={tmp_path}", f"-tags-file={tmp_path / name}"])
     assert bool(config.tags_file) == is_used
     assert any("read as configuration" in note for note in config.notes) != is_used
+
+
+@pytest.mark.parametrize(("flags", "unread"), [([], "notes"), (["-tag=a=1"], "notes, tags")])
+def test_a_file_in_use_is_not_listed_as_unread(tmp_path, flags, unread):
+    for name in ("notes", "tags"):
+        (tmp_path / name).touch()
+
+    config = parse([DATA, f"-config-dir={tmp_path}", f"-tags-file={tmp_path / 'tags'}", *flags])
+
+    assert f"that are not read: {unread} (" in config.notes[0]

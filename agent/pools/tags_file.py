@@ -58,18 +58,42 @@ def _parse(data: bytes) -> dict[str, str]:
 
 
 def write_tags(path: Path, tags: Mapping[str, str]) -> None:
-    """Replace the file atomically. After a `TagsFileError`, it has its former content."""
+    """Replace the file atomically, and keep its mode. A `TagsFileError` leaves the former content.
+
+    A file that is mounted alone, as by ``docker run -v``, cannot be replaced. It is overwritten in
+    place, which is not atomic.
+    """
     data = json.dumps(dict(tags), indent=2, sort_keys=True, ensure_ascii=False).encode() + b"\n"
     try:
         if path.exists() and not os.access(path, os.W_OK):  # a rename would ignore the file's mode
             code = errno.EROFS if os.statvfs(path).f_flag & os.ST_RDONLY else errno.EACCES
             raise OSError(code, os.strerror(code))
-        write_private(path, data)
+        _write(path, data)
     except OSError as error:
         with suppress(OSError, ValueError):
             if _content(path) == data:  # some shared folders refuse the sync after the rename
                 return
         raise TagsFileError(f"tags_file {path} cannot be written: {error.strerror}") from None
+
+
+def _write(path: Path, data: bytes) -> None:
+    mode = stat.S_IMODE(path.stat().st_mode) if path.exists() else None
+    try:
+        write_private(path, data, mode=mode)
+    except OSError as error:
+        # A rename over a mount is EBUSY. In a container, the folder may refuse a new file first.
+        is_folder_closed = error.errno in {errno.EACCES, errno.EROFS}
+        if error.errno == errno.EBUSY or (is_folder_closed and os.path.ismount(path.resolve())):
+            _overwrite(path, data)
+        else:
+            raise
+
+
+def _overwrite(path: Path, data: bytes) -> None:
+    with path.open("r+b") as file:
+        file.write(data.ljust(path.stat().st_size))  # valid JSON even before the truncation
+        file.truncate(len(data))
+        os.fsync(file.fileno())
 
 
 def tidy(path: Path) -> None:

@@ -17,7 +17,7 @@ A refused change changes nothing. The file holds only the user's tags, and is re
   not overwritten, so that the user can correct it.
 * If it is unusable or cannot be written, the command and the route refuse a change. ``serf tags``
   succeeds, and the log warns.
-* An edit by hand applies at the next start. Changes of other tags keep it.
+* An edit by hand applies at the next start. Changes of other tags keep it, and a reload names it.
 """
 
 from __future__ import annotations
@@ -81,6 +81,8 @@ class UserTags:
         self._config = config
         self._announce = announce
         self._changing = asyncio.Lock()
+        self._problem = ""  # why the file was unusable when it was last read
+        self._started_without = False  # it has been unusable since the start
         self.tags = dict(config().tags)
         if path := self.path:
             failing = {name: value for name, value in first_tags.items() if name == FAIL_TAG}
@@ -93,19 +95,54 @@ class UserTags:
         name = self._config().tags_file
         return Path(name) if name else None
 
+    def warnings(self) -> list[str]:
+        """Say if the file was unusable when it was last read: at the start, a reload or a change."""
+        if not self._problem or self.path is None:
+            return []
+        if self._started_without:
+            effect, step = "This agent started without its stored tags", "restart the agent"
+        else:
+            effect, step = "The next start will lack the stored tags", "run `gossip reload`"
+        return [f"{effect}: {self._problem}. Correct the file, and {step}."]
+
     def _load(self, path: Path, passing: Mapping[str, str]) -> dict[str, str]:
         try:
             found = read_tags(path)
+            tidy(path)
+            tags = self._permitted(found, "ignoring a tag of tags_file")
+            self._check_stored(tags, passing)
         except TagsFileError as error:
             log.warning("starting without the stored tags error=%s", Value(error))
-            return {}
-        tidy(path)
-        tags = self._permitted(found, "ignoring a tag of tags_file")
-        if problem := tag_size_problem(self._config(), tags, passing):
-            reason = f"tags_file {path} is unusable: {problem}"
-            log.warning("starting without the stored tags error=%s", Value(reason))
+            self._problem = str(error)
+            self._started_without = True
             return {}
         return tags
+
+    def _check_stored(self, tags: Mapping[str, str], passing: Mapping[str, str]) -> None:
+        if problem := tag_size_problem(self._config(), tags, passing):
+            raise TagsFileError(f"tags_file {self.path} is unusable: {problem}")
+
+    def _note_usable(self) -> None:
+        self._problem = ""
+        self._started_without = False
+
+    async def find_edit(self) -> bool:
+        """Read the file, and return whether an edit waits for the next start.
+
+        An edit that makes the file unusable does not count. It shows in `warnings` instead.
+        """
+        if (path := self.path) is None:
+            return False
+        async with self._changing:
+            try:
+                found = await asyncio.to_thread(read_tags, path)
+                tags = {k: v for k, v in found.items() if not self._protection(k, v)}
+                self._check_stored(tags, {})
+            except TagsFileError as error:
+                self._problem = str(error)
+                return False
+            self._note_usable()
+            return tags not in (self._saved, self.tags)
 
     def reset(self, config: AgentConfig) -> None:
         """Take the tags of a reloaded configuration. Call this before it is in force."""
@@ -130,6 +167,8 @@ class UserTags:
             GossipError: the file cannot be written, or the agent is leaving. Nothing was changed.
         """
         self._check_names(wanted, deleted, lenient=lenient)
+        if "role" in deleted and self._config().role:  # or the configured one would return
+            wanted = {"role": "node", **wanted}
 
         def changed() -> dict[str, str]:
             return {k: v for k, v in self.tags.items() if k not in deleted} | dict(wanted)
@@ -163,7 +202,11 @@ class UserTags:
         The file is read again, and only the changed tags are replaced. So an edit that waits for
         the next start survives, and a file that has become unusable is not overwritten.
         """
-        former = await asyncio.to_thread(read_tags, path)
+        try:
+            former = await asyncio.to_thread(read_tags, path)
+        except TagsFileError as error:
+            self._problem = str(error)
+            raise
         names = named | _differing(self._saved, tags)
         if not await asyncio.to_thread(path.exists):  # deleted, as is advised for an unusable one
             names |= tags.keys()
@@ -173,6 +216,7 @@ class UserTags:
         if problem := tag_size_problem(self._config(), content):
             raise TagsFileError(f"tags_file {path} would be unusable: {problem}")
         await asyncio.to_thread(write_tags, path, content)
+        self._note_usable()
         return former
 
     def _permitted(self, tags: Mapping[str, str], warning: str) -> dict[str, str]:
@@ -189,16 +233,14 @@ class UserTags:
         """Return why the user may not set a tag, or delete it if `value` is None; else "".
 
         The tags that identify Consul agents are protected. Without ``dc``, for example, a member
-        would be admitted to any datacenter. A client may set its ``role``, as in its configuration.
+        would be admitted to any datacenter. A client may set or delete its ``role``.
         """
         config = self._config()
-        if name == "role" and value is not None and not config.server:
-            problem = role_problem(value)
+        if name == "role" and not config.server:
+            problem = role_problem(value or "")
             return problem and f"tag 'role': {problem}"
         if name in reserved_tags(config) or name in _ALSO_PROTECTED:
             advice = "; it follows the setting datacenter" if name == "dc" else ""
-            if name == "role" and not config.server:
-                advice = " by deleting it; set it to node, which is the default"
             return f"tag {name!r} belongs to the agent and cannot be changed{advice}"
         return ""
 

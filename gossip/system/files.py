@@ -29,10 +29,11 @@ _UNFINISHED = re.compile(r"\.(?P<name>.+)\.([0-9a-f]{8}\.new|[0-9]+)", re.DOTALL
 """Names of temporary files, including the process ID suffix that version 0.1.0 uses."""
 
 
-def write_private(path: Path, data: bytes) -> None:
+def write_private(path: Path, data: bytes, *, mode: int | None = None) -> None:
     """Replace a file atomically and durably, with mode 0600. New folders get mode 0700.
 
-    This can block for seconds on a slow disk. Symbolic links are followed.
+    This can block for seconds on a slow disk. Symbolic links are followed. A file without secrets
+    can get another `mode`, which it has from the moment that it replaces the old one.
 
     Raises:
         OSError: the write failed. The file is never left partly written.
@@ -44,6 +45,9 @@ def write_private(path: Path, data: bytes) -> None:
         with os.fdopen(create_private(temporary), "wb") as file:
             with suppress(OSError):  # a file system without locks
                 fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)  # see `remove_unfinished`
+            if mode is not None:
+                with suppress(OSError):  # a file system without modes
+                    os.fchmod(file.fileno(), mode)
             file.write(data)
             file.flush()
             os.fsync(file.fileno())

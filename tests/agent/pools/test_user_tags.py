@@ -4,6 +4,9 @@ import asyncio
 import errno
 import json
 import os
+import stat
+import subprocess
+import sys
 import threading
 
 import pytest
@@ -15,9 +18,11 @@ from gossip.serf.tags import encoded_size
 from gossip.system import files
 from simulations.peers import RpcError
 from tests import ROOT
+from tests.agent.daemon.test_reload import reload
 from tests.agent.events.test_late_tags import RPC, fire_for_web_and_for_all, shown
 from tests.agent.events.test_late_tags import set_tags as serf_tags
 from tests.support.agents import WAN, eventually, running
+from tests.support.prerequisites import require_namespaces
 
 LEADER = {"server": True, "bootstrap": True, "ports": Ports(http=0, serf_lan=0, server=0)}
 
@@ -29,7 +34,7 @@ def file(tmp_path):
 
 @pytest.fixture
 def full_disk(monkeypatch):
-    def write(_path, _data):
+    def write(_path, _data, **_):
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
     monkeypatch.setattr(tags_file, "write_private", write)
@@ -63,6 +68,10 @@ def stored(file):
     return json.loads(file.read_bytes())
 
 
+async def warnings(one):
+    return (await one.get("/v1/agent/overview")).json["Warnings"]
+
+
 async def test_a_change_reaches_other_members_and_keeps_the_other_tags():
     async with running(tags={"old": "1", "kept": "2"}) as one, running("two") as two:
         await two.agent.join(one.gossip)
@@ -81,7 +90,7 @@ async def test_a_change_reaches_other_members_and_keeps_the_other_tags():
     [
         ({"Tags": {"a": "1", "dc": "x"}}, "tag 'dc' belongs to the agent"),
         ({"Tags": {"ghold": "9.9"}}, "tag 'ghold' belongs to the agent"),
-        ({"Tags": {"a": "1"}, "DeleteTags": ["role"]}, "by deleting it; set it to node"),
+        ({"Tags": {"a": "1"}, "DeleteTags": ["dc"]}, "it follows the setting datacenter"),
         ({"Tags": {"role": "consul"}}, "reserved for servers"),
         ({"Tags": {"": "1"}}, "name is empty"),
         ({"DeleteTags": [""]}, "name is empty"),
@@ -285,6 +294,8 @@ async def test_an_unusable_file_is_named_and_never_overwritten(file, content, ca
     file.write_bytes(content)
     async with running(tags_file=str(file), **RPC) as one:
         assert cause in caplog.text
+        (warning,) = await warnings(one)
+        assert cause in warning
 
         answer = await change(one, app="web")
         await serf_tags(one, {"zone": "b"})
@@ -295,6 +306,7 @@ async def test_an_unusable_file_is_named_and_never_overwritten(file, content, ca
         file.unlink()
         await change(one, app="web")
         assert stored(file) == {"app": "web", "zone": "b"}
+        assert await warnings(one) == []
 
 
 @pytest.mark.parametrize("make", [os.mkfifo, os.mkdir, lambda path: path.symlink_to(path)])
@@ -352,3 +364,118 @@ async def test_an_agent_with_the_rpc_waits_for_the_route_too():
         await fire_for_web_and_for_all(one)
         await change(one, app="web")
         assert await shown(one) == [["d2Vi", "YWxs"]] * 2
+
+
+@pytest.mark.parametrize("configured", ["", "db"])
+async def test_a_deleted_role_is_node_also_after_a_reload_and_a_restart(file, configured):
+    file.write_text('{"role": "web", "name": "shop"}')
+    async with running(tags_file=str(file), role=configured, **RPC) as one:
+        assert (await change(one, "role", "name")).status == 200
+        assert (announced(one)["role"], "name" in announced(one)) == ("node", False)
+
+        assert await reload(one, expect_back=60.0) == []
+        assert announced(one)["role"] == "node"
+
+    async with running(tags_file=str(file), role=configured) as one:
+        assert announced(one)["role"] == "node"
+
+
+async def test_a_role_that_is_deleted_and_set_in_one_change_is_set():
+    async with running(role="db") as one:
+        await change(one, "role", role="web")
+        assert announced(one)["role"] == "web"
+
+
+async def test_a_server_cannot_delete_its_role():
+    async with running(**LEADER) as one:
+        assert (await change(one, "role")).status == 400
+
+
+async def test_a_reload_names_an_edit_of_the_file_and_does_not_apply_it(file):
+    file.write_text('{"stage": "live", "dc": "ignored"}')
+    async with running(tags_file=str(file)) as one:
+        assert await reload(one) == []
+        await change(one, rack="7")
+        assert await reload(one) == []
+
+        file.write_text('{"stage": "drained", "rack": "7"}')
+        await change(one, rack="8")
+
+        assert await reload(one) == ["tags_file"]
+        assert await reload(one, tags_file=f"{file}.other") == ["tags_file"]
+        assert announced(one)["stage"] == "live"
+
+        await change(one, stage="drained")
+        assert await reload(one) == []
+
+
+async def test_a_reload_and_the_overview_warn_of_an_edit_that_spoils_the_file(file):
+    file.write_text('{"app": "web"}')
+    async with running(tags_file=str(file)) as one:
+        file.write_text('{"app": "web", "weight": 10}')
+
+        assert await reload(one) == []
+        answer = await one.put("/v1/agent/reload")
+
+        assert "'weight' is not a string" in answer.headers["x-reload-warning"]
+        (warning,) = await warnings(one)
+        assert warning.startswith(f"The next start will lack the stored tags: tags_file {file} is")
+
+        file.write_text('{"app": "web"}')
+        assert (await reload(one), await warnings(one)) == ([], [])
+
+
+@pytest.mark.parametrize(
+    ("changes", "restart"), [({}, ["tags_file"]), ({"tags": {"a": "1"}, "tags_file": ""}, [])]
+)
+async def test_the_warning_of_the_start_ends_once_the_file_is_usable_or_unused(
+    file, changes, restart
+):
+    file.write_text('{"app": "web", "weight": 10}')
+    async with running(tags_file=str(file)) as one:
+        await reload(one)
+        (warning,) = await warnings(one)
+        assert warning.startswith("This agent started without its stored tags: tags_file")
+
+        file.write_text('{"app": "web", "weight": "10"}')
+
+        assert (await reload(one, **changes), await warnings(one)) == (restart, [])
+
+
+@pytest.mark.parametrize("mode", [0o644, 0o660, 0o600])
+def test_the_file_keeps_its_mode_and_a_new_one_is_private(file, mode):
+    tags_file.write_tags(file, {"a": "1"})
+    assert stat.S_IMODE(file.stat().st_mode) == 0o600
+    file.chmod(mode)
+
+    tags_file.write_tags(file, {"a": "2"})
+
+    assert stat.S_IMODE(file.stat().st_mode) == mode
+
+
+@pytest.mark.system
+@pytest.mark.parametrize("folder", ["rw", "ro"])
+def test_a_file_that_is_mounted_alone_grows_and_shrinks(file, folder):
+    require_namespaces("unshare", "--mount", "mount", "-t", "tmpfs", "none", str(file.parent))
+    file.write_text('{"a": "1"}')
+    (file.parent / "etc").mkdir()
+    script = f"""
+        mount -t tmpfs none etc; touch etc/tags; mount -o remount,bind,{folder} etc
+        mount --bind tags.json etc/tags
+        "$@"
+    """
+    program = """if True:
+        from pathlib import Path
+        from agent.pools.tags_file import read_tags, write_tags
+        for tags in ({"a": "1", "b": "x" * 100}, {"c": "2"}):
+            write_tags(Path("etc/tags"), tags)
+            assert read_tags(Path("etc/tags")) == tags
+    """
+    inside = ["unshare", "--map-root-user", "--mount", "sh", "-ec", script, "sh"]
+    environment = os.environ | {"PYTHONPATH": str(ROOT)}
+
+    subprocess.run(
+        [*inside, sys.executable, "-c", program], cwd=file.parent, env=environment, check=True
+    )
+
+    assert file.read_text() == '{\n  "c": "2"\n}\n'

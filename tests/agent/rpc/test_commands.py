@@ -180,7 +180,7 @@ async def test_tags_are_set_and_deleted(one: RpcAgent) -> None:
     ("tags", "delete", "error"),
     [
         ({"dc": "dc2"}, [], "tag 'dc' belongs to the agent and cannot be changed"),
-        ({}, ["role"], "tag 'role' belongs to the agent and cannot be changed"),
+        ({}, ["id"], "tag 'id' belongs to the agent and cannot be changed"),
         ({"long": "x" * 600}, [], "exceed the limit of 512"),
     ],
 )
@@ -203,7 +203,9 @@ async def test_a_client_may_set_its_role_but_not_to_that_of_servers(
         await client.tags({"role": "web"})
         with pytest.raises(RpcError, match="reserved for servers"):
             await client.tags({"role": "consul"})
-    assert web.agent.cluster.local_member().tags["role"] == "web"
+        assert web.agent.cluster.local_member().tags["role"] == "web"
+        await client.tags({}, delete=["role"])
+    assert web.agent.cluster.local_member().tags["role"] == "node"
 
     async with (await start_agent("server", server=True)).client() as client:
         with pytest.raises(RpcError, match="belongs to the agent"):

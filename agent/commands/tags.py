@@ -72,7 +72,10 @@ def _mistakes(pairs: list[str], deleted: list[str]) -> Iterator[str]:
             elif flag == "set" and not equals:
                 problem = "is not name=value"
             elif flag == "set" and not value:
-                problem = f"has no value; {_UNSET} To remove the tag, use -delete"
+                problem = (
+                    f"has no value; {_UNSET} To remove the tag, use -delete."
+                    " For an empty value, use PUT /v1/agent/tags"
+                )
             if problem:
                 yield f"flag -{flag}: {word!r} {problem}"
 
@@ -80,9 +83,10 @@ def _mistakes(pairs: list[str], deleted: list[str]) -> Iterator[str]:
 COMMAND = Command(
     "tags",
     "[options]",
-    "Sets and deletes tags of the agent, and prints those that you have given it. All changes "
-    "apply together, or none does. They survive a restart only if the agent has -tags-file. The "
-    "tags that the agent sets itself are protected, but a client may set its role.",
+    "Sets and deletes tags of the agent. It needs -set or -delete; `gossip members -detailed` "
+    "shows tags without changing them. All changes apply together, or none does. They survive a "
+    "restart only if the agent has -tags-file. The tags that the agent sets itself are protected, "
+    "but a client may set or delete its role.",
     flags=(
         Flag("set", "Tag to add or change.", value="name=value", many=True),
         Flag("delete", "Tag to remove, if the agent has it.", value="name", many=True),

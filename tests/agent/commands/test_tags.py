@@ -28,6 +28,7 @@ def test_all_changes_go_in_one_request_and_a_temporary_one_is_named(gossip, fake
         (["-set", ""], "is a shell variable unset?"),
         (["-set", "=web"], "is a shell variable unset?"),
         (["-set", "app="], "is a shell variable unset?"),
+        (["-set", "failed="], "For an empty value, use PUT /v1/agent/tags"),
         (["-set", "-http-addr=127.0.0.1:1"], "is a shell variable unset?"),
         (["-set", "a=1", "-delete", ""], "is a shell variable unset?"),
         (["-delete", "-set", "a=1"], "is a shell variable unset?"),
@@ -61,3 +62,10 @@ def test_a_file_without_permission_is_not_blamed_on_the_token(gossip, fake):
     assert code == 1
     assert "token" not in err
     assert "no tag was changed" in err
+
+
+def test_the_help_says_that_a_change_is_needed_and_what_shows_tags(gossip):
+    _, out, err = gossip("tags", "-help")
+
+    text = " ".join((out + err).split())
+    assert "It needs -set or -delete; `gossip members -detailed` shows tags" in text

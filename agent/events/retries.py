@@ -14,24 +14,29 @@ part therefore gets their filters too. It has room, because a copy is sent as a 
 
 The answer to a copy omits ``AlreadyFired``. The request is also refused if the selection has grown so
 much that the filter of its last part would exceed 512 bytes. If a witness is silent or older than
-0.9.1, a run or retained event within `event_retention` counts as logged. Nobody is asked if the pool
-has retained nothing of this name.
+0.9.1, a run or retained event within `event_retention` counts as logged.
+
+If the pool has retained nothing of this name, no copy is sent, and another selector is allowed: a
+pipeline may try an ID on a canary, and then retain it for all. The request is refused only if a member
+has run the ID with another payload, because that member's receipt would confirm the wrong payload.
 """
 
 from __future__ import annotations
 
 import asyncio
+from base64 import b64encode
 from contextlib import suppress
 from random import Random
 from typing import TYPE_CHECKING
 
 from agent.events.sending import Refusal, RefusedError
+from gossip.api.handlers.journal import MAX_PAYLOAD
 from gossip.api.retained.table import checksum_of
 from gossip.consul_events import meant_for
 from gossip.events import MemberStatus
 from gossip.patterns import MAX_PATTERN
 from gossip.system.machine import machine_of
-from gossip.wire.report import InLog, Question, Report
+from gossip.wire.report import InLog, Question, Report, Run
 
 if TYPE_CHECKING:
     from agent.events.selection import Selection
@@ -76,12 +81,30 @@ class Retries:
         Raise `RefusedError`.
         """
         has_skipped_events = self._cluster.first_event_time > 1
-        if not (has_skipped_events and self._entries(event)) or self._has_logged(event):
+        if not has_skipped_events or self._has_logged(event):
+            return InLog()
+        if not self._entries(event):
+            await self._refuse_other_payload(event)
             return InLog()
         first = await self._find(event)
         if first is None or self._has_logged(event):  # it may have arrived meanwhile
             return InLog()
         return first._replace(ltime=self._compare(event, selector, first))
+
+    async def _refuse_other_payload(self, event: FiredEvent) -> None:
+        """Raise `RefusedError` if a member has run the event's ID with another payload."""
+        question = Question(event.name, event.id, wants_log=True)
+        reports = await self._ask(self._witnesses(event), question)
+        logged = (one.in_log for one in reports if one.in_log and one.in_log.ltime)
+        if all(one.checksum == _checksum(event) for one in logged):
+            return
+
+        # The checksum also covers the selector. Only a run shows the payload, and any member may
+        # have had it.
+        replies = await self._cluster.internals.reports.ask_all(self._others(), question)
+        runs = (one.asked for one in replies.values() if isinstance(one, Report) and one.asked)
+        if any(_has_other_payload(run, event) for run in runs):
+            raise _refusal(_DIFFERS)
 
     def _compare(self, event: FiredEvent, selector: EventSelector, first: InLog) -> int:
         """Return the first event's Lamport time, unless it differs or was replaced."""
@@ -123,13 +146,17 @@ class Retries:
 
     def _witnesses(self, event: FiredEvent) -> list[str]:
         """Choose whom to ask. Those who have retained this ID, or else this name, come first."""
-        cluster = self._cluster
-        alive = {one.name for one in cluster.members() if one.status is MemberStatus.ALIVE}
-        others = sorted(filter(cluster.gives_receipts, alive - {cluster.config.name}))
+        others = self._others()
         Random(event.id).shuffle(others)
         priority = {one.origin: 1 for one in self._entries(event)}
         priority |= {one.origin: 2 for one in self._entries(event) if one.id == event.id}
         return sorted(others, key=lambda name: -priority.get(name, 0))[:WITNESSES]
+
+    def _others(self) -> list[str]:
+        """Return the other members that can be asked."""
+        cluster = self._cluster
+        alive = {one.name for one in cluster.members() if one.status is MemberStatus.ALIVE}
+        return sorted(filter(cluster.gives_receipts, alive - {cluster.config.name}))
 
     async def _ask(self, members: list[str], question: Question) -> list[Report]:
         """Return the reports that arrive in time."""
@@ -167,6 +194,14 @@ def in_parts(selection: Selection, parts: int) -> Selection:
 def _checksum(event: FiredEvent) -> int:
     """Sum up what a retry must not change, in 32 bits, which any reader of JSON can hold."""
     return checksum_of((event.payload, meant_for(event))) >> 32
+
+
+def _has_other_payload(run: Run, event: FiredEvent) -> bool:
+    """Whether a run is known to have had another payload. It keeps only the start of a long one."""
+    if run.payload is None:
+        return False
+    start = b64encode(event.payload[:MAX_PAYLOAD]).decode()
+    return run.size != len(event.payload) or run.payload != start
 
 
 def _refusal(cause: str) -> RefusedError:

@@ -22,9 +22,12 @@ from agent.flags import Flag, UsageError
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
-    from typing import Any
+    from typing import Any, TypeAlias
 
     from agent.commands.support.base import Context
+
+    _Event: TypeAlias = tuple[str, str | None]
+    """An ID, and its payload in base64 if that is known."""
 
 __all__ = ["COMMAND"]
 
@@ -111,30 +114,49 @@ def _rows(members: Mapping[str, Any]) -> Iterator[tuple[str, str, str, str]]:
     def order(name: str) -> tuple[int, bool]:
         return -members[name].get("LTime", -1), members[name]["State"] != "handled"
 
-    groups: dict[tuple[str, str, str], list[str]] = {}
+    events = _events(members)
+    groups: dict[tuple[_Event, str, str], list[str]] = {}
     for name in sorted(members, key=order):
         last = members[name]
-        groups.setdefault((last.get("ID", ""), last["State"], _cause(last)), []).append(name)
-    labels = _labels(members)
-    for (ident, state, cause), names in groups.items():
+        groups.setdefault((events[name], last["State"], _cause(last)), []).append(name)
+    labels = _labels(set(events.values()))
+    for (event, state, cause), names in groups.items():
         newest = max(members[name].get("At", _UNKNOWN_TIME) for name in names)
         at = "" if newest.startswith(_UNKNOWN_TIME) else spoken_moment(newest)
         first, *more = _wrapped(names)
-        yield labels.get(ident, "-"), state, first, f"{at}  {cause}".strip()
+        yield labels[event], state, first, f"{at}  {cause}".strip()
         yield from (("", "", line, "") for line in more)
 
 
-def _labels(members: Mapping[str, Any]) -> dict[str, str]:
+def _events(members: Mapping[str, Any]) -> dict[str, _Event]:
+    """Return the event that each member ran. One ID may have been used for several payloads.
+
+    A member that has not kept its payload is shown with that of the others, if they agree.
+    """
+    events = {name: (last.get("ID", ""), last.get("Payload")) for name, last in members.items()}
+    known: dict[str, set[str]] = {}
+    for ident, payload in events.values():
+        if payload is not None:
+            known.setdefault(ident, set()).add(payload)
+    for name, (ident, _) in events.items():
+        if len(known.get(ident, ())) == 1:
+            (payload,) = known[ident]
+            events[name] = ident, payload
+    return events
+
+
+def _labels(events: set[_Event]) -> dict[_Event, str]:
     """Name each event by its payload. The start of its ID is added where that is not enough."""
-    payloads: dict[str, str] = {}
-    for last in members.values():
-        if "ID" in last and not payloads.get(last["ID"]):
-            payloads[last["ID"]] = short_payload(last["Payload"])
-    counts = Counter(payloads.values())
-    return {
-        ident: payload if payload and counts[payload] == 1 else f"{payload} ({ident[:13]})".strip()
-        for ident, payload in payloads.items()
-    }
+    counts = Counter(short_payload(payload) for _, payload in events)
+    labels = {}
+    for ident, payload in events:
+        label = short_payload(payload)
+        if not ident:
+            label = "-"
+        elif not label or counts[label] > 1:
+            label = f"{label} ({ident[:13]})".strip()
+        labels[ident, payload] = label
+    return labels
 
 
 def _cause(last: Mapping[str, Any]) -> str:

@@ -78,9 +78,23 @@ def _list(context: Context, client: Client, query: dict[str, object]) -> None:
         header = ["LTime", "ID", *["Fired"] * fired, *["Origin"] * origin, "Name", "Payload"]
         rows = (_row(event, origin=origin, fired=fired) for event in events)
         context.print(columns([header, *rows]))
+    elif "name" in query and _is_in_log(client, query["name"]):
+        context.note(
+            "the list has no event of this name, but the agent's log does: "
+            f"add -after={OLDEST} to read it"
+        )
     for entry in entries:
         if not _is_event(entry):
             context.note(_notice(entry))
+
+
+def _is_in_log(client: Client, name: object) -> bool:
+    """The list lacks large events, and all but the last 256 since the agent's start."""
+    try:
+        entries, _ = _page(client.get(FEED_PATH, {"name": name}))
+    except ApiError:  # Consul has no log, and a hint must not fail the command
+        return False
+    return any(map(_is_event, entries))
 
 
 def _follow(context: Context, client: Client, query: dict[str, object]) -> None:

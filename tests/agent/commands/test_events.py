@@ -472,3 +472,30 @@ def test_a_terminal_shows_the_counts_of_a_response_that_began_late(fake, gossip,
     fake.answer("/v1/event/fire/x", Answer(200, body, LINES))
     assert f"Event ID: {event(1)['ID']}" in gossip("event", "-handled", "x").err
     assert shown == ["Waiting: 2 running", ""]
+
+
+def test_an_event_that_only_the_log_has_gets_a_hint(fake: FakeAgent, gossip: Any) -> None:
+    fake.answer(FEED, page("c-2", MISSED, entry(1)))
+
+    code, out, err = gossip("events", "-name=deploy")
+
+    assert (code, out) == (0, "")
+    assert "-after=oldest" in err
+    assert fake.requests_for(FEED)[0].query == {"name": "deploy"}
+
+
+@pytest.mark.parametrize(
+    "answer", [page("c-0"), page("c-1", MISSED), Answer(404, b""), Answer.of([])]
+)
+def test_a_name_that_no_log_has_gets_no_hint(fake: FakeAgent, gossip: Any, answer: Answer) -> None:
+    fake.answer(FEED, answer)
+
+    assert gossip("events", "-name=deploy") == (0, "", "")
+
+
+def test_the_log_is_not_read_if_the_list_gives_an_output(fake: FakeAgent, gossip: Any) -> None:
+    fake.events = [event(1)]
+
+    assert gossip("events", "-name=deploy").err == ""
+    assert gossip("events", "-name=other", "-format=json") == (0, "[]\n", "")
+    assert fake.requests_for(FEED) == []

@@ -50,6 +50,8 @@ __all__ = [
 SPREAD = 1.0
 """Seconds by which a member may have begun an event before those that answer."""
 NOBODY = "no member is selected"
+NO_RUNS = "no member has run this event"
+ONLY_OUTSIDERS = "no known event selects the members that cannot answer"
 LEFT_IN_ROLLOUT = "it left after its turn in the rollout"
 DRIFTED = "other members under the same selector have another payload"
 DRIFTED_BY_MOVE = "it ran this before a move, and other members under that selector differ"
@@ -128,6 +130,7 @@ class LastRun(NamedTuple):
         is_behind: it has neither the retained event that selects it, nor a newer one that does.
         is_ahead: it has a newer payload than a new machine like it would get.
         is_unselected: no known event selects it now, so its run shows no deployment.
+        is_outsider: no known event selects it, and it is wrong only because it cannot answer.
         is_undone: its run has replaced a successful one whose event was made later.
         is_not_reached: it is wrong only because an unfinished rollout has not come to it.
         is_in_progress: it is wrong only for lack of time; see `agent.deploy.progress`.
@@ -144,6 +147,7 @@ class LastRun(NamedTuple):
     is_behind: bool = False
     is_ahead: bool = False
     is_unselected: bool = False
+    is_outsider: bool = False
     is_undone: bool = False
     is_not_reached: bool = False
     is_in_progress: bool = False
@@ -171,7 +175,18 @@ class LastRuns(NamedTuple):
         """Why the members cannot be said to have what they should, or an empty string."""
         if any(last.is_undone for last in self.members.values()):
             return UNDONE
+        if self._lacks_only_outsiders:
+            return ONLY_OUTSIDERS
         return self._fault or (SET_ASIDE if self.aside else "")
+
+    @property
+    def _lacks_only_outsiders(self) -> bool:
+        """That is no known fault, but no success either: they may have run an unknown event."""
+        others = {name: last for name, last in self.members.items() if not last.is_outsider}
+        if len(others) == len(self.members) or self.unfinished or self.aside:
+            return False
+        are_right = all(last.verdict.is_right for last in others.values())
+        return are_right and self._replace(members=others).reason in {"", NO_RUNS}
 
     @property
     def _fault(self) -> str:
@@ -182,7 +197,7 @@ class LastRuns(NamedTuple):
         if any(last.is_behind for last in wrong):
             return "some members are behind the retained event"
         if not events:
-            return "no member has run this event" if self.members else NOBODY
+            return NO_RUNS if self.members else NOBODY
         if not wrong:
             has_evidence = any(one.run and not one.is_unselected for one in self.members.values())
             return "" if has_evidence else "the members ran only events that no longer select them"
@@ -384,7 +399,8 @@ def _judge_without_report(findings: Findings, deployments: MemberDeployments) ->
     answer = findings.answers[member.name]
     remark = _why_it_must_return(findings, deployments) if member.status in AWAY else ""
     verdict = judge(answer.observed, DesiredState(must_return=bool(remark)))
-    return LastRun(verdict, remark=answer.remark_on(verdict) or remark)
+    is_outsider = not (verdict.is_right or deployments.selecting)
+    return LastRun(verdict, remark=answer.remark_on(verdict) or remark, is_outsider=is_outsider)
 
 
 def _why_it_must_return(findings: Findings, deployments: MemberDeployments) -> str:

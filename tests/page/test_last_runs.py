@@ -213,5 +213,36 @@ async def test_a_member_that_the_retained_event_does_not_select_is_not_down(page
         # Now the retained event is not the only deployment, so its selector would hide a run.
         await db.put("/v1/event/fire/deploy?receipts=handled&member=db-1", b"v2")
         await page.reload()
-        await shows(page, "#runs-gist", "Incomplete: 1 down.")
+        await shows(page, "#runs-gist .suspect", "No answer: 1 down.")
         await expect(page.locator("#runs-subject")).to_have_text("deploy")
+        await shows(page, "#runs-result", "db-1")
+
+
+async def test_only_an_event_that_selects_a_failed_member_is_incomplete(page):
+    async with running("east-2", pool=CALM) as agent, running("east-3", pool=CALM) as other:
+        await agent.monitor.incidents.start()
+        await join(agent, other)
+        others = Invented(agent)
+        others.join("east-1")
+        await agent.put("/v1/event/fire/hi?receipts&member=east-3")
+        others.fail("east-1")
+        await page.goto(url_of(agent))
+        gist = "No answer: 1 down. No known event selects the members that cannot answer."
+        await shows(page, "#runs-gist", gist)
+        await counts(page, "#runs-gist .failed", 0)
+        await shows(page, "#events-summary", "none listed; see the timeline")
+
+        assert (await agent.put("/v1/event/fire/hi?node=east-1")).status == 200
+        await page.reload()
+        await shows(page, "#runs-gist .failed", "Incomplete: 1 down.")
+
+
+async def test_each_payload_of_one_id_has_its_own_card(page):
+    run = {"State": "handled", "Right": True, "ID": ROLLOUT, "LTime": 9, "At": ago(60)}
+    members = {"web-1": run | {"Payload": "djE="}, "web-2": run | {"Payload": "djI="}}
+    answer = {"Complete": False, "Reason": "bad", "Members": members}
+    async with staged(2) as pool:
+        pool.mark("deploy", 900)
+        await page.route("**/event/receipts/*", lambda route: route.fulfill(json=answer))
+        await page.goto(pool.url)
+        await shows(page, CARDS, [re.compile("v1.*web-1"), re.compile("v2.*web-2")])

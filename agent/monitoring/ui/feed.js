@@ -15,6 +15,8 @@ const RETURNS = { // by the state before `alive`
 // What an empty list says, by `state.loaded`.
 const NO_CHANGES = { done: "Nothing has changed yet.", failed: "Cannot load earlier changes." };
 const NO_EVENTS = { done: "none yet", failed: "cannot be loaded" };
+// The list lacks large events, those for other members, and those from before the agent's start.
+const ONLY_IN_TIMELINE = { ...NO_EVENTS, done: "none listed; see the timeline" };
 
 function detailOf({ Before, After, Planned, Accusers }) {
   if (After === "alive") return RETURNS[Before] ?? "is back";
@@ -63,7 +65,8 @@ export function renderFeed() {
   const summary = last && [`${number(events.length)} recent · latest: `, bdi(short(last.Name))];
   const missed = notices.reduce((sum, { Count }) => sum + (Count ?? 0), 0);
   const warning = missed ? [" · ", status("suspect", `${number(missed)} missed`)] : [];
-  fill($("events-summary"), summary ?? NO_EVENTS[loaded.events] ?? "loading", warning);
+  const empty = state.history?.events?.length ? ONLY_IN_TIMELINE : NO_EVENTS;
+  fill($("events-summary"), summary ?? empty[loaded.events] ?? "loading", warning);
   const rows = [...events, ...notices].map((item) => [item, item.FiredAt && clock(item.FiredAt)]);
   list($("event-list"), rows.reverse(), row);
 }

@@ -9,6 +9,7 @@
 // A member that is down cannot say whether it has a handler. If a name has exactly one retained
 // event, the result therefore uses that event's filter, and names the members that it has not
 // counted. It counts all if one outside the filter has run the event or has a critical check.
+// Otherwise such a member is a warning and no fault, if the agent says that no event selects it.
 
 import { request } from "./api.js";
 import { $, bdi, fill, html, list, muted, status, wordsIn } from "./dom.js";
@@ -27,6 +28,7 @@ const FIRST_SHOWN = 10; // events, until the reader asks for all
 // `Reason`s of the agent
 const BLAMES_MEMBERS = /^(some members|the members last|the last rollout) /;
 const NEVER_RAN = "no member has run this event";
+const ONLY_OUTSIDERS = "no known event selects the members that cannot answer";
 
 const NOT_RETAINED = "The newest event is not retained, so new machines will get an older one.";
 const MIXED = "The members last ran different payloads. To require one, use gossip receipts -expect.";
@@ -75,10 +77,17 @@ function card(members) {
   return html("li", { tabindex: -1 }, title, wrong, critical, atWork, notReached, right);
 }
 
+/** Split the members of one ID if it was used for several payloads. Some may not have kept theirs. */
+function byPayload(members) {
+  const groups = Map.groupBy(members, ([, { Payload }]) => Payload ?? null);
+  const known = [...groups.keys()].filter((payload) => payload !== null);
+  return known.length > 1 ? [...groups.values()] : [members];
+}
+
 /** Events with a wrong member come first, so that the limit hides them last. Then the newest. */
 function cards(members) {
   const age = ([[, { LTime }]]) => LTime ?? -1;
-  const events = [...Map.groupBy(members, ([, { ID }]) => ID).values()];
+  const events = [...Map.groupBy(members, ([, { ID }]) => ID).values()].flatMap(byPayload);
   events.sort((a, b) => hasBad(b) - hasBad(a) || age(b) - age(a));
   const shown = html("ol", { class: "cards" }, events.slice(0, FIRST_SHOWN).map(card));
   const more = html("button", {}, `Show ${number(events.length - FIRST_SHOWN)} more`);
@@ -146,6 +155,7 @@ function verdictOn(answer, members, rollout) {
   }
   if (Complete) return HasCritical ? ["suspect", "Handled, but not healthy."] : ["alive", "Complete."];
   if (Reason === NEVER_RAN && !rollout) return ["left", "No runs."]; // many have no handler
+  if (Reason === ONLY_OUTSIDERS) return ["suspect", open ? `No answer: ${open}.` : "No answer."];
   return ["failed", open ? `Incomplete: ${open}.` : "Incomplete."];
 }
 

@@ -51,7 +51,6 @@ SPREAD = 1.0
 """Seconds by which a member may have begun an event before those that answer."""
 NOBODY = "no member is selected"
 NO_RUNS = "no member has run this event"
-ONLY_OUTSIDERS = "no known event selects the members that cannot answer"
 LEFT_IN_ROLLOUT = "it left after its turn in the rollout"
 DRIFTED = "other members under the same selector have another payload"
 DRIFTED_BY_MOVE = "it ran this before a move, and other members under that selector differ"
@@ -175,13 +174,14 @@ class LastRuns(NamedTuple):
         """Why the members cannot be said to have what they should, or an empty string."""
         if any(last.is_undone for last in self.members.values()):
             return UNDONE
-        if self._lacks_only_outsiders:
-            return ONLY_OUTSIDERS
         return self._fault or (SET_ASIDE if self.aside else "")
 
     @property
-    def _lacks_only_outsiders(self) -> bool:
-        """That is no known fault, but no success either: they may have run an unknown event."""
+    def lacks_only_outsiders(self) -> bool:
+        """Whether the only wrong members cannot answer, and no known event selects them.
+
+        That is no known fault, but no success either: they may have run an unknown event.
+        """
         others = {name: last for name, last in self.members.items() if not last.is_outsider}
         if len(others) == len(self.members) or self.unfinished or self.aside:
             return False

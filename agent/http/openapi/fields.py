@@ -31,6 +31,8 @@ MEANINGS: dict[str, dict[str, str]] = {
         "absent, it was not.",
         "HasCritical": "A selected member has `Critical`.",
         "HasLost": "With `?expect=`: a selected member has lost a check.",
+        "OnlyUnselected": "Without `?expect=`: the result is incomplete only because of members "
+        "that cannot answer, and that no known event selects.",
         "Mixed": "The selected members last ran different payloads.",
         "InProgress": "Without `?expect=`: a rollout has not stopped, and its members show recent "
         "work.",

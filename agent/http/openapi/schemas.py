@@ -154,6 +154,7 @@ _SHAPES: dict[str, Schema] = {
         HasLost=BOOLEAN,
         Mixed=BOOLEAN,
         InProgress=BOOLEAN,
+        OnlyUnselected=BOOLEAN,
         Warnings=TEXTS,
     ),
     "RetainedEvents": _object(

@@ -28,8 +28,8 @@ const FIRST_SHOWN = 10; // events, until the reader asks for all
 // `Reason`s of the agent
 const BLAMES_MEMBERS = /^(some members|the members last|the last rollout) /;
 const NEVER_RAN = "no member has run this event";
-const ONLY_OUTSIDERS = "no known event selects the members that cannot answer";
 
+const ONLY_UNSELECTED = "No known event selects the members that cannot answer.";
 const NOT_RETAINED = "The newest event is not retained, so new machines will get an older one.";
 const MIXED = "The members last ran different payloads. To require one, use gossip receipts -expect.";
 
@@ -100,8 +100,9 @@ function cards(members) {
 }
 
 /** The agent's verdict covers all members, including those that the token may not read. */
-function explanation({ Complete, Reason }, members) {
+function explanation({ Complete, Reason, OnlyUnselected }, members) {
   if (Complete) return "Each member has handled the newest event that selects it.";
+  if (OnlyUnselected) return ONLY_UNSELECTED;
   const isHidden = BLAMES_MEMBERS.test(Reason) && !members.some(isWrong);
   return sentence(Reason) + (isHidden ? " The token may not read all members." : "");
 }
@@ -148,14 +149,14 @@ const goesWell = ({ InProgress }, members) => InProgress && members.filter(isWro
 
 /** The tone and the first words of the summary. */
 function verdictOn(answer, members, rollout) {
-  const { Complete, Reason, HasCritical } = answer;
+  const { Complete, Reason, HasCritical, OnlyUnselected } = answer;
   const open = problems(members).join(", ");
   if (goesWell(answer, members)) {
     return [HasCritical ? "suspect" : "leaving", open ? `In progress: ${open}.` : "In progress."];
   }
   if (Complete) return HasCritical ? ["suspect", "Handled, but not healthy."] : ["alive", "Complete."];
   if (Reason === NEVER_RAN && !rollout) return ["left", "No runs."]; // many have no handler
-  if (Reason === ONLY_OUTSIDERS) return ["suspect", open ? `No answer: ${open}.` : "No answer."];
+  if (OnlyUnselected) return ["suspect", open ? `No answer: ${open}.` : "No answer."];
   return ["failed", open ? `Incomplete: ${open}.` : "Incomplete."];
 }
 

@@ -291,25 +291,26 @@ def test_a_stopped_rollout_is_settled_if_nothing_is_left(
 
 
 FOR_A = event(5, "v2", ONLY_A)
-FAULT = "some members have failed, or cannot confirm what they ran"
-ONLY_OUTSIDERS = "no known event selects the members that cannot answer"
 
 
 @pytest.mark.parametrize(
-    ("deployments", "answers", "reason"),
+    ("deployments", "answers", "is_so"),
     [
-        ([FOR_A], {"a": HAS_V2, "b": DOWN}, ONLY_OUTSIDERS),
-        ([FOR_A], {"a": HAS_V2, "b": SILENT, "c": OVERDUE}, ONLY_OUTSIDERS),
-        ([FOR_A], {"a": NO_HANDLER, "b": DOWN}, ONLY_OUTSIDERS),
-        ([], {"a": NO_HANDLER, "b": DOWN}, ONLY_OUTSIDERS),
-        ([FOR_A], {"a": DOWN, "b": NO_HANDLER}, FAULT),
-        ([FOR_A], {"a": DOWN, "b": DOWN, "c": NO_HANDLER}, FAULT),
-        ([V1, FOR_A], {"a": HAS_V2, "b": DOWN}, FAULT),
-        ([FOR_A], {"a": says(run(5, "v2", "failed")), "b": DOWN}, FAULT),
-        ([FOR_A], {"a": HAS_V1, "b": DOWN}, FAULT),
-        ([FOR_A], {"a": says(run(5, "v2"), set_aside="copied"), "b": DOWN}, FAULT),
-        ([rollout(5, "v2", "a")], {"a": HAS_V2, "b": DOWN}, FAULT),
+        ([FOR_A], {"a": HAS_V2, "b": DOWN}, True),
+        ([FOR_A], {"a": HAS_V2, "b": SILENT, "c": OVERDUE}, True),
+        ([FOR_A], {"a": NO_HANDLER, "b": DOWN}, True),
+        ([], {"a": NO_HANDLER, "b": DOWN}, True),
+        ([FOR_A], {"a": DOWN, "b": NO_HANDLER}, False),
+        ([FOR_A], {"a": DOWN, "b": DOWN, "c": NO_HANDLER}, False),
+        ([V1, FOR_A], {"a": HAS_V2, "b": DOWN}, False),
+        ([FOR_A], {"a": says(run(5, "v2", "failed")), "b": DOWN}, False),
+        ([FOR_A], {"a": HAS_V1, "b": DOWN}, False),
+        ([FOR_A], {"a": says(run(5, "v2"), set_aside="copied"), "b": DOWN}, False),
+        ([rollout(5, "v2", "a")], {"a": HAS_V2, "b": DOWN}, False),
     ],
 )
-def test_the_reason_says_if_only_unselected_members_are_wrong(deployments, answers, reason):
-    assert judged(deployments, answers).reason == reason
+def test_the_result_says_if_only_unselected_members_are_wrong(deployments, answers, is_so):
+    found = judged(deployments, answers)
+
+    assert found.lacks_only_outsiders is is_so
+    assert found.reason == "some members have failed, or cannot confirm what they ran"

@@ -34,7 +34,7 @@ class StallLog:
         if late >= MIN_LATE and pause >= MIN_PAUSE and now - self._warned_at[0] >= 60.0:
             self._warned_at.append(now)
             logger.warning(
-                "the event loop stalled for at least %.1f s, and the pool may declare %s failed; "
+                "the event loop stalled for at least %.1f s on %s; "
                 "look for a blocking call, a paused process or a lack of CPU",
                 min(late, pause),
                 self._name,

@@ -39,8 +39,8 @@ class Datacenter(NamedTuple):
             got no answer from there.
         alive: with `failed`, the servers that the token may read; 0 if they are unknown.
         flaps: the highest count of a flapping server among those.
-        port: with `error`, where and why requests fail although gossip arrives. It is 0 if the
-            server does not show its WAN pool, so that an unreachable datacenter may be lost.
+        port: with `error`, where and why requests to a server that is listed as alive fail. It is 0
+            if the server does not show its WAN pool, so that an unreachable datacenter may be lost.
         expected: with `due` in RFC 3339, the absent server that has announced the earliest return.
         planned: a server is `expected`, and every failed one has announced a time that is not up.
     """

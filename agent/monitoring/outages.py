@@ -168,7 +168,7 @@ class Outages:
         return [Finding("incident", headline, reason, "Run `gossip history` for the details.")]
 
     def unreachable(self, only: str = "") -> list[Finding]:
-        """Return the findings about datacenters that gossip reaches, and requests do not.
+        """Return the findings about datacenters that are listed as alive, and answer no request.
 
         They rank below every local problem: a firewall may keep requests out on purpose.
         """
@@ -176,20 +176,21 @@ class Outages:
         found = [one for one in datacenters if one.port and only in {"", one.name}]
         announced = [_announced_stop(one) for one in found if one.expected]
         unexplained = [one for one in found if not one.expected]
-        return [self._closed_port(unexplained), *announced] if unexplained else announced
+        return [self._unanswered(unexplained), *announced] if unexplained else announced
 
-    def _closed_port(self, found: list[Datacenter]) -> Finding:
+    def _unanswered(self, found: list[Datacenter]) -> Finding:
+        """A cut link looks like a closed port until the WAN pool declares the servers dead."""
         first = found[0]
         named = some_names([one.name for one in found], MAX_NAMED)
         subject = f"Datacenters {named} are" if found[1:] else f"Datacenter {named} is"
         ports = some_names(sorted({str(one.port) for one in found}))
         reason = (
-            f"Gossip reaches {first.name}, but the last probe from a server of "
-            f"{self._own} failed ({first.error}). Events and other requests take the same path."
+            f"The last probe of {first.name} from a server of {self._own} failed ({first.error}). "
+            "Events and other requests take the same path."
         )
         step = (
-            f"Check that the servers of {first.name} run, and that those of {self._own} can reach "
-            f"their TCP port {first.port}. Behind NAT, set advertise_addr_wan."
+            f"Check the network link to {first.name}, that its servers run, and that those of "
+            f"{self._own} can reach their TCP port {first.port}. Behind NAT, set advertise_addr_wan."
         )
         return Finding("datacenter", f"{subject} unreachable on port {ports}", reason, step)
 

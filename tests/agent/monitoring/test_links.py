@@ -1,4 +1,4 @@
-"""A datacenter that gossip reaches and requests do not, and a WAN join that fails."""
+"""A datacenter that is listed as alive and answers no request, and a WAN join that fails."""
 
 import asyncio
 from contextlib import asynccontextmanager
@@ -50,6 +50,18 @@ async def test_an_announced_stop_is_not_blamed_on_the_port():
         seen = await overview(one)
     assert seen["Headline"].startswith("Datacenter dc2 is unreachable: far.dc2 is expected back by")
     assert (seen["Next"].startswith("Wait for its return."), "NAT" in seen["Next"]) == (True, False)
+
+
+async def test_an_unreachable_datacenter_is_not_said_to_get_gossip():
+    """A cut link looks the same until the WAN pool has declared the servers dead."""
+    async with site("one", "dc1") as one, site("far", "dc2") as far:
+        await join_wan(far, one)
+        await far.listener.close()
+        await asyncio.sleep(10)
+        seen = await overview(one)
+    assert (seen["State"], seen["Datacenters"][0]["State"]) == ("datacenter", "unreachable")
+    assert "gossip reaches" not in str(seen).lower()
+    assert seen["Next"].startswith("Check the network link to dc2")
 
 
 @pytest.mark.slow

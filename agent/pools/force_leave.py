@@ -42,8 +42,7 @@ async def force_leave(cluster: Cluster, name: str, log: logging.Logger, *, prune
     """
     member = find_member(cluster, name)
     name = member.name if member else name
-    is_stored = bool(cluster.internals.departure(name)) or name in cluster.internals.awaited()
-    is_known = member is not None or is_stored or await _others_know(cluster, name)
+    is_known = member is not None or _is_stored(cluster, name) or await _others_know(cluster, name)
     try:
         status = await cluster.force_leave(name, prune=prune)
     except TimeoutError:
@@ -51,6 +50,14 @@ async def force_leave(cluster: Cluster, name: str, log: logging.Logger, *, prune
     if status in {MemberStatus.ALIVE, MemberStatus.LEAVING}:
         log.warning("force-leave of a running node, which will refute it name=%s", Value(name))
     return is_known
+
+
+def _is_stored(cluster: Cluster, name: str) -> bool:
+    """Whether an unlisted member has left, is awaited, or was removed by an earlier request."""
+    internals = cluster.internals
+    if internals.departure(name) or internals.was_removed(name):
+        return True
+    return name in internals.awaited()
 
 
 async def _others_know(cluster: Cluster, name: str) -> bool:

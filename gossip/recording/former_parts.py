@@ -12,6 +12,7 @@ from gossip.serf.event_log.past import Past
 from gossip.serf.event_log.runs import Runs
 from gossip.serf.status import rules
 from gossip.serf.status.failures import SharedFailures
+from gossip.serf.status.forced_leaves import ForcedLeaves
 from gossip.serf.status.judge import Judge
 from gossip.serf.status.standing import NO_FAREWELL
 from gossip.serf.user_events.brief import BriefStates
@@ -37,6 +38,7 @@ if TYPE_CHECKING:
 __all__ = [
     "ClockPast",
     "ForgetfulRuns",
+    "FullGraces",
     "FullStates",
     "JudgeWithoutEntries",
     "NoFailures",
@@ -68,6 +70,16 @@ class JudgeWithoutEntries(Judge):
         held = super()._standing(name, member)
         held.farewell = NO_FAREWELL
         return held
+
+
+class FullGraces(ForcedLeaves):
+    """Lets a member that was forced to leave keep its grace, like release 0.9.2."""
+
+    def __init__(self) -> None:
+        pass
+
+    def follow(self, name: str, now: float, *, prune: bool) -> None:
+        """Do nothing."""
 
 
 class SilentJudge(Judge):

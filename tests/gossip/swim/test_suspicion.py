@@ -55,6 +55,28 @@ def test_timeouts_follow_the_clusters_size(
         assert suspicion.deadline == pytest.approx(100 + after_one)
 
 
+@pytest.mark.parametrize(
+    ("grace", "members", "ended_at", "dead_at"),
+    [
+        (120, 3, 1, 4),
+        (120, 3, 50, 51),  # one more probe interval
+        (120, 10, 1, 24),  # nobody has confirmed it
+        (120, 3, 119.2, 120),
+        (2, 3, 1, 2),
+    ],
+)
+def test_the_end_of_a_grace_restores_the_usual_timeout_and_never_lengthens_one(
+    grace: float, members: int, ended_at: float, dead_at: float
+) -> None:
+    rig = Rig(silence_grace=grace)
+    rig.suspicions.begin("ann", "me", members, 0.0)
+
+    rig.suspicions.end_grace("ann", members, ended_at)
+    rig.run(200)
+
+    assert (rig.warned, rig.dead) == ([("ann", dead_at - 0.5)], [("ann", dead_at)])
+
+
 def test_the_log_of_the_size_is_cut_to_a_thousandth() -> None:
     _, shortest, _ = suspicion_bounds(Config.lan("me"), 50)  # log10(50) = 1.69897
 

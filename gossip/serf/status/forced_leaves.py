@@ -1,0 +1,115 @@
+"""Ends the `silence_grace` of a member that this node has forced to leave.
+
+A leave intent only makes a member LEAVING. It has left once it is declared dead, which a grace would
+put off for minutes. So this node gives its suspicion the timeout of a pool without a grace, and the
+others believe the verdict.
+
+That verdict looks like the end of the member's own leave (rule 5), so the member would count as away.
+A further intent removes it (rule 16), and this node sends one. It sends another a little later,
+because an intent that overtakes the verdict on its way has no such effect.
+
+    force-leave --> waiting --declared dead: repeat--> removed --a suspicion later: repeat--> (done)
+                       |                                  |
+                       '--it refutes, or says farewell----+--it is back--> (done)
+
+The wait is bounded: a suspicion runs out, and rule 29 undoes the leave of a member that answers.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING
+
+from gossip.events import MemberStatus
+from gossip.swim.members import Status
+from gossip.swim.suspicion import usual_bounds
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from gossip.serf.status.members import MemberRegistry
+    from gossip.swim.members import Record
+    from gossip.swim.membership import Membership
+
+__all__ = ["ForcedLeaves"]
+
+
+@dataclass(slots=True)
+class _Request:
+    """A force-leave. Only a running member can raise its `incarnation` after it."""
+
+    record: Record
+    incarnation: int
+    prune: bool
+
+
+class ForcedLeaves:
+    """The force-leaves of one node that wait for a verdict, at most one per member.
+
+    Args:
+        membership: has the records, the suspicions and the timers.
+        members: the member list.
+        repeat: sends the leave intent again, given the name, whether to prune, and the time.
+    """
+
+    def __init__(
+        self,
+        membership: Membership,
+        members: MemberRegistry,
+        repeat: Callable[[str, bool, float], None],
+    ) -> None:
+        self._membership = membership
+        self._members = members
+        self._repeat = repeat
+        self._waiting: dict[str, _Request] = {}
+
+    def follow(self, name: str, now: float, *, prune: bool) -> None:
+        """Follow a force-leave that has just been applied. Without a long grace, do nothing."""
+        membership, config = self._membership, self._membership.config
+        record = membership.table.get(name)
+        if record is None or record.gone or name == config.name:
+            return
+        if config.silence_grace <= self._usual_suspicion():
+            return
+        if earlier := self._waiting.get(name):
+            prune = prune or (earlier.prune and not _has_refuted(earlier))
+        else:
+            membership.timers.call_at(now, partial(self._check, name))
+        self._waiting[name] = _Request(record, record.incarnation, prune)
+
+    def _check(self, name: str, now: float) -> None:
+        membership, request = self._membership, self._waiting[name]
+        member = self._members.get(name)
+        is_leaving = member is not None and member.status is MemberStatus.LEAVING
+        if is_leaving and not _has_refuted(request):
+            if name in membership.suspicions:
+                membership.suspicions.end_grace(name, len(membership.table), now)
+            again = partial(self._check, name)
+            membership.timers.call_at(now + membership.config.gossip_interval, again)
+            return
+        del self._waiting[name]
+        if self._is_removed(request):
+            self._repeat(name, request.prune, now)
+            again = partial(self._repeat_last, request)
+            membership.timers.call_at(now + self._usual_suspicion(), again)
+
+    def _repeat_last(self, request: _Request, now: float) -> None:
+        if self._is_removed(request):
+            self._repeat(request.record.info.name, request.prune, now)
+
+    def _is_removed(self, request: _Request) -> bool:
+        """Whether the member was declared dead without a refutation, and has not been back."""
+        if request.record.status is not Status.DEAD or _has_refuted(request):
+            return False
+        member = self._members.get(request.record.info.name)
+        return member is None or member.status is MemberStatus.LEFT
+
+    def _usual_suspicion(self) -> float:
+        shortest, _ = usual_bounds(self._membership.config, len(self._membership.table))
+        return shortest
+
+
+def _has_refuted(request: _Request) -> bool:
+    """Whether the member has refuted a suspicion since the request, which it may have missed."""
+    return request.record.incarnation != request.incarnation

@@ -2,28 +2,37 @@
 
 Serf and Consul do not tell newcomers about failed members. The leave intent is therefore broadcast for
 any name, as in Serf. The other members are asked first, so that a misspelt name can be reported.
+
+Only an agent that suspects a member can end its `silence_grace`. One that has joined during the silence
+holds no suspicion, so it passes the request on to a few others, as the call `RELAY_CALL`.
 """
 
 from __future__ import annotations
 
+import asyncio
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from agent.events.look_up import is_listed
 from agent.logs.lines import Value
 from agent.model.entries import folded
-from gossip.errors import GossipError, LimitError
+from gossip.errors import AskError, GossipError, LimitError
 from gossip.events import MemberStatus
 
 if TYPE_CHECKING:
     import logging
 
     from gossip.aio import Cluster
-    from gossip.events import Member
+    from gossip.events import Member, QueryReceived
 
-__all__ = ["find_member", "force_leave"]
+__all__ = ["RELAY_CALL", "answer_relayed", "find_member", "force_leave"]
 
 TIMEOUT = 2.0
 """Seconds to wait for silent members."""
+RELAY_CALL = "_serf_force_leave"
+MAX_RELAYS = 8
+"""Members that a request is passed on to. Some may be newcomers too, or of an earlier release."""
+_PRUNE, _KEEP = b"\x01", b"\x00"
 
 
 def find_member(cluster: Cluster, name: str) -> Member | None:
@@ -43,6 +52,8 @@ async def force_leave(cluster: Cluster, name: str, log: logging.Logger, *, prune
     member = find_member(cluster, name)
     name = member.name if member else name
     is_known = member is not None or _is_stored(cluster, name) or await _others_know(cluster, name)
+    if any(one.name == name for one in cluster.internals.unlisted_suspects()):
+        await _relay(cluster, name, prune=prune)
     try:
         status = await cluster.force_leave(name, prune=prune)
     except TimeoutError:
@@ -50,6 +61,32 @@ async def force_leave(cluster: Cluster, name: str, log: logging.Logger, *, prune
     if status in {MemberStatus.ALIVE, MemberStatus.LEAVING}:
         log.warning("force-leave of a running node, which will refute it name=%s", Value(name))
     return is_known
+
+
+async def _relay(cluster: Cluster, name: str, *, prune: bool) -> None:
+    """Pass a request on. If that fails, our own broadcast still removes the member after its grace."""
+    payload = (_PRUNE if prune else _KEEP) + name.encode("utf-8", "surrogateescape")
+
+    async def call(member: str) -> None:
+        with suppress(AskError):
+            await cluster.internals.reports.call(member, RELAY_CALL, payload)
+
+    alive = (one.name for one in cluster.members() if one.status is MemberStatus.ALIVE)
+    others = [one for one in filter(cluster.gives_receipts, alive) if one != cluster.config.name]
+    with suppress(TimeoutError):
+        async with asyncio.timeout(TIMEOUT):
+            await asyncio.gather(*map(call, others[:MAX_RELAYS]))
+
+
+async def answer_relayed(cluster: Cluster, call: QueryReceived) -> None:
+    """Force a member to leave for a newcomer, if this agent suspects it.
+
+    The caller gains no power, since any member can broadcast a leave intent for any name.
+    """
+    flag, name = call.payload[:1], call.payload[1:].decode("utf-8", "surrogateescape")
+    if cluster.internals.suspects(name):
+        with suppress(TimeoutError):  # the broadcast stays queued
+            await cluster.force_leave(name, prune=flag == _PRUNE)
 
 
 def _is_stored(cluster: Cluster, name: str) -> bool:

@@ -223,3 +223,18 @@ def test_after_a_power_cut_an_event_by_tag_reaches_the_slower_machine(machines):
     assert "slow" in machines.gossip("quick", "receipts -where=app=web -expect=v1 deploy", status=2)
     machines.start("slow", join="quick", **WEB)
     machines.until(lambda: machines.ran["slow"] == ["v1"], within=90)
+
+
+@pytest.mark.parametrize(("query", "status"), [("", "left"), ("?prune", None)])
+def test_a_force_leave_at_a_newcomer_ends_the_grace_everywhere(machines, query, status):
+    suspect(machines, "paused")
+    machines.start("new", join="seed", **GRACE)
+    machines.start("bystander", join="seed", **GRACE)
+
+    machines.put("new", f"/v1/agent/force-leave/paused{query}", None)
+
+    machines.until(lambda: machines.members("seed").get("paused") == status)
+    machines.wait(10)
+    for name in ("new", "seed", "bystander"):
+        machines.gossip(name, f"event -where=app=web -handled deploy {name}")
+        machines.gossip(name, f"receipts -where=app=web -expect={name} deploy")

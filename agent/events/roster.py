@@ -99,11 +99,11 @@ class Roster:
 
     def suspects(self) -> list[Member]:
         """Return the unlisted suspects that count. They are alive, as at an agent that lists them."""
-        return [one for name, one in self._vouched.items() if self._is_suspect(name)]
+        return [one for name, one in self._vouched.items() if self.is_suspect(name)]
 
     def status_of(self, name: str) -> MemberStatus:
         """Return the status of one of the `members`, or `NONE` for any other name."""
-        if self._is_suspect(name):
+        if self.is_suspect(name):
             return MemberStatus.ALIVE
         return recorded_status(self._cluster, name)
 
@@ -118,13 +118,13 @@ class Roster:
 
     def gives_receipts(self, name: str) -> bool:
         """Whether a listed member or one of the `suspects` can say what became of an event."""
-        if self._is_suspect(name):
+        if self.is_suspect(name):
             return is_capable(self._metas[name])
         return self._cluster.gives_receipts(name)
 
     def cannot_confirm(self, name: str) -> bool:
         """Whether a member is known to give no receipts. Of other unlisted ones, that is unknown."""
-        is_known = self._is_suspect(name) or self._cluster.member(name) is not None
+        is_known = self.is_suspect(name) or self._cluster.member(name) is not None
         return is_known and not self.gives_receipts(name)
 
     def is_our_kind(self, name: str) -> bool:
@@ -136,9 +136,10 @@ class Roster:
 
     def silence_of(self, name: str, observed: str) -> str:
         """Return why a member gave no report. A call to an unlisted one only finds it unknown."""
-        return SUSPECTED if observed and self._is_suspect(name) else observed
+        return SUSPECTED if observed and self.is_suspect(name) else observed
 
-    def _is_suspect(self, name: str) -> bool:
+    def is_suspect(self, name: str) -> bool:
+        """Whether a member is one of the `suspects`. It is not retired then, whatever is stored."""
         return name in self._vouched and not recorded_status(self._cluster, name)
 
     def _not_among_members(self, unlisted: list[Member]) -> list[Member]:

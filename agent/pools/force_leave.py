@@ -94,7 +94,7 @@ def _is_stored(cluster: Cluster, name: str) -> bool:
     internals = cluster.internals
     if internals.departure(name) or internals.was_removed(name):
         return True
-    return name in internals.awaited()
+    return internals.is_awaited(name)
 
 
 async def _others_know(cluster: Cluster, name: str) -> bool:

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from agent.events.rollouts.records import RolloutRecords
+    from agent.events.roster import Roster
     from gossip.aio import Cluster
 
 __all__ = ["Retirements"]
@@ -40,8 +41,10 @@ class Retirements:
         self._is_retired = is_retired
         self._is_removed = is_removed
 
-    def is_retired(self, event: str, member: str) -> bool:
+    def is_retired(self, roster: Roster, event: str, member: str) -> bool:
         """Whether a member is gone on purpose, by the pool or the rollouts called `event`."""
+        if roster.is_suspect(member):  # a return leaves the same entry as a force-leave
+            return False
         return self._is_retired(member) or self._recorded(event, member).is_retired
 
     def is_removed(self, event: str, member: str) -> bool:

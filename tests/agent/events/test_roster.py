@@ -238,3 +238,31 @@ def test_a_force_leave_at_a_newcomer_ends_the_grace_everywhere(machines, query, 
     for name in ("new", "seed", "bystander"):
         machines.gossip(name, f"event -where=app=web -handled deploy {name}")
         machines.gossip(name, f"receipts -where=app=web -expect={name} deploy")
+
+
+@pytest.mark.parametrize("fate", ["is suspected", "is not back from a power cut"])
+def test_a_member_that_has_once_rebooted_does_not_count_as_removed(machines, fate):
+    """Its return has left the same stored entry as a force-leave does."""
+    machines.start("seed", **WEB, **GRACE)
+    machines.start("other", join="seed", **GRACE)
+    machines.start("web", join="seed", **WEB, **GRACE)
+    machines.stop("web")
+    machines.start("web", join="seed", **WEB, **GRACE)
+    machines.wait(5)
+    if fate == "is suspected":
+        machines.pause("web")
+        machines.wait(10)
+        machines.start("new", join="seed", **GRACE)
+        machines.gossip("seed", DEPLOY, status=2)
+        judge = "new"
+    else:
+        for name in ("web", "other", "seed"):
+            machines.kill(name)
+        machines.start("seed", **WEB, **GRACE)
+        machines.start("other", join="seed", **GRACE)
+        assert "on return: web" in machines.gossip("seed", DEPLOY)
+        judge = "seed"
+
+    output = machines.gossip(judge, "receipts -where=app=web -expect=v1 deploy", status=2)
+
+    assert "silent" in output

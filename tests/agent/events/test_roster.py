@@ -185,8 +185,15 @@ def test_suspects_beyond_the_bounds_of_a_roll_call_count(machines, monkeypatch, 
         assert "silent" in output
 
 
-def test_a_member_that_joins_through_a_newcomer_learns_of_the_suspect(machines):
-    suspect(machines, "paused")
+@pytest.mark.parametrize("has_rebooted", [False, True])
+def test_a_member_that_joins_through_a_newcomer_learns_of_the_suspect(machines, has_rebooted):
+    machines.start("seed", **WEB, **GRACE)
+    machines.start("paused", join="seed", **WEB, **GRACE)
+    if has_rebooted:
+        machines.stop("paused")
+        machines.start("paused", join="seed", **WEB, **GRACE)
+    machines.pause("paused")
+    machines.wait(10)
     machines.start("new", join="seed", **GRACE)
     machines.start("newer", join="new", **GRACE)
 

@@ -15,7 +15,7 @@ from agent.events.late_tags import LateTags
 from agent.logs.lines import Value
 from gossip.api.event_feed import EventFeed
 from gossip.api.handlers.ids import KnownIds
-from gossip.api.handlers.outcomes import skipped_for_tags
+from gossip.api.handlers.outcomes import failure, skipped_for_tags
 from gossip.consul_events import (
     EVENT_PREFIX,
     INTERNAL_PREFIX,
@@ -40,6 +40,7 @@ log = logging.getLogger(__name__)
 NEW_LEADER = "consul:new-leader"
 """The event that a server fires when it becomes leader. The payload is its name."""
 _INTERNAL, _REPEAT, _FILTERED, _OTHER_TAGS = "internal", "repeat", "filtered", "other tags"
+_ID_FOR_OTHERS = failure("it skipped the event, because its ID was first fired for other members")
 
 
 class Screening:
@@ -127,7 +128,10 @@ class Screening:
                 return Receipt(ReceiptState.FILTERED)
             visible = self.ids.visible_copy(logged)
             if visible is None and (fired := fired_event(logged)).tag_selector:
-                return skipped_for_tags(has_them_now=self.feed.has_tags_for(fired))
+                has_tags = self.feed.has_tags_for(fired)
+                if has_tags and self._was_first_for_others(logged, fired):
+                    return _ID_FOR_OTHERS
+                return skipped_for_tags(has_them_now=has_tags)
             if visible and self.feed.withholds(visible):
                 return Receipt(ReceiptState.PENDING)
         outcome = Receipt(ReceiptState.RECEIVED)
@@ -140,6 +144,12 @@ class Screening:
                 return skipped_for_tags(has_them_now=self.feed.has_tags_for(fired_event(visible)))
         # Our own clients get no standard error either, since they may be on another machine.
         return outcome if self._sends_stderr() else Receipt(*outcome, newer=outcome.newer)
+
+    def _was_first_for_others(self, logged: UserEvent, fired: FiredEvent) -> bool:
+        """Whether the filters of an earlier event with the same ID left this agent out."""
+        with suppress(WireError, EventError):
+            return not all(map(self._is_for_us, self.ids.copies(logged.name, fired.id.encode())))
+        return False
 
     def _is_for_us(self, event: UserEvent) -> bool:
         return select_event(event, self._node_name, self._services()) is not None

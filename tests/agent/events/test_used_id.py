@@ -74,3 +74,18 @@ def test_an_id_that_no_member_has_run_may_get_another_payload(machines):
     machines.gossip("new", f"{EVENT} -retain -where=app=web deploy v2")
 
     assert machines.ran == {"new": ["v2"]}
+
+
+def test_a_member_that_the_first_event_left_out_says_why_it_skips_the_second(machines):
+    machines.start("canary", **WEB)
+    machines.start(
+        "older", join="canary", tags={"app": "web"}, event_handlers=("user:deploy=true",)
+    )
+    machines.gossip("canary", f"{EVENT} -member=canary deploy v1")
+    machines.wait(5)
+    machines.start("new", join="canary", **WEB)
+
+    output = machines.gossip("new", f"{EVENT} -retain -where=app=web deploy v1", status=2)
+
+    assert "its ID was first fired for other members" in output
+    assert "older" not in machines.ran

@@ -5,8 +5,10 @@ from __future__ import annotations
 import errno
 import json
 import os
+import re
 import stat
 from contextlib import suppress
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from agent.config.files import MAX_FILE, DocumentError, read_document
@@ -15,7 +17,6 @@ from gossip.system.files import remove_unfinished, write_private
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
-    from pathlib import Path
 
 __all__ = ["TagsFileError", "read_tags", "tidy", "write_tags"]
 
@@ -83,10 +84,21 @@ def _write(path: Path, data: bytes) -> None:
     except OSError as error:
         # A rename over a mount is EBUSY. In a container, the folder may refuse a new file first.
         is_folder_closed = error.errno in {errno.EACCES, errno.EROFS}
-        if error.errno == errno.EBUSY or (is_folder_closed and os.path.ismount(path.resolve())):
+        if error.errno == errno.EBUSY or (is_folder_closed and _is_mounted(path)):
             _overwrite(path, data)
         else:
             raise
+
+
+def _is_mounted(path: Path) -> bool:
+    """Whether a file is a mount point. `os.path.ismount` misses a bind mount from the same disk."""
+    target = os.fsencode(path.resolve())
+    escaped = re.sub(rb"[ \t\n\\]", lambda found: b"\\%03o" % ord(found[0]), target)
+    try:
+        mounts = Path("/proc/self/mounts").read_bytes().splitlines()
+    except OSError:  # not Linux
+        return False
+    return any(line.split(b" ")[1] == escaped for line in mounts)
 
 
 def _overwrite(path: Path, data: bytes) -> None:

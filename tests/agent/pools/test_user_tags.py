@@ -455,21 +455,24 @@ def test_the_file_keeps_its_mode_and_a_new_one_is_private(file, mode):
 
 @pytest.mark.system
 @pytest.mark.parametrize("folder", ["rw", "ro"])
-def test_a_file_that_is_mounted_alone_grows_and_shrinks(file, folder):
+@pytest.mark.parametrize(
+    "source", ["-t tmpfs none", "--bind 'e tc'"], ids=["other disk", "same disk"]
+)
+def test_a_file_that_is_mounted_alone_grows_and_shrinks(file, folder, source):
     require_namespaces("unshare", "--mount", "mount", "-t", "tmpfs", "none", str(file.parent))
     file.write_text('{"a": "1"}')
-    (file.parent / "etc").mkdir()
+    (file.parent / "e tc").mkdir()
     script = f"""
-        mount -t tmpfs none etc; touch etc/tags; mount -o remount,bind,{folder} etc
-        mount --bind tags.json etc/tags
+        mount {source} 'e tc'; touch 'e tc/tags'; mount -o remount,bind,{folder} 'e tc'
+        mount --bind tags.json 'e tc/tags'
         "$@"
     """
     program = """if True:
         from pathlib import Path
         from agent.pools.tags_file import read_tags, write_tags
         for tags in ({"a": "1", "b": "x" * 100}, {"c": "2"}):
-            write_tags(Path("etc/tags"), tags)
-            assert read_tags(Path("etc/tags")) == tags
+            write_tags(Path("e tc/tags"), tags)
+            assert read_tags(Path("e tc/tags")) == tags
     """
     inside = ["unshare", "--map-root-user", "--mount", "sh", "-ec", script, "sh"]
     environment = os.environ | {"PYTHONPATH": str(ROOT)}

@@ -273,3 +273,23 @@ def test_a_member_that_has_once_rebooted_does_not_count_as_removed(machines, fat
     output = machines.gossip(judge, "receipts -where=app=web -expect=v1 deploy", status=2)
 
     assert "silent" in output
+
+
+@pytest.mark.parametrize("order", [("new-pod", "runner"), ("runner", "new-pod")])
+def test_a_retry_does_not_differ_by_a_peer_that_only_one_agent_awaits(machines, order):
+    machines.start("old-pod", **WEB)
+    machines.start("runner", join="old-pod")
+    machines.wait(5)
+    machines.kill("runner")
+    machines.stop("old-pod")
+    machines.start("new-pod", **WEB)
+    machines.start("runner", join="new-pod")
+    event = "event -id=7c9e6679-7425-40de-944b-e07fc1f90ae7 -handled"
+    first, second = order
+    machines.gossip(first, f"{event} -where=app=web deploy v1")
+
+    output = machines.gossip(second, f"{event} -where=app=web deploy v1")
+
+    assert "different" not in output
+    assert "will get the event" not in output
+    assert "different" in machines.gossip(second, f"{event} -member=runner deploy v1", status=2)

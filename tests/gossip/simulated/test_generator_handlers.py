@@ -46,6 +46,16 @@ def exhausted_later(function):
     return wrapper
 
 
+def advanced(function):
+    @wraps(function)
+    async def wrapper(event):
+        generator = function(event)
+        await anext(generator)
+        return generator
+
+    return wrapper
+
+
 class Proxy:
     """Runs a generator function, and passes for it, as the decorators of ``wrapt`` do."""
 
@@ -92,7 +102,14 @@ async def test_a_handler_whose_body_never_ran_has_failed(gossip_cluster, caplog,
 
 @pytest.mark.sampled
 @pytest.mark.parametrize(
-    "handler", [exhausted(plain), exhausted_later(asynchronous), Proxy(plain), returns_a_generator]
+    "handler",
+    [
+        exhausted(plain),
+        exhausted_later(asynchronous),
+        advanced(asynchronous),
+        Proxy(plain),
+        returns_a_generator,
+    ],
 )
 async def test_a_handler_whose_body_ran_is_handled(gossip_cluster, handler):
     receipt = await receipt_of(gossip_cluster["node1"], handler)

@@ -71,6 +71,10 @@ class Retries:
         found = self._sender.logged(question.name, question.event)
         if found is None:
             return report._replace(in_log=InLog())
+        if report.asked and report.asked.payload is None:  # only the last run keeps its payload
+            payload = found.event.payload
+            run = report.asked._replace(payload=_start_of(payload), size=len(payload))
+            report = report._replace(asked=run)
         parts = 1 + len(self._sender.logged_parts(found.event))
         return report._replace(in_log=InLog(found.ltime, _checksum(found.event), parts))
 
@@ -200,8 +204,12 @@ def _has_other_payload(run: Run, event: FiredEvent) -> bool:
     """Whether a run is known to have had another payload. It keeps only the start of a long one."""
     if run.payload is None:
         return False
-    start = b64encode(event.payload[:MAX_PAYLOAD]).decode()
-    return run.size != len(event.payload) or run.payload != start
+    return run.size != len(event.payload) or run.payload != _start_of(event.payload)
+
+
+def _start_of(payload: bytes) -> str:
+    """Return a payload as `Run.payload` has it."""
+    return b64encode(payload[:MAX_PAYLOAD]).decode()
 
 
 def _refusal(cause: str) -> RefusedError:

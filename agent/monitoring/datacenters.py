@@ -12,6 +12,7 @@ from agent.pools.servers import leader_of, raft_may_lead, server_of
 from gossip.events import MemberStatus
 from gossip.serf.tags import promise_in
 from gossip.stories import Story
+from gossip.swim.evidence import State
 from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:
@@ -43,6 +44,7 @@ class Datacenter(NamedTuple):
             if the server does not show its WAN pool, so that an unreachable datacenter may be lost.
         expected: with `due` in RFC 3339, the absent server that has announced the earliest return.
         planned: a server is `expected`, and every failed one has announced a time that is not up.
+        suspected: the WAN pool suspects all of its alive servers, as after a cut.
     """
 
     name: str
@@ -55,6 +57,7 @@ class Datacenter(NamedTuple):
     expected: str = ""
     due: str = ""
     planned: bool = False
+    suspected: bool = False
 
     def render(self) -> dict[str, Any]:
         """Return the JSON."""
@@ -98,6 +101,7 @@ class Federation(NamedTuple):
                 shorten(one.text("Expected"), MAX_TEXT),
                 shorten(one.text("Due"), MAX_TEXT),
                 one.truth("Planned"),
+                one.truth("Suspected"),
             )
             for one in body.objects("Datacenters")
         )
@@ -120,7 +124,8 @@ def federation_of(wan: Pool, own: str, shows: Callable[[str], bool]) -> Federati
         shown = [one for one in servers if shows(one.name)]
         alive, failed = _count(shown, MemberStatus.ALIVE), _count(shown, MemberStatus.FAILED)
         flaps = max((flapping[one.name].count for one in shown if one.name in flapping), default=0)
-        datacenter = Datacenter(name, _state(servers), alive, failed, flaps)
+        suspected = _are_suspected(wan, servers)
+        datacenter = Datacenter(name, _state(servers), alive, failed, flaps, suspected=suspected)
         datacenters.append(_with_expected(datacenter, wan, servers, shown))
     # After a restart, the pool has no record of the servers that failed before.
     is_cut_off = wan.seeds.isolated and not _count(members, MemberStatus.FAILED)
@@ -175,6 +180,11 @@ def _state(servers: list[Member]) -> str:
         return "lost" if _count(servers, MemberStatus.FAILED) else "left"
     is_led = leader_of(filter(None, map(server_of, alive))) or raft_may_lead(servers)
     return "alive" if is_led else "leaderless"
+
+
+def _are_suspected(wan: Pool, servers: list[Member]) -> bool:
+    alive = [one.name for one in servers if one.status is MemberStatus.ALIVE]
+    return bool(alive) and all(wan.cluster.state_of(name) is State.SUSPECT for name in alive)
 
 
 def _count(members: Iterable[Member], status: MemberStatus) -> int:

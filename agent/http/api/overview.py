@@ -28,8 +28,8 @@ The finer rules of the fields are:
   recovery. It is empty for the WAN pool.
 * Each of ``Datacenters`` has ``Name``, ``State``, the numbers of ``Alive`` and ``Failed`` servers,
   ``Flaps``, and the ``Port`` and ``Error`` of a failed probe. ``Expected`` and ``Due`` name the
-  next server that should return, and ``Planned`` is true if all failed ones should. Names and
-  states of datacenters need no permission.
+  next server that should return, and ``Planned`` is true if all failed ones should. ``Suspected``
+  is true if the WAN pool suspects all alive ones. Names and states of datacenters need no permission.
 * Each of ``Flapping`` has ``Name`` and ``Count``. Each of ``Rollouts`` has ``Name`` and the
   ``LTime`` of the last step, the latest first, and needs ``event`` read.
 * The overview never starts a comparison for ``Agreement``. ``Score`` is 0 until it has lasted 10 s.

@@ -21,7 +21,7 @@ function buildCheck({ Node, Name, ServiceName, Output, Notes, Maintenance }) {
   return html("li", {}, html("p", {}, title), text && output(text));
 }
 
-function buildDatacenter({ Name, State, Alive, Failed, Flaps, Port, Expected }) {
+function buildDatacenter({ Name, State, Alive, Failed, Flaps, Port, Expected, Suspected }) {
   const details = [
     Port && `requests to port ${Port} fail`,
     Alive && `${plural(Alive, "server")} alive`,
@@ -29,7 +29,9 @@ function buildDatacenter({ Name, State, Alive, Failed, Flaps, Port, Expected }) 
     Flaps && `flapping, ${Flaps} times`,
     Expected && "a server is expected back",
   ];
-  const word = status(TONES[State] ?? "failed", WORDS[State] ?? State);
+  const word = State === "alive" && Suspected
+    ? status("suspect", "suspected")
+    : status(TONES[State] ?? "failed", WORDS[State] ?? State);
   const name = html("b", {}, bdi(short(Name)));
   return html("li", {}, word, " ", name, muted(["", ...details.filter(Boolean)].join(" · ")));
 }

@@ -18,7 +18,7 @@ from simulations.plans.shrink import Shortening
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
-__all__ = ["Outcome", "Search", "new_parser", "parse", "print_situations"]
+__all__ = ["Outcome", "Search", "add_features", "new_parser", "parse", "print_situations"]
 
 Story = TypeVar("Story")
 Step = TypeVar("Step")
@@ -57,6 +57,19 @@ def new_parser(program: str, description: str | None) -> argparse.ArgumentParser
     parser.add_argument("-shrink", action="store_true", help="shrink the first story that fails")
     parser.add_argument("-jobs", type=int, default=1, metavar="N", help="processes (default 1)")
     return parser
+
+
+def add_features(parser: argparse.ArgumentParser, features: Sequence[str]) -> None:
+    """Add the flag ``-with``, whose values go to ``options.features``."""
+    parser.add_argument(
+        "-with",
+        action="append",
+        default=[],
+        choices=features,
+        dest="features",
+        metavar="FEATURE",
+        help="add this to every seed; repeatable. One of: %(choices)s",
+    )
 
 
 def parse(parser: argparse.ArgumentParser, argv: Sequence[str] | None) -> argparse.Namespace:

@@ -12,8 +12,15 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from simulations.selftest.datacenters.stage import play
-from simulations.selftest.datacenters.story import Step, Story, draw
-from simulations.selftest.search import Outcome, Search, new_parser, parse, print_situations
+from simulations.selftest.datacenters.story import FEATURES, Step, Story, draw
+from simulations.selftest.search import (
+    Outcome,
+    Search,
+    add_features,
+    new_parser,
+    parse,
+    print_situations,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -21,7 +28,7 @@ if TYPE_CHECKING:
 
 class _Datacenters(Search[Story, Step, Counter[str]]):
     def draw(self, seed: int) -> Story:
-        return draw(seed)
+        return draw(seed, self.options.features)
 
     def play(self, story: Story) -> Outcome[Counter[str]]:
         stage = play(story)
@@ -41,7 +48,9 @@ class _Datacenters(Search[Story, Step, Counter[str]]):
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Run the command; returns its exit status."""
-    return _Datacenters(parse(new_parser("simulations.selftest.datacenters", __doc__), argv)).run()
+    parser = new_parser("simulations.selftest.datacenters", __doc__)
+    add_features(parser, FEATURES)
+    return _Datacenters(parse(parser, argv)).run()
 
 
 if __name__ == "__main__":

@@ -10,6 +10,7 @@ import json
 import os
 from base64 import b64encode
 from contextlib import contextmanager
+from dataclasses import replace
 from http.client import HTTPMessage
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
@@ -19,7 +20,7 @@ from urllib.parse import urlencode
 from agent.commands.rotation import rotate
 from agent.commands.support.base import CommandError
 from agent.commands.support.client import ApiError, Client, Response, refusal
-from agent.config.blocks import Ports
+from agent.config.blocks import WAN_TUNING, GossipTuning, Ports
 from simulations.selftest.deployments.story import new_fleet
 from simulations.selftest.incidents.plan import Plan
 from simulations.selftest.incidents.record import DAY, Record
@@ -59,6 +60,8 @@ def _configure(fleet: Fleet, story: Story) -> None:
     fleet.settings |= {
         "bind_addr": "0.0.0.0",  # noqa: S104 - aiohttp would bind a real socket to any other
         "encrypt": _new_key(),
+        "gossip_lan": GossipTuning(silence_grace=story.lan_grace),
+        "gossip_wan": replace(WAN_TUNING, silence_grace=story.wan_grace),
         "rejoin_after_leave": True,
         "event_handlers": ("user:job=true", "latest:deploy=true"),
     }

@@ -27,7 +27,7 @@ ALIVE = 1
 NEWS_TIME = 35.0
 """Seconds in which a whole pool catches up on events."""
 VERDICT_TIME = 120.0
-"""Seconds in which the WAN pool notices a failure."""
+"""Seconds in which the WAN pool notices a failure, beyond any grace."""
 REUNION_TIME = 200
 ALARM_END_TIME = 1000
 """Seconds until every alarm has ended. That of a flapping server ends late."""
@@ -60,6 +60,7 @@ class Stage:
         self.judge = Judge(story.sites, lambda: self.fleet.now)
         self.covered: Counter[str] = Counter()
         self._story = story
+        self._grace = max(story.lan_grace, story.wan_grace)
         self._cut: set[str] = set()
         self._soon: tuple[Any, ...] = ()
         sites.on_run = self.judge.ran
@@ -84,7 +85,7 @@ class Stage:
     def days(self, days: float) -> None:
         """Days pass. The pool forgets a server a day after it left, or three after it failed."""
         away = self._cut | {one for one in self._story.sites if f"{one}0" not in self.fleet.running}
-        self.wait(VERDICT_TIME if away else NEWS_TIME)
+        self.wait(VERDICT_TIME + self._grace if away else NEWS_TIME)
         self.sites.run(self.fleet.pass_days(days))
         is_long = days >= 3 or self.judge.days_at > 0 or self._story.leaves
         if away and is_long:
@@ -159,7 +160,7 @@ class Stage:
         before = len(self.fleet.inbox)
         for number in "01":
             self.down(site + number, "power")
-        self.wait(2 * VERDICT_TIME)
+        self.wait(2 * VERDICT_TIME + self._grace)
         self.judge.alarmed(self.fleet.inbox[before:], set(self._story.sites) - {site})
 
     def lose_link(self, one: str, other: str) -> None:
@@ -169,7 +170,7 @@ class Stage:
         self.calm()
         before = len(self.fleet.inbox)
         self.cut(one, other)
-        self.wait(VERDICT_TIME)
+        self.wait(VERDICT_TIME + self._grace)
         for site in self._story.sites:
             failed = set(self.fire(f"{site}1", "job").errors)
             self.judge.need(failed == self._cut_off(site), f"W4 {site} misses {sorted(failed)}")
@@ -182,12 +183,12 @@ class Stage:
         self.heal()
         for name in self._story.names:
             self.start(name)
-        for _ in range(REUNION_TIME // 5):
+        for _ in range(int(REUNION_TIME + self._grace) // 5):
             self.wait(5)
             if self._is_whole():
                 break
         self.wait(NEWS_TIME if judge.events else 5)
-        for _ in range(ALARM_END_TIME // 10):
+        for _ in range(int(ALARM_END_TIME + self._grace) // 10):
             if judge.open_alarms(self.fleet.inbox, self.fleet.record):
                 self.wait(10)
         alarms = judge.open_alarms(self.fleet.inbox, self.fleet.record)

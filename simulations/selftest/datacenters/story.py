@@ -2,18 +2,23 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from random import Random
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Collection, Sequence
 
-__all__ = ["Step", "Story", "draw"]
+__all__ = ["FEATURES", "Step", "Story", "draw"]
 
 Step = tuple[Any, ...]
 """The name of a method of `Stage`, and its arguments."""
 EPISODES = 8
+FEATURES = ("graces",)
+"""What a seed has only if it is wanted. Its steps stay the same."""
+LAN_GRACES = (10.0, 30.0, 90.0)
+WAN_GRACES = (45.0, 90.0, 180.0)
+"""Some end before the longest wait of an episode, and some after it."""
 
 
 @dataclass(frozen=True)
@@ -23,6 +28,7 @@ class Story:
     Attributes:
         one_seed: ``retry_join_wan`` names only the first site's server, instead of all.
         leaves: the servers have ``leave_on_terminate``.
+        lan_grace, wan_grace: the ``silence_grace`` of all agents in each pool.
     """
 
     steps: Sequence[Step] = ()
@@ -30,6 +36,8 @@ class Story:
     one_seed: bool = False
     leaves: bool = False
     seed: int = 1
+    lan_grace: float = 0.0
+    wan_grace: float = 0.0
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -37,15 +45,18 @@ class Story:
         return tuple(site + number for site in self.sites for number in "01")
 
 
-def draw(seed: int) -> Story:
-    """Return the story of a seed."""
+def draw(seed: int, wanted: Collection[str] = ()) -> Story:
+    """Return the story of a seed, with the `wanted` `FEATURES`."""
     rng = Random(seed)
     sites = rng.choice(["ew", "ewn"])
     steps = [step for _ in range(EPISODES) for step in _episode(rng, sites)]
     if rng.random() < 0.3:
         one, other = rng.sample(sites, 2)
         steps.append(rng.choice([("lose_site", one), ("lose_link", one, other)]))
-    return Story(steps, sites, one_seed=rng.random() < 0.5, leaves=rng.random() < 0.25, seed=seed)
+    story = Story(steps, sites, one_seed=rng.random() < 0.5, leaves=rng.random() < 0.25, seed=seed)
+    if "graces" in wanted:
+        return replace(story, lan_grace=rng.choice(LAN_GRACES), wan_grace=rng.choice(WAN_GRACES))
+    return story
 
 
 def _episode(rng: Random, sites: str) -> list[Step]:

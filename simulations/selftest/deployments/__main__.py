@@ -12,9 +12,16 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from simulations.selftest.deployments.draw import FEATURES, draw
-from simulations.selftest.deployments.situations import SITUATIONS, situations_of
+from simulations.selftest.deployments.situations import GRACE_SITUATIONS, SITUATIONS, situations_of
 from simulations.selftest.deployments.story import Step, Story, play
-from simulations.selftest.search import Outcome, Search, new_parser, parse, print_situations
+from simulations.selftest.search import (
+    Outcome,
+    Search,
+    add_features,
+    new_parser,
+    parse,
+    print_situations,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -35,21 +42,14 @@ class _Deployments(Search[Story, Step, Counter[str]]):
         return replace(story, steps=steps)
 
     def summarize(self, facts: Sequence[Counter[str]]) -> None:
-        print_situations(SITUATIONS, facts)
+        further = GRACE_SITUATIONS if "graces" in self.options.features else ()
+        print_situations((*SITUATIONS, *further), facts)
 
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Run the command; returns its exit status."""
     parser = new_parser("simulations.selftest.deployments", __doc__)
-    parser.add_argument(
-        "-with",
-        action="append",
-        default=[],
-        choices=FEATURES,
-        dest="features",
-        metavar="FEATURE",
-        help="add this to every seed; repeatable. One of: %(choices)s",
-    )
+    add_features(parser, FEATURES)
     return _Deployments(parse(parser, argv)).run()
 
 

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, TypeAlias
 
 from simulations.selftest.deployments import machines, people
 from simulations.selftest.deployments.crashes import crash_round
+from simulations.selftest.deployments.graces import GRACES, with_graces
 from simulations.selftest.deployments.history import ANCHOR, VERDICT_TIME, Check, Handler
 from simulations.selftest.deployments.story import Step, Story
 from simulations.selftest.deployments.troubles import HEALTHY, TROUBLES, Trouble
@@ -69,6 +70,8 @@ _DAYS = "days"
 """Days pass twice, between the steps that the seed has anyway. No seed has it unless it is wanted."""
 _RETRY = "retry"
 """A last round, in which new machines get the retries of a command. It too must be wanted."""
+_GRACES = "graces"
+"""A ``silence_grace``, and the rounds of `graces` after the seed's first. It too must be wanted."""
 
 
 def draw(seed: int, wanted: Collection[str] = ()) -> Story:
@@ -76,7 +79,7 @@ def draw(seed: int, wanted: Collection[str] = ()) -> Story:
     rng = Random(f"deployments {seed}")
     features = {name for name, share in _TRAITS.items() if rng.random() < share}
     features.update(rng.sample(list(_ACTIONS), rng.randint(3, 6)), wanted)
-    is_troubled = seed % 2 and not set(wanted) - {*_TRAITS, _CRASH_LOOP, _DAYS, _RETRY}
+    is_troubled = seed % 2 and not set(wanted) - {*_TRAITS, _CRASH_LOOP, _DAYS, _RETRY, _GRACES}
     if is_troubled:
         features -= {"incident", "two-apps", "failing-handler", "failing-check"} - set(wanted)
     if seed % 8 == 4:
@@ -92,7 +95,10 @@ def draw(seed: int, wanted: Collection[str] = ()) -> Story:
         features.add("slow-checks")
         for index in range(len(checks) - 1):
             checks[index] = "ttl"
-    if seed % 4 == 2 or _CRASH_LOOP in features:
+    grace = GRACES[seed % len(GRACES)] if _GRACES in features else 0.0
+    if grace:
+        steps = with_graces(Random(f"graces {seed}"), steps, len(apps), grace)
+    if (seed % 4 == 2 and not grace) or _CRASH_LOOP in features:
         steps += crash_round(Random(f"crashes {seed}"), seed // 4, author.names)
     if _DAYS in features:
         _insert_days(Random(f"days {seed}"), steps)
@@ -107,6 +113,7 @@ def draw(seed: int, wanted: Collection[str] = ()) -> Story:
         expects_back="expect-back" in features,
         is_encrypted=_MISSED_ROTATION in features,
         seed=seed,
+        grace=grace,
     )
 
 
@@ -400,4 +407,4 @@ _ACTIONS: dict[str, Callable[[_Author], _Steps]] = {
     "truncated-file": _Author.truncate,
     "lost-disk": _Author.lose_disk,
 }
-FEATURES = (*_TRAITS, *_ACTIONS, _MISSED_ROTATION, _CRASH_LOOP, _DAYS, _RETRY)
+FEATURES = (*_TRAITS, *_ACTIONS, _MISSED_ROTATION, _CRASH_LOOP, _DAYS, _RETRY, _GRACES)

@@ -14,7 +14,7 @@ from simulations.selftest.incidents.record import DAY, REAPED_AFTER, Status
 
 __all__ = [
     "ANCHOR", "EVENT", "NEWS_TIME", "VERDICT_TIME", "Check", "Command", "Deployment", "Flags",
-    "Handler", "Health", "History", "Machine", "Reading", "Run",
+    "Handler", "Health", "History", "Machine", "Reading", "Run", "Silence",
 ]  # fmt: skip
 
 EVENT = "deploy"
@@ -23,7 +23,7 @@ ANCHOR = "m0"
 NEWS_TIME = 5.0
 """Seconds in which a whole network spreads a join, a leave or a tag."""
 VERDICT_TIME = 30.0
-"""Seconds in which every agent learns of a death."""
+"""Seconds in which every agent learns of a death, beyond any ``silence_grace``."""
 
 Handler = Literal["latest", "user", "none"]
 Check = Literal["script", "ttl", "none"]
@@ -52,6 +52,7 @@ class Machine:
 
     Attributes:
         app: the value of its tag ``app``.
+        configured_app: that of its configuration, if a command has changed the tag since its start.
         check_interval: seconds between two runs of its check.
         born_at: when it got its empty disk.
         stays_off: a calm does not start it.
@@ -69,6 +70,7 @@ class Machine:
     is_retired: bool = False
     born_at: float = 0.0
     since: float = 0.0
+    configured_app: str = ""
 
     def matches(self, selector: str) -> bool:
         """Whether a selector chooses it: an app, a name, a pattern with ``^``, or empty for all."""
@@ -160,10 +162,20 @@ class Run:
     has_date: bool = True
 
 
+@dataclass(slots=True)
+class Silence:
+    """A pause of a machine, within the grace. Its `Machine` stays up, and owes what it owed."""
+
+    name: str
+    began_at: float
+    ended_at: float
+
+
 class History:
     """The truth of one story. Each list is in the order of time.
 
     Attributes:
+        grace: the ``silence_grace`` of all agents, or 0.
         states: all that each machine has had.
         readings: those of each machine's check.
         outage_ends: when the last outage of a machine's application was due to end.
@@ -171,9 +183,11 @@ class History:
         moved_at: when a machine last got a key that its files did not know.
         calms: when all running agents had been in contact for a while.
         cuts: when news stopped spreading, as in a partition. Each counts until the next calm.
+        silences: the pauses. The end of one that still lasts is in the future.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, grace: float = 0.0) -> None:
+        self.grace = grace
         self.states: dict[str, list[Machine]] = defaultdict(list)
         self.deployments: list[Deployment] = []
         self.commands: list[Command] = []
@@ -184,6 +198,12 @@ class History:
         self.moved_at: dict[str, float] = {}
         self.calms: list[float] = []
         self.cuts: list[float] = []
+        self.silences: list[Silence] = []
+
+    @property
+    def verdict_time(self) -> float:
+        """Seconds in which every agent learns of a death."""
+        return VERDICT_TIME + self.grace
 
     @property
     def machines(self) -> dict[str, Machine]:
@@ -232,6 +252,10 @@ class History:
         """Whether agents may have been out of contact at some time since the calm before `at`."""
         calm = max((one for one in self.calms if one <= at), default=0.0)
         return any(calm <= cut <= at for cut in self.cuts)
+
+    def paused(self, start: float, end: float) -> list[str]:
+        """Return the machines that were paused at any time from `start` to `end`."""
+        return [one.name for one in self.silences if one.began_at <= end and start < one.ended_at]
 
     def runs_on(self, machine: Machine) -> list[Run]:
         """Return the runs of a machine with this disk."""

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING
 from simulations.selftest.deployments.history import (
     ANCHOR,
     NEWS_TIME,
-    VERDICT_TIME,
     Check,
     Handler,
     Machine,
@@ -52,7 +51,7 @@ class Days(Step):
     async def take(self, stage: Stage) -> None:
         fleet = stage.fleet
         await stage.until(lambda: not stage.commands.are_running, "the commands end")
-        await asyncio.sleep(VERDICT_TIME)
+        await asyncio.sleep(stage.history.verdict_time)
         await stage.until(stage.is_idle, "the handlers end")
         await fleet.pass_days(self.days)
         if self.stops_clocks:

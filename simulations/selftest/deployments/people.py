@@ -8,7 +8,7 @@ from base64 import b64encode
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from simulations.selftest.deployments.history import ANCHOR, NEWS_TIME, VERDICT_TIME, Flags, Handler
+from simulations.selftest.deployments.history import ANCHOR, NEWS_TIME, Flags, Handler
 from simulations.selftest.deployments.machines import AtAgent
 from simulations.selftest.deployments.story import Step
 from simulations.selftest.incidents.record import Status
@@ -30,12 +30,16 @@ class Deploy(Flags, Step):
     at: str = ANCHOR
 
     def is_possible(self, stage: Stage) -> bool:
-        return self.at in stage.fleet.running
+        return stage.can_answer(self.at)
 
     async def take(self, stage: Stage) -> None:
         for flag in ("retain", "batch", "healthy"):
             stage.covered[f"-{flag}"] += bool(getattr(self, flag))
         stage.covered["two commands at once"] += stage.commands.are_running
+        cluster = stage.fleet.monitor(self.at).agent.cluster
+        paused = stage.history.paused(stage.fleet.now, stage.fleet.now)
+        if any(cluster.member(name) is None for name in paused):
+            stage.covered["command at an agent that does not list a paused member"] += 1
         await stage.commands.deploy(self, self.at)
 
 
@@ -76,7 +80,7 @@ class Resume(Step):
 
     def is_possible(self, stage: Stage) -> bool:
         # An agent that cannot learn of the rollout would rightly begin another under its ID.
-        is_informed = self.at in stage.fleet.running and not stage.history.is_cut(stage.fleet.now)
+        is_informed = stage.can_answer(self.at) and not stage.history.is_cut(stage.fleet.now)
         return is_informed and bool(_unfinished(stage)) and not stage.commands.are_running
 
     async def take(self, stage: Stage) -> None:
@@ -196,7 +200,7 @@ class Retire(Step):
         machine = stage.history.machines.get(self.name)
         if machine is None or self.name in stage.fleet.running:
             return False
-        delay = VERDICT_TIME if machine.status is Status.DEAD else NEWS_TIME
+        delay = stage.history.verdict_time if machine.status is Status.DEAD else NEWS_TIME
         return machine.since < stage.fleet.now - delay and _may_retire(stage, self.name)
 
     async def take(self, stage: Stage) -> None:

@@ -6,7 +6,7 @@ from itertools import combinations
 from math import inf
 from typing import TYPE_CHECKING, Any
 
-from simulations.selftest.deployments.history import NEWS_TIME, VERDICT_TIME, Health
+from simulations.selftest.deployments.history import NEWS_TIME, Health
 from simulations.selftest.deployments.turns import judge_rollout
 from simulations.selftest.deployments.versions import BROKEN, GONE, SICK, crashes_after, suffix_of
 from simulations.selftest.incidents.record import Status
@@ -99,9 +99,8 @@ def _needless_failure(history: History, command: Command) -> Iterator[str]:
     earlier = [one for one in history.commands_of(event) if one.began_at < command.began_at]
     if command.status and not absent:
         yield f"D1 the command for {event} exited with {command.status} for no reason"
-    elif (
-        any(one.since > history.horizon(event.began_at) - VERDICT_TIME for one in absent)
-        and earlier
+    elif earlier and any(
+        one.since > history.horizon(event.began_at) - history.verdict_time for one in absent
     ):
         return  # the rollout may have lost it
     elif event.flags.retain and len(absent) <= event.flags.max_failures and not command.is_retained:
@@ -137,7 +136,7 @@ def _is_undisturbed(history: History, command: Command) -> bool:
         return False
 
     def is_news(state: Machine) -> bool:
-        delay = VERDICT_TIME if state.status is Status.DEAD else 0.0
+        delay = history.verdict_time if state.status is Status.DEAD else 0.0
         return start - delay < state.since <= end
 
     commands = [one for one in history.commands if one.ended_at > start and one.began_at <= end]
@@ -148,7 +147,18 @@ def _is_undisturbed(history: History, command: Command) -> bool:
         and all(run.deployment is event and run.has_succeeded for run in runs)
         and not any(is_news(one) for states in history.states.values() for one in states)
         and not history.is_cut(end)
+        and not _meets_pause(history, command, start)
     )
+
+
+def _meets_pause(history: History, command: Command, start: float) -> bool:
+    """Whether its agent or a selected member was paused since `start`. Others are no excuse."""
+    selector = command.deployment.flags.to
+    for name in history.paused(start, command.ended_at):
+        states = history.during(name, start, command.ended_at)
+        if name == command.agent or any(one.matches(selector) for one in states):
+            return True
+    return False
 
 
 def _may_resume(history: History, command: Command) -> bool:
@@ -162,6 +172,7 @@ def _may_resume(history: History, command: Command) -> bool:
         states = history.during(name, start, command.ended_at)
         runs = (run for run in history.runs_of(rollout) if run.machine.name == name)
         is_sound = len(states) == 1 and all(run.has_succeeded for run in runs)
+        is_sound &= name not in history.paused(start, command.ended_at)
         if not (is_sound or states[-1].is_retired):
             return False
     return bool(rollout.flags.batch)

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from simulations.selftest.deployments.history import History
     from simulations.selftest.deployments.stage import Stage
 
-__all__ = ["SITUATIONS", "situations_of"]
+__all__ = ["GRACE_SITUATIONS", "SITUATIONS", "situations_of"]
 
 SITUATIONS = (
     "Deploy", "-retain", "-batch", "-healthy", "two commands at once", "KillCommands", "Resume",
@@ -27,6 +27,11 @@ SITUATIONS = (
     "crash loop repaired",
 )  # fmt: skip
 """What a search should have exercised. The names with a capital are steps."""
+GRACE_SITUATIONS = (
+    "Pause", "SetTags", "role changed", "command at an agent that does not list a paused member",
+    "-expect during a pause", "ReplaceAll",
+)  # fmt: skip
+"""The same for ``-with=graces``."""
 
 
 def situations_of(stage: Stage) -> Counter[str]:

@@ -93,7 +93,7 @@ class Software:
         service = service_definition(Body({"name": "app", "checks": checks[machine.check]}))
         handlers = () if machine.handler == "none" else (f"{machine.handler}:{EVENT}=true",)
         self._fleet.own_settings[name] = {
-            "tags": {"app": machine.app},
+            "tags": {"app": machine.configured_app or machine.app},
             "event_handlers": handlers,
             "services": () if name in self._deregistered else (service,),
             "enable_local_script_checks": True,

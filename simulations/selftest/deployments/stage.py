@@ -33,7 +33,7 @@ EXCHANGE_INTERVAL = 10.0
 CALM = 2 * EXCHANGE_INTERVAL
 """Seconds from the moment when all agents see each other until the rules are due."""
 PATIENCE = 300.0
-"""Seconds after which something that must happen is taken to hang."""
+"""Seconds after which something that must happen is taken to hang, beyond any grace."""
 
 
 class Stage:
@@ -44,9 +44,9 @@ class Stage:
         covered: how often each situation came about.
     """
 
-    def __init__(self, fleet: Fleet) -> None:
+    def __init__(self, fleet: Fleet, grace: float = 0.0) -> None:
         self.fleet = fleet
-        self.history = History()
+        self.history = History(grace)
         self.retention = Retention()
         self.software = Software(fleet, self.history)
         self.commands = Commands(fleet, self.history, self.retention)
@@ -72,7 +72,18 @@ class Stage:
 
     def is_up(self, name: str) -> bool:
         """Whether an agent runs, and its version has not begun to stop it."""
-        return name in self.fleet.running and self.history.machines[name].status is Status.UP
+        return self.can_answer(name) and self.history.machines[name].status is Status.UP
+
+    def can_answer(self, name: str) -> bool:
+        """Whether an agent has been started, and is not paused."""
+        return name in self.fleet.running and not self.fleet.loop.machines[name].paused
+
+    def wake(self) -> None:
+        """End all pauses."""
+        for silence in self.history.silences:
+            if silence.ended_at > self.fleet.now:
+                silence.ended_at = self.fleet.now
+                self.fleet.loop.machines[silence.name].resume()
 
     def is_idle(self) -> bool:
         """Whether no handler has run in the last second."""
@@ -84,7 +95,7 @@ class Stage:
 
     async def until(self, condition: Callable[[], bool], what: str) -> None:
         """Wait for something that must happen."""
-        deadline = self.fleet.now + PATIENCE
+        deadline = self.fleet.now + PATIENCE + self.history.grace
         while not condition():
             if self.fleet.now > deadline:
                 self.violations.append(f"D4 waited in vain until {what}")
@@ -95,6 +106,7 @@ class Stage:
         """End all faults, let commands and handlers finish, and judge."""
         fleet = self.fleet
         fleet.loop.network.mend("partition")
+        self.wake()
         fleet.disks.full.clear()
         self.software.down_until.clear()
         self.software.may_halt = False
@@ -109,7 +121,7 @@ class Stage:
             else:
                 await fleet.start(name)
         await self.until(lambda: not self.commands.are_running, "the commands end")
-        await self.until(self._is_whole, "the agents see each other")
+        await self.until(self.is_whole, "the agents see each other")
         await asyncio.sleep(CALM)
         await self.until(self.is_idle, "the handlers end")
         listed = {name: await self.commands.retained(name) for name in fleet.running}
@@ -171,7 +183,8 @@ class Stage:
         status = "0" if truth.is_correct else "2" if truth.problem else "0 or 2"
         self.covered[f"{kind} must give {status}"] += 1
 
-    def _is_whole(self) -> bool:
+    def is_whole(self) -> bool:
+        """Whether each running agent lists exactly the running ones as alive."""
         for name in self.fleet.running:
             members = self.fleet.monitor(name).agent.cluster.members()
             alive = sorted(one.name for one in members if one.status is MemberStatus.ALIVE)
@@ -183,6 +196,8 @@ class Stage:
         fleet = self.fleet
         if status is Status.UP:
             self.history.change(name, fleet.now, status=status, is_retired=False, stays_off=False)
+            if app := self.history.machines[name].configured_app:  # a restart loses a changed tag
+                self.history.change(name, fleet.now, app=app, configured_app="")
             self.software.note_start(name)
         else:
             self.history.change(name, fleet.now, status=status)

@@ -11,6 +11,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, ClassVar
 
+from agent.config.blocks import GossipTuning
 from simulations.selftest.deployments.history import NEWS_TIME, Check, Machine
 from simulations.selftest.deployments.stage import EXCHANGE_INTERVAL, Stage
 from simulations.selftest.incidents.fleet import Fleet
@@ -59,6 +60,7 @@ class Story:
         event_retention: seconds for which events stay in the log.
         expects_back: every agent has the setting ``expect_back``.
         is_encrypted: the pool has a gossip key.
+        grace: the ``silence_grace`` of every agent.
         seed: decides IDs, latencies, and how long handlers take.
     """
 
@@ -70,6 +72,7 @@ class Story:
     expects_back: bool = False
     is_encrypted: bool = False
     seed: int = 1
+    grace: float = 0.0
 
     def __str__(self) -> str:
         steps = "".join(f"    {step},\n" for step in self.steps)
@@ -103,7 +106,8 @@ def play(story: Story) -> Stage:
         fleet.settings["event_retention"] = story.event_retention
         if story.is_encrypted:
             fleet.settings["encrypt"] = b64encode(b"k" * 32).decode()
-        stage = Stage(fleet)
+        fleet.settings["gossip_lan"] = GossipTuning(silence_grace=story.grace)
+        stage = Stage(fleet, story.grace)
         with stage.software.simulated(), asyncio.Runner(loop_factory=lambda: fleet.loop) as runner:
             runner.run(_play(stage, story))
     stage.violations += (f"D5 {one.rule} ({one.fault}): {one.text}" for one in judge(record))

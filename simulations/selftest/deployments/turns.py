@@ -10,7 +10,7 @@ import re
 from math import inf
 from typing import TYPE_CHECKING
 
-from simulations.selftest.deployments.history import NEWS_TIME, VERDICT_TIME, Health
+from simulations.selftest.deployments.history import NEWS_TIME, Health
 from simulations.selftest.deployments.versions import crashes_after, fails_after
 from simulations.selftest.incidents.record import Status
 
@@ -191,7 +191,7 @@ def _left_behind(history: History, rollout: Deployment) -> Iterator[str]:
     if not has_spared and any(run.has_succeeded and run.ended_at <= end for run in runs):
         return
     for machine in steady:
-        delay = VERDICT_TIME if machine.status is Status.DEAD else 0.0
+        delay = history.verdict_time if machine.status is Status.DEAD else 0.0
         is_absent = machine not in running and machine.since < start - delay
         if is_absent and machine.name in reached:
             yield f"D13 {machine.name} ran {rollout} on its return, although that had stopped"

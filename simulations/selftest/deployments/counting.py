@@ -1,0 +1,54 @@
+"""The model of who counts as a member, where an agent knows of one that it does not list. Pure.
+
+A paused member counts at every agent, because the others still suspect it. A member that only the
+disk of a restarted agent remembers owes no receipt, but it blocks ``receipts -expect``.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterator, Mapping
+
+    from simulations.selftest.deployments.history import Command, History, Machine
+
+__all__ = ["judge_awaited", "judge_replacement", "judge_silent", "silent_members"]
+
+
+def silent_members(history: History, selector: str, start: float, end: float) -> list[Machine]:
+    """Return the selected machines that were paused from `start` to `end`, and known before."""
+    silent = []
+    for silence in history.silences:
+        if silence.began_at <= start and end < silence.ended_at:
+            steady = history.steady(history.horizon(silence.began_at), end)
+            silent += (one for one in steady if one.name == silence.name and one.matches(selector))
+    return silent
+
+
+def judge_silent(
+    answer: Mapping[str, Any], silent: Collection[Machine], command: str
+) -> Iterator[str]:
+    """Judge a response of ``receipts -expect``. No member can answer for a paused one."""
+    for machine in silent:
+        if answer["Complete"]:
+            yield f"D1 {command} exits with 0, but {machine.name} is paused"
+
+
+def judge_replacement(history: History, command: Command) -> Iterator[str]:
+    """Judge a good deployment at an agent whose former peers have all been replaced."""
+    event = command.deployment
+    if command.status != 0:
+        yield f"D16 the command for {event} exited with {command.status} after a replacement"
+        return
+    reached = {run.machine.name for run in history.runs_of(event) if run.has_succeeded}
+    for machine in history.machines.values():
+        is_selected = machine.matches(event.flags.to) and not machine.stays_off
+        if is_selected and machine.name not in reached:
+            yield f"D1 the command for {event} exited with 0, but {machine.name} has not run it"
+
+
+def judge_awaited(answer: Mapping[str, Any], names: Collection[str], command: str) -> Iterator[str]:
+    """Judge a response of ``receipts -expect`` at an agent that still awaits selected members."""
+    if names and answer["Complete"]:
+        yield f"D16 {command} exits with 0, but {' '.join(names)} may still return"

@@ -140,8 +140,9 @@ class ReplaceAll(Step):
         for machine in old:
             stage.history.change(machine.name, fleet.now, stays_off=True)
             await fleet.kill(machine.name, power=self.power)
-        seeds = (fleet.loop.machine_called(name).ip for name in self.names)
-        fleet.settings["retry_join"] = tuple(seeds)  # as a DNS name follows the replacement
+        # Without a key, an agent whose join addresses are all new would take itself for moved.
+        seeds = (*self.names, ANCHOR, *(machine.name for machine in old[:1]))
+        fleet.settings["retry_join"] = tuple(fleet.loop.machine_called(name).ip for name in seeds)
         for name in self.names:
             await stage.add(Machine(name))
         await stage.until(stage.is_whole, "the new agents see each other")

@@ -204,11 +204,24 @@ class Verdict:
             )
         if self._is_before_move(run):
             return True  # such a run confirms a deployment only while the pool knows its event
+        if machine.in_maintenance and any(self._has_missed_gate(run, one) for one in events):
+            return True
         gated = (one for one in events if one.is_unfinished and one.flags.healthy)
         is_gated = any(one.flags.version == run.version for one in gated)
         is_well = self._healths(machine) in ([Health.PASSING], [Health.NO_CHECK])
         is_well &= not machine.in_maintenance
         return may_be_lost(self._history, run) or (is_gated and not is_well) or self._undoes(run)
+
+    def _has_missed_gate(self, run: Run, rollout: Deployment) -> bool:
+        """Whether a machine was absent in its turn of an incomplete rollout with ``-healthy``.
+
+        No turn has recorded its maintenance, so that counts against it. The manual states the limit.
+        """
+        name = run.machine.name
+        commands = self._history.commands_of(rollout)
+        is_gated = bool(rollout.flags.healthy) and rollout.flags.version == run.version
+        was_absent = name in rollout.addressed and all(name not in one.sent_at for one in commands)
+        return is_gated and was_absent and any(one.status != 0 for one in commands)
 
     def _undoes(self, last: Run) -> bool:
         """Whether a run has replaced one whose event was made later, as across a partition."""

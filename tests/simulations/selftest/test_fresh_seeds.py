@@ -12,7 +12,9 @@ SEARCHES = {
     "deployments": ("simulations.selftest.deployments",),
     "deployments-retry": ("simulations.selftest.deployments", "-with=retry"),
     "deployments-days": ("simulations.selftest.deployments", "-with=days"),
+    "deployments-graces": ("simulations.selftest.deployments", "-with=graces"),
     "datacenters": ("simulations.selftest.datacenters",),
+    "datacenters-graces": ("simulations.selftest.datacenters", "-with=graces"),
 }
 SEEDS_PER_DAY = 200
 """Of each search."""

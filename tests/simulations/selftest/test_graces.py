@@ -1,0 +1,109 @@
+"""The searches with ``-with=graces``, and the bugs about unlisted members that their seeds find."""
+
+from dataclasses import replace
+
+import pytest
+
+from simulations.selftest.datacenters import story as datacenters
+from simulations.selftest.datacenters.__main__ import main as search_datacenters
+from simulations.selftest.deployments.draw import draw
+from simulations.selftest.deployments.machines import Wait
+from simulations.selftest.deployments.mutants import Mutant
+from simulations.selftest.deployments.situations import GRACE_SITUATIONS, situations_of
+from simulations.selftest.deployments.story import Story, play
+from simulations.selftest.deployments.unlisted import Pause, Wake
+
+ROLLOUT_AT_A_NEWCOMER = 5
+EVENT_AT_A_NEWCOMER = 9
+EXPECT_AT_A_NEWCOMER = 1
+REPLACED_POOL = 12
+SEEDS = ROLLOUT_AT_A_NEWCOMER, EXPECT_AT_A_NEWCOMER, EVENT_AT_A_NEWCOMER, REPLACED_POOL
+
+ROSTER = "agent.events.roster"
+UNCOUNTED = f"{ROSTER}:RollCall.take", "if self._answer(one.name).counts", "if False"
+MUTANTS = [
+    (
+        Mutant("a rollout leaves out a suspect", *UNCOUNTED, ROLLOUT_AT_A_NEWCOMER),
+        "D1 the command for silent",
+    ),
+    (
+        Mutant("an event leaves out a suspect", *UNCOUNTED, EVENT_AT_A_NEWCOMER),
+        "D1 the command for silent",
+    ),
+    (
+        Mutant("-expect leaves out a suspect", *UNCOUNTED, EXPECT_AT_A_NEWCOMER),
+        "D1 -expect silent",
+    ),
+    (
+        Mutant(
+            "a peer that only the disk remembers counts",
+            f"{ROSTER}:RollCall.take",
+            "vouched)",
+            "[*vouched, *self._cluster.internals.awaited_members()])",
+            REPLACED_POOL,
+        ),
+        "D16 the command for replaced",
+    ),
+    (
+        Mutant(
+            "-expect ignores an awaited peer",
+            f"{ROSTER}:Roster.awaited",
+            "self._cluster.internals.awaited_members()",
+            "[]",
+            REPLACED_POOL,
+        ),
+        "D16 -expect replaced",
+    ),
+]
+
+
+@pytest.mark.slow
+def test_deployments_break_no_rule_in_any_situation():
+    stages = {seed: play(draw(seed, ["graces"])) for seed in SEEDS}
+
+    assert {seed: one.violations for seed, one in stages.items() if one.violations} == {}
+    met = {name for one in stages.values() for name in +situations_of(one)}
+    assert set(GRACE_SITUATIONS) <= met
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("mutant", "violation"), MUTANTS, ids=[one.name for one, _ in MUTANTS])
+def test_a_seed_of_ci_catches_a_mutant(mutant, violation):
+    with mutant.planted():
+        violations = play(draw(mutant.seed, ["graces"])).violations
+
+    assert violations[0].startswith(violation)
+
+
+@pytest.mark.slow
+def test_a_failure_within_the_grace_is_a_violation():
+    mutant = Mutant(
+        "the grace is ignored",
+        "gossip.swim.suspicion:suspicion_bounds",
+        "if config.silence_grace:",
+        "if False:",
+        seed=1,
+    )
+    story = Story([Pause("m1"), Wait(40), Wake()], grace=60)
+
+    with mutant.planted():
+        assert play(story).violations[0] == "D17 m0 lists m1 as failed"
+    assert play(story).violations == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(1, 4))
+def test_datacenters_break_no_rule(seed):
+    assert search_datacenters(["-with=graces", f"-seed={seed}"]) == 0
+
+
+@pytest.mark.parametrize("seed", range(1, 9))
+def test_graces_leave_the_rest_of_a_story_of_datacenters_alone(seed):
+    story = datacenters.draw(seed, ["graces"])
+
+    assert min(story.lan_grace, story.wan_grace) > 0
+    assert replace(story, lan_grace=0, wan_grace=0) == datacenters.draw(seed)
+
+
+def test_no_deployment_has_a_grace_without_the_option():
+    assert {draw(seed, ["days", "retry"]).grace for seed in range(1, 13)} == {0}

@@ -7,11 +7,12 @@ import pytest
 from simulations.selftest.datacenters import story as datacenters
 from simulations.selftest.datacenters.__main__ import main as search_datacenters
 from simulations.selftest.deployments.draw import draw
-from simulations.selftest.deployments.machines import Wait
+from simulations.selftest.deployments.machines import Calm, Join, Stop, Wait
 from simulations.selftest.deployments.mutants import Mutant
+from simulations.selftest.deployments.people import AwaitCommands, Deploy
 from simulations.selftest.deployments.situations import GRACE_SITUATIONS, situations_of
 from simulations.selftest.deployments.story import Story, play
-from simulations.selftest.deployments.unlisted import Pause, Wake
+from simulations.selftest.deployments.unlisted import Expect, Pause, Wake
 
 ROLLOUT_AT_A_NEWCOMER = 5
 EVENT_AT_A_NEWCOMER = 9
@@ -73,6 +74,18 @@ def test_a_seed_of_ci_catches_a_mutant(mutant, violation):
         violations = play(draw(mutant.seed, ["graces"])).violations
 
     assert violations[0].startswith(violation)
+
+
+@pytest.mark.slow
+def test_a_suspect_that_has_once_restarted_is_not_taken_for_retired():
+    restart = Stop("m2"), Calm()
+    newcomer = Pause("m2"), Wait(15), Join("m10")
+    deployment = Deploy("v1", at="m10"), AwaitCommands(), Expect("m10")
+
+    stage = play(Story([*restart, *newcomer, *deployment], grace=120))
+
+    assert stage.covered["command at an agent that does not list a paused member"]
+    assert stage.violations == []
 
 
 @pytest.mark.slow

@@ -185,8 +185,15 @@ def test_suspects_beyond_the_bounds_of_a_roll_call_count(machines, monkeypatch, 
         assert "silent" in output
 
 
-def test_a_member_that_joins_through_a_newcomer_learns_of_the_suspect(machines):
-    suspect(machines, "paused")
+@pytest.mark.parametrize("has_rebooted", [False, True])
+def test_a_member_that_joins_through_a_newcomer_learns_of_the_suspect(machines, has_rebooted):
+    machines.start("seed", **WEB, **GRACE)
+    machines.start("paused", join="seed", **WEB, **GRACE)
+    if has_rebooted:
+        machines.stop("paused")
+        machines.start("paused", join="seed", **WEB, **GRACE)
+    machines.pause("paused")
+    machines.wait(10)
     machines.start("new", join="seed", **GRACE)
     machines.start("newer", join="new", **GRACE)
 
@@ -223,3 +230,46 @@ def test_after_a_power_cut_an_event_by_tag_reaches_the_slower_machine(machines):
     assert "slow" in machines.gossip("quick", "receipts -where=app=web -expect=v1 deploy", status=2)
     machines.start("slow", join="quick", **WEB)
     machines.until(lambda: machines.ran["slow"] == ["v1"], within=90)
+
+
+@pytest.mark.parametrize(("query", "status"), [("", "left"), ("?prune", None)])
+def test_a_force_leave_at_a_newcomer_ends_the_grace_everywhere(machines, query, status):
+    suspect(machines, "paused")
+    machines.start("new", join="seed", **GRACE)
+    machines.start("bystander", join="seed", **GRACE)
+
+    machines.put("new", f"/v1/agent/force-leave/paused{query}", None)
+
+    machines.until(lambda: machines.members("seed").get("paused") == status)
+    machines.wait(10)
+    for name in ("new", "seed", "bystander"):
+        machines.gossip(name, f"event -where=app=web -handled deploy {name}")
+        machines.gossip(name, f"receipts -where=app=web -expect={name} deploy")
+
+
+@pytest.mark.parametrize("fate", ["is suspected", "is not back from a power cut"])
+def test_a_member_that_has_once_rebooted_does_not_count_as_removed(machines, fate):
+    """Its return has left the same stored entry as a force-leave does."""
+    machines.start("seed", **WEB, **GRACE)
+    machines.start("other", join="seed", **GRACE)
+    machines.start("web", join="seed", **WEB, **GRACE)
+    machines.stop("web")
+    machines.start("web", join="seed", **WEB, **GRACE)
+    machines.wait(5)
+    if fate == "is suspected":
+        machines.pause("web")
+        machines.wait(10)
+        machines.start("new", join="seed", **GRACE)
+        machines.gossip("seed", DEPLOY, status=2)
+        judge = "new"
+    else:
+        for name in ("web", "other", "seed"):
+            machines.kill(name)
+        machines.start("seed", **WEB, **GRACE)
+        machines.start("other", join="seed", **GRACE)
+        assert "on return: web" in machines.gossip("seed", DEPLOY)
+        judge = "seed"
+
+    output = machines.gossip(judge, "receipts -where=app=web -expect=v1 deploy", status=2)
+
+    assert "silent" in output

@@ -18,7 +18,7 @@ __all__ = ["judge_awaited", "judge_replacement", "judge_silent", "silent_members
 
 def silent_members(history: History, selector: str, start: float, end: float) -> list[Machine]:
     """Return the selected machines that were paused from `start` to `end`, and known before."""
-    silent = []
+    silent: list[Machine] = []
     for silence in history.silences:
         if silence.began_at <= start and end < silence.ended_at:
             steady = history.steady(history.horizon(silence.began_at), end)

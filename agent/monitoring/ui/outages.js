@@ -24,7 +24,7 @@ function buildCheck({ Node, Name, ServiceName, Output, Notes, Maintenance }) {
 function buildDatacenter({ Name, State, Alive, Failed, Flaps, Port, Expected, Suspected }) {
   const details = [
     Port && `requests to port ${Port} fail`,
-    Alive && `${plural(Alive, "server")} alive`,
+    Alive && `${plural(Alive, "server")} ${Suspected ? "silent" : "alive"}`,
     Failed && `${plural(Failed, "server")} failed`,
     Flaps && `flapping, ${Flaps} times`,
     Expected && "a server is expected back",

@@ -8,6 +8,7 @@ from random import Random
 from typing import TYPE_CHECKING, Any
 from unittest.mock import patch
 
+from agent.config.blocks import GossipTuning
 from agent.decode import Body
 from agent.model.definitions import service_definition
 from gossip.api.handlers.ids import part_id
@@ -94,6 +95,7 @@ class Software:
         handlers = () if machine.handler == "none" else (f"{machine.handler}:{EVENT}=true",)
         self._fleet.own_settings[name] = {
             "tags": {"app": machine.configured_app or machine.app},
+            "gossip_lan": GossipTuning(silence_grace=self._history.grace),
             "event_handlers": handlers,
             "services": () if name in self._deregistered else (service,),
             "enable_local_script_checks": True,

@@ -11,7 +11,6 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, ClassVar
 
-from agent.config.blocks import GossipTuning
 from simulations.selftest.deployments.history import NEWS_TIME, Check, Machine
 from simulations.selftest.deployments.stage import EXCHANGE_INTERVAL, Stage
 from simulations.selftest.incidents.fleet import Fleet
@@ -106,7 +105,6 @@ def play(story: Story) -> Stage:
         fleet.settings["event_retention"] = story.event_retention
         if story.is_encrypted:
             fleet.settings["encrypt"] = b64encode(b"k" * 32).decode()
-        fleet.settings["gossip_lan"] = GossipTuning(silence_grace=story.grace)
         stage = Stage(fleet, story.grace)
         with stage.software.simulated(), asyncio.Runner(loop_factory=lambda: fleet.loop) as runner:
             runner.run(_play(stage, story))

@@ -1,5 +1,6 @@
 """A handler with ``yield`` fails, because its body never runs. One that a wrapper runs succeeds."""
 
+import asyncio
 from functools import partial, wraps
 
 import pytest
@@ -56,6 +57,22 @@ def advanced(function):
     return wrapper
 
 
+def in_background(function):
+    tasks = []
+
+    async def drain(generator):
+        async for _ in generator:
+            pass
+
+    @wraps(function)
+    async def wrapper(event):
+        generator = function(event)
+        tasks.append(asyncio.create_task(drain(generator)))
+        return generator
+
+    return wrapper
+
+
 class Proxy:
     """Runs a generator function, and passes for it, as the decorators of ``wrapt`` do."""
 
@@ -107,6 +124,7 @@ async def test_a_handler_whose_body_never_ran_has_failed(gossip_cluster, caplog,
         exhausted(plain),
         exhausted_later(asynchronous),
         advanced(asynchronous),
+        in_background(asynchronous),
         Proxy(plain),
         returns_a_generator,
     ],

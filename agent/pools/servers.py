@@ -242,6 +242,10 @@ class Servers:
             return True
         if not node.id:
             return False
+        if not node.tagged_addresses:  # an agent's sync always writes them
+            known = store.catalog.node(member.name)
+            if known and known.services:
+                return False
         # With another ID, serfHealth shows that the node was an agent's, as before a rebuild.
         has_serf_check = store.catalog.check(member.name, SERF_CHECK) is not None
         return node.id == member.tags.get(ID_TAG) or has_serf_check

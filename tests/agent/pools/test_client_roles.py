@@ -60,3 +60,48 @@ def test_no_server_admits_the_client_until_a_node_registered_by_hand_is_removed(
 
     machines.put("server", "/v1/catalog/deregister", {"Node": "web-1"})
     machines.until(lambda: checks(machines) == {"serfHealth": "passing"}, within=130)
+
+
+@pytest.mark.parametrize("when", ["before its first start", "between two starts"])
+def test_a_service_registered_by_hand_stays_on_a_node_with_the_clients_id(machines, when):
+    settings = {"role": "web", "node_id": OTHER_ID}
+    if when == "between two starts":
+        machines.start("web-1", join="server", **settings)
+        machines.until(lambda: checks(machines) == {"serfHealth": "passing"})
+        machines.kill("web-1")
+    node = {"Node": "web-1", "ID": OTHER_ID, "Address": machines.ip("web-1")}
+    machines.put("server", "/v1/catalog/register", node | {"Service": {"Service": "shop"}})
+
+    machines.start("web-1", join="server", **settings)
+
+    machines.wait(130)  # the first sync, and a periodic one
+    assert len(machines.get("server", "/v1/catalog/service/shop")) == 1
+    machines.put("server", "/v1/catalog/deregister", {"Node": "web-1"})
+    machines.wait(130)
+    machines.gossip("web-1", "kv put a 1")
+
+
+def test_a_client_with_a_role_and_its_own_service_keeps_its_server_after_a_restart(machines):
+    machines.start("web-1", join="server", role="web")
+    machines.put("web-1", "/v1/agent/service/register", {"Name": "shop"})
+    machines.until(lambda: machines.get("server", "/v1/catalog/service/shop"))
+    machines.kill("web-1")
+
+    machines.start("web-1", join="server", role="web")
+
+    machines.gossip("web-1", "maint -enable")
+    machines.until(lambda: checks(machines).get("_node_maintenance") == "critical")
+
+
+@pytest.mark.parametrize("seconds", [0, 0.3, 1, 3, 10])
+def test_a_new_client_may_register_a_service_and_set_its_role_at_once(machines, seconds):
+    """The leader creates its node, without tagged addresses. That must not look like a manual one."""
+    machines.start("web-1", join="server")
+    machines.put("web-1", "/v1/agent/service/register", {"Name": "shop"})
+    machines.wait(seconds)
+
+    machines.gossip("web-1", "tags -set role=web")
+
+    machines.wait(5)
+    machines.gossip("web-1", "maint -enable")
+    machines.until(lambda: checks(machines).get("_node_maintenance") == "critical")

@@ -4,7 +4,8 @@
     protocol studies    `simulations/experiments/`: the protocol beside what theory predicts
     for our developers  `simulations/selftest/` searches for our bugs, `simulations/bench/` measures
 
-The users' simulator knows the agent only as a program. Nothing here may know the tests.
+The users' simulator knows the agent only as a program, except in `simulations/virtual_agent.py`.
+Nothing here may know the tests.
 
 PYTEST_DONT_REWRITE: without this word, pytest warns if the package was imported before it started.
 """

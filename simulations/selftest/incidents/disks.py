@@ -59,7 +59,7 @@ class Disks:
 
     @contextmanager
     def simulated(self) -> Iterator[None]:
-        """Replace the functions through which the agent writes. The real disk needs no sync."""
+        """Replace the functions through which the agent writes."""
         real_write = os.write
         real_fdopen = os.fdopen
 
@@ -74,7 +74,7 @@ class Disks:
                 raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
             return real_fdopen(file, *args, **options)
 
-        with patch.multiple(os, write=write, fdopen=fdopen, fsync=lambda _: None):
+        with patch.multiple(os, write=write, fdopen=fdopen):
             yield
 
     def _lacks_room(self, file: int) -> bool:

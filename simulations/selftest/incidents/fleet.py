@@ -5,26 +5,24 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
-import random
 import uuid
 from collections import defaultdict
 from contextlib import ExitStack, closing, contextmanager, suppress
 from functools import partial
 from http import HTTPStatus
-from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, TypeVar
 from unittest.mock import patch
 
 from agent.check_runners.periodic import Result
 from agent.config.schema import AgentConfig
+from agent.local.maintenance import maintain_node
 from agent.model.entries import Status as CheckStatus
 from agent.model.receivers import Format, Receiver
 from simulations.selftest.incidents.days import pass_days
 from simulations.selftest.incidents.disks import Disks
-from simulations.selftest.incidents.process import AgentProcess
 from simulations.selftest.incidents.record import Message, Status
 from simulations.virtual.loop import START
-from simulations.virtual.machine import VirtualMachine
+from simulations.virtual_agent import VirtualAgent, simulated_system
 from simulations.world.disk import EPOCH
 
 if TYPE_CHECKING:
@@ -34,7 +32,7 @@ if TYPE_CHECKING:
     from agent.monitoring.incidents.incident import Incident
     from agent.monitoring.monitor import Monitor
     from simulations.selftest.incidents.record import Record
-    from simulations.virtual import VirtualLoop
+    from simulations.virtual import VirtualLoop, VirtualMachine
 
 __all__ = ["EXPECT_BACK", "REAP_TIMEOUT", "RECEIVER", "Fleet"]
 
@@ -73,7 +71,8 @@ class Fleet:
         own_settings: the same for single machines, by name.
         tuning: further fields of their pool's `Config`.
         reap_timeout: their reconnect timeout.
-        has_full_servers: see `AgentProcess`.
+        has_full_servers: a server takes forwarded requests, and leaves at SIGTERM only if it is
+            configured to. Otherwise it has no server port, and always leaves.
         on_status: called when an agent starts, begins to stop, or is killed.
         broken: the addresses at which a TCP check fails, each with its output. All others pass.
     """
@@ -92,7 +91,7 @@ class Fleet:
         self.on_status: Callable[[str, Status], None] = lambda _name, _status: None
         self.broken: dict[str, str] = {}
         self.disks = Disks(loop, folder)
-        self._running: dict[str, AgentProcess] = {}
+        self._running: dict[str, VirtualAgent] = {}
         self._ips = {name: loop.machine_called(name).ip for name in (*record.plan.names, RECEIVER)}
 
     @property
@@ -115,29 +114,17 @@ class Fleet:
 
     @contextmanager
     def simulated(self) -> Iterator[None]:
-        """Replace the clocks, the randomness and the disk that the agent gets from Python."""
+        """Replace the clocks, the randomness and the disk of the agents, and their TCP checks."""
         loop = self.loop
 
         def wall(machine: VirtualMachine) -> float:
             return EPOCH + loop.time() + self.clock_errors[machine.name]
 
-        replacements = {
-            "time.monotonic": loop.time,
-            "time.time": lambda: wall(loop.here()),
-            "agent.clock.time": SimpleNamespace(clock_gettime=lambda _: loop.time()),
-            "agent.agent.random": SimpleNamespace(Random=lambda: random.Random(random.random())),
-            "os.urandom": random.Random(f"urandom {self.record.plan.seed}").randbytes,
-            "logging.root.handlers": [_Errors(self)],
-        }
-        if self.record.plan.report_delay:
-            replacements["agent.check_runners.probes.connect"] = self._probe
         with ExitStack() as stack:
-            stack.callback(random.setstate, random.getstate())
-            random.seed(self.record.plan.seed)
-            stack.enter_context(patch.object(VirtualMachine, "wall", wall))
+            stack.enter_context(simulated_system(loop, self.record.plan.seed, _Errors(self), wall))
             stack.enter_context(self.disks.simulated())
-            for target, value in replacements.items():
-                stack.enter_context(patch(target, value))
+            if self.record.plan.report_delay:
+                stack.enter_context(patch("agent.check_runners.probes.connect", self._probe))
             yield
 
     async def listen(self) -> None:
@@ -163,7 +150,7 @@ class Fleet:
         self.note(f"{name} stops cleanly")
         self.on_status(name, Status.LEFT)
         process = self._running[name]
-        await self._on(name, process.agent.leave() if for_good else process.leave())
+        await self._on(name, process.agent.leave() if for_good else self._terminate(process))
         await self._on(name, process.close())
         await self._end(name)
 
@@ -190,7 +177,13 @@ class Fleet:
     async def announce_maintenance(self, name: str, seconds: float) -> None:
         """Do what ``gossip maint -enable -for`` does."""
         self.note(f"maintenance of {name} for {seconds:g} s")
-        await self._on(name, self._running[name].maintain(seconds))
+        agent = self._running[name].agent
+
+        async def maintain() -> None:
+            await maintain_node(agent.local, enable=True, reason="", token="")
+            await agent.absence.hold(seconds)
+
+        await self._on(name, maintain())
 
     async def end_maintenance(self, name: str) -> None:
         """Do what ``gossip maint -disable`` does, as soon as the agent runs."""
@@ -206,20 +199,28 @@ class Fleet:
 
     async def reload(self, name: str) -> None:
         """Let a running agent follow its changed settings."""
-        await self._on(name, self._running[name].reload(self._config(name)))
+        await self._on(name, self._running[name].agent.reload())
 
     async def request(
         self, name: str, method: str, target: str, body: bytes = b""
     ) -> tuple[int, bytes]:
         """Return the status and body of an HTTP response. The status is 0 if the agent is gone."""
         process = self._running.get(name)
-        if process is None or not process.is_listening or self.loop.machines[name].down:
+        if process is None or not process.is_serving or self.loop.machines[name].down:
             return 0, b"connection refused"
         response = self._on(name, process.request(method, target, body))
         await asyncio.wait([response])
-        if response.cancelled() or not process.is_listening:
+        if response.cancelled() or not process.is_serving:
             return 0, b"connection closed"
-        return response.result()
+        answer = response.result()
+        return answer.status, answer.body
+
+    async def _terminate(self, process: VirtualAgent) -> None:
+        """Do what SIGTERM does before the agent closes."""
+        await process.promise_return()
+        config = process.agent.config
+        if config.leave_on_terminate or not (config.server and self.has_full_servers):
+            await process.agent.leave()
 
     async def _probe(self, target: str, *_: object) -> Result:
         if target in self.broken:
@@ -252,9 +253,10 @@ class Fleet:
         if self.record.actions:  # the story begins after the first starts
             self.note(f"{name} starts")
         tuning = self.tuning | {"reconnect_timeout": self.reap_timeout}
-        process = AgentProcess(self._config(name), tuning, full_server=self.has_full_servers)
+        process = VirtualAgent(
+            partial(self._config, name), tuning=tuning, server_port=self.has_full_servers
+        )
         self._running[name] = process
-        self.loop.machines[name].on_kill(process.close)
         process.monitor.incidents.listeners.append(partial(self._note_incident, name))
         await process.start()
 

@@ -92,7 +92,7 @@ def agent_args(folder: Path) -> list[str]:
 def running(folder: Path, *argv: str, before: str = "", **options: int | str) -> Iterator[Agent]:
     file = folder / "port"
     before += AFTER_THE_BANNER.format(
-        f"agent.daemon.run.Path({str(file)!r}).write_text(str(self._http.addresses[0][1]))\n"
+        f"agent.daemon.run.Path({str(file)!r}).write_text(str(self._daemon.http.addresses[0][1]))\n"
         "    warnings.warn('a library writes to stderr')"
     )
     with launched(*agent_args(folder), *argv, before=before, **options) as process:

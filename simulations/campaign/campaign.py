@@ -303,6 +303,15 @@ class Checks:
         result.digest = self.trace.digest()
         result.wall_seconds = perf_counter() - self._started
 
+    def conclude_unchecked(self, trace: Trace, covered: Counter[str], seconds: float) -> None:
+        """Complete `result` for a run of whole agents, which has no world to watch."""
+        result = self.result
+        result.covered = covered.copy()
+        result.packets = trace.length
+        result.node_seconds = result.nodes * seconds
+        result.digest = trace.digest()
+        result.wall_seconds = perf_counter() - self._started
+
 
 def uncovered(results: Sequence[Result]) -> list[str]:
     """Return the `COVERAGE` counters that stayed zero in every run."""

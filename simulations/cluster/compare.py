@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from simulations.campaign.faults import refuse_commands
 from simulations.cluster.experiment import run_processes
 from simulations.cluster.results.comparison import Comparison
 from simulations.cluster.results.record import ONE_WAY
 from simulations.cluster.virtual import run_virtual
+from simulations.cluster.virtual_limits import check_virtual
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -40,10 +40,10 @@ def compare_with_virtual(
     finished virtual runs. See `run_processes` for `on_progress` and for further errors.
 
     Raises:
-        PlanError: the plan has commands. Nothing was started.
+        PlanError: virtual time does not support the plan. Nothing was started.
         NotReachedError: the simulated nodes did not form a cluster.
     """
-    refuse_commands(plan)
+    check_virtual(plan)
     real = run_processes(plan, on_progress, idle=IDLE)
     real.end_faults(plan.seconds)
     save(real)

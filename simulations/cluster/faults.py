@@ -20,7 +20,6 @@ from urllib.parse import quote
 from simulations.campaign.faults import stranger_packet
 from simulations.cluster.crossing import fire_across
 from simulations.cluster.network.network import BY_RULES, BY_THE_RELAY
-from simulations.cluster.pool import check_settings
 from simulations.cluster.programs import check_executables
 from simulations.cluster.results.datacenters import DatacentersRecord
 from simulations.cluster.results.moves import Move
@@ -32,10 +31,11 @@ from simulations.plans.active import Fault, shortfall
 from simulations.plans.chaos import ON_MACHINES, action_of
 from simulations.plans.plan import PlanError
 from simulations.plans.steps import datacenters_in
+from simulations.plans.tuning import AGENT_SETTINGS
 from simulations.world.disk import damaged
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterable, Sequence
+    from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 
     from simulations.cluster.host import Host
     from simulations.cluster.network.network import Network
@@ -44,7 +44,15 @@ if TYPE_CHECKING:
     from simulations.cluster.results.record import Record
     from simulations.plans.plan import Plan, Step
 
-__all__ = ["RealFaults", "check", "check_power", "needs_machines", "needs_mounts", "needs_relay"]
+__all__ = [
+    "RealFaults",
+    "check",
+    "check_datacenters",
+    "check_power",
+    "needs_machines",
+    "needs_mounts",
+    "needs_relay",
+]
 
 MAX_PROCESSES = 500
 """The most agents that a large machine can start within the join timeout."""
@@ -61,6 +69,8 @@ _ON_THE_NETWORK = (*BY_RULES, *BY_THE_RELAY)
 
 def check(plan: Plan) -> None:
     """Raise PlanError for the first step or setting that real processes do not support."""
+    if plan.datacenters:
+        check_datacenters(plan)
     if plan.is_baseline:
         raise PlanError(
             f'protocol = "{plan.protocol}" is for virtual time only, because real agents always '
@@ -80,13 +90,44 @@ def check(plan: Plan) -> None:
         raise PlanError("chaos is for the commands run and cluster; use the drawn.toml they write")
     if plan.plain:
         raise PlanError("plain is for the simulator only")
-    check_settings(plan)
+    _check_settings(plan)
     for number, step in enumerate(plan.steps):
         if reason := _IMPOSSIBLE.get(step.do):
             raise PlanError(f"steps[{number}]: {step.do} is for the simulator only, {reason}")
     check_executables(plan)
     check_servers(plan)
     check_power(plan)
+
+
+def _check_settings(plan: Plan) -> None:
+    for name in plan.settings:
+        if name not in AGENT_SETTINGS:
+            known = ", ".join(AGENT_SETTINGS)
+            raise PlanError(f"settings.{name} cannot be set for processes: {known} can")
+
+
+def check_datacenters(plan: Plan) -> None:
+    """Raise PlanError for what a plan with datacenters cannot have, on processes or in virtual time."""
+    for what, why in _beyond_agents(plan):
+        raise PlanError(f"{what} does not combine with datacenters, which run whole agents: {why}")
+
+
+def _beyond_agents(plan: Plan) -> Iterator[tuple[str, str]]:
+    """Yield each part of a plan that only the bare gossip core supports, and the reason."""
+    if plan.is_baseline:
+        yield f'protocol = "{plan.protocol}"', "they always run our protocol"
+    if plan.joined:
+        yield "joined = true", "they have to join"
+    if plan.plain:
+        yield "plain", "they never handle events as Serf does"
+    if plan.nodes > MAX_PROCESSES:
+        yield f"a size of {plan.nodes} nodes", f"a plan has at most {MAX_PROCESSES} of them"
+    for name in plan.settings:
+        if name not in AGENT_SETTINGS:
+            yield f"settings.{name}", f"they take only {', '.join(AGENT_SETTINGS)}"
+    for number, step in enumerate(plan.steps):
+        if step.do in _IMPOSSIBLE:
+            yield f"steps[{number}]: {step.do}", "this action needs the bare gossip core"
 
 
 def check_power(plan: Plan) -> None:

@@ -16,10 +16,10 @@ import errno
 import os
 from typing import TYPE_CHECKING, Final
 
-from simulations.campaign.faults import refuse_commands
 from simulations.cluster.faults import needs_machines, needs_mounts, needs_relay
 from simulations.cluster.network.machines import TUN, Router
 from simulations.cluster.network.trial import namespace_error
+from simulations.cluster.virtual_limits import check_virtual
 from simulations.local.mounts import private_mounts
 from simulations.local.remedies import remedy_for_device, remedy_for_namespaces
 from simulations.local.walls import system_obstacle
@@ -91,7 +91,7 @@ def _refusal(plan: Plan, what: str, error: OSError) -> PlanError | OSError:
 def _offer_of_run(plan: Plan) -> str:
     """Return a further line for a refusal, or an empty string if ``run`` would refuse the plan too."""
     try:
-        refuse_commands(plan)
+        check_virtual(plan)
     except PlanError:
         return ""
     return (

@@ -27,6 +27,7 @@ if TYPE_CHECKING:
 
     from simulations.cluster.results.record import Record
     from simulations.local.agent import LocalAgent
+    from simulations.plans.plan import Plan
 
 __all__ = ["Observer", "one_way_time"]
 
@@ -63,6 +64,11 @@ class Observer:
         self.begun = time.monotonic()
         self._tasks: dict[str, list[asyncio.Task[None]]] = {}
         self._cpu = time.process_time()
+
+    @classmethod
+    def of_plan(cls, plan: Plan) -> Observer:
+        """Return an observer that awaits the events which the plan expects."""
+        return cls((step.event, step.payload) for step in plan.steps if step.event)
 
     def begin(self, record: Record) -> None:
         """Reset the clocks and start recording."""

@@ -58,6 +58,7 @@ keys of --vary (docs/reference/sweeps.md):
   nodes, seconds, protocol, ...   a key at the top of the plan
   settings.NAME                   a field of gossip.Config; likewise chaos.NAME and workload.NAME
   settings                        several at once: 'settings={{probe_interval=2,probe_timeout=1}},{{}}'
+  wan_settings.NAME               a setting of the WAN pool, in a plan with datacenters
   steps.LABEL.FIELD               a field of the step with this label; or 'steps[0].FIELD'
 
 The directory gets {RUNS}, {SUMMARY}, {REPORT}, and plots as PNG and SVG. The same command

@@ -49,7 +49,8 @@ PLAN_FORMAT = """a plan is a TOML file, or the same as JSON:
 
 in virtual time, protocol = "swim" or "lifeguard" replaces ours, and joined = true skips the joins.
 
-on processes, datacenters = { east = 3, west = 3 } can replace nodes; dc:east then selects nodes.
+datacenters = { east = 3, west = 3 } can replace nodes; dc:east then selects nodes, and
+wan_settings = { suspicion_mult = 3 } tunes the WAN pool.
 more than 50 agents start a few at a time, unless the plan has staged = false.
 
 on processes, a plan can also test your own software (docs/reference/programs.md):
@@ -125,11 +126,12 @@ class Steps:
     """Prints the current step to standard error, at most every two seconds."""
 
     def __init__(self) -> None:
-        self._started = self._shown = time.monotonic()
+        self._clock = time.monotonic  # a run with datacenters replaces that name meanwhile
+        self._started = self._shown = self._clock()
 
     def on_progress(self, step: str) -> None:
         """Report the current step."""
-        now = time.monotonic()
+        now = self._clock()
         if now - self._shown >= 2:
             self._shown = now
             sys.stderr.write(f"... {now - self._started:.0f} s: {step}\n")

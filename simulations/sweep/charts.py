@@ -211,6 +211,8 @@ def _name_of(key: str, grid: Grid) -> str:
             name = _STEP_FIELDS.get(field, "{field} of the {do} step").format(do=do, field=field)
             is_only = sum(step.do == do for step in steps) == 1
             return name if is_only else f"{name} “{steps[number].display_name(number)}”"
+        case ("wan_settings", str(name)):
+            return f"{name} of the WAN pool"
     return _PLAN_KEYS.get(key) or key.removeprefix("settings.")
 
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from gossip.system.simulator import MAX_RUNS
 from gossip.system.texts import decode_text
-from simulations.campaign.faults import refuse_commands
+from simulations.cluster.virtual_limits import check_virtual
 from simulations.plans.doubts import doubts_about, size_doubt
 from simulations.plans.effects import check_effects
 from simulations.plans.plan import ACTIONS, Plan, PlanError
@@ -111,7 +111,7 @@ class Grid:
 
     def _check_virtual(self, plan: Plan) -> None:
         try:
-            refuse_commands(plan)
+            check_virtual(plan)
         except PlanError as error:
             advice = "`gossip simulate cluster --plan FILE`"
             raise PlanError(str(error).replace(advice, "--on processes")) from None
@@ -119,7 +119,7 @@ class Grid:
             raise PlanError(f"more than {MAX_UNJOINED:,} nodes need joined = true in the plan")
         if doubt := size_doubt(plan):
             self.doubts.append(doubt)
-        if plan.servers:
+        if plan.servers and not plan.datacenters:
             self.doubts.append(
                 "servers is ignored in virtual time, which has no catalog or KV store"
             )

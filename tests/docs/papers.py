@@ -46,6 +46,10 @@ IN_THE_GUIDE = (
 )
 """The figures of the guide's sweep of our own protocol. The terminal shows all but the last."""
 
+LOST = section("guide/simulations", "How soon is a lost datacenter noticed?")
+OF_THE_LOST = ("wan_kill_all_s", "packets_per_member_s", "bytes_per_member_s")
+"""The figures that the terminal shows for the guide's sweep of the WAN pool."""
+
 
 def command_of(plan):
     """The page's command for a plan, without the words `gossip simulate`."""
@@ -116,21 +120,29 @@ def tables_of_the_guide():
     """The guide's table from the terminal, and its table of bytes."""
     figures = stored("guide")
     *printed, sent = IN_THE_GUIDE
-    rows = [["nodes", "runs", *printed]]
-    for nodes, one in figures[sent].items():
-        cells = [_as_printed(name, figures[name][nodes]) for name in printed]
-        rows.append([nodes, str(one["runs"]), *cells])
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    lines = ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows]
     rates = ["bytes per second", *(estimate(one, "median") for one in figures[sent].values())]
-    return "\n".join(lines), "\n".join(markdown_table(["nodes", *figures[sent]], [rates]))
+    of_bytes = "\n".join(markdown_table(["nodes", *figures[sent]], [rates]))
+    return _terminal_table("nodes", figures, printed), of_bytes
+
+
+def table_of_the_lost_datacenter():
+    return _terminal_table("wan_settings.probe_interval", stored("lost-datacenter"), OF_THE_LOST)
+
+
+def _terminal_table(key, figures, names):
+    rows = [[key, "runs", *names]]
+    for value, one in figures[names[0]].items():
+        cells = [_as_printed(name, figures[name][value]) for name in names]
+        rows.append([value, str(one["runs"]), *cells])
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    return "\n".join("  ".join(map(str.ljust, row, widths)).rstrip() for row in rows)
 
 
 def _as_printed(name, figures):
     if name == "event_all_s":
         in_ms = {key: 1000 * figures[key] for key in ("median", "low", "high")}
         return estimate(in_ms, "median", " ms")
-    return estimate(figures, "median", "" if name == "packets_per_member_s" else " s")
+    return estimate(figures, "median", "" if name.endswith("_per_member_s") else " s")
 
 
 def _false_positives(figures):
@@ -162,6 +174,15 @@ def _sweep(command, folder):
     return json.loads(done.stdout)
 
 
+def take_lost_datacenter():
+    """Run the guide's sweep of the WAN pool, keep its plot, and return its figures."""
+    virtual, _confirming = commands("gossip simulate sweep", LOST)
+    with tempfile.TemporaryDirectory() as folder:
+        document = _sweep(virtual[2:], folder)
+        shutil.copy(Path(folder, "wan_kill_all_s.png"), ROOT / "docs" / "lost-datacenter.png")
+    return {figure: figures_in(document, figure) for figure in OF_THE_LOST}
+
+
 def take_papers():
     """Run the sweeps of the page and the guide, keep plots and figures, and print the tables."""
     figures = {}
@@ -174,10 +195,12 @@ def take_papers():
     with tempfile.TemporaryDirectory() as folder:
         document = _sweep(prepare_the_guides_sweep(folder), folder)
     figures["guide"] = {figure: figures_in(document, figure) for figure in IN_THE_GUIDE}
+    figures["lost-datacenter"] = take_lost_datacenter()
     STORED.write_text(json.dumps(figures, indent=1) + "\n")
     for plan in FIGURE:
         sys.stdout.write(f"\n{table_of(plan)}\n")
-    sys.stdout.write("".join(f"\n{table}\n" for table in tables_of_the_guide()))
+    for table in (*tables_of_the_guide(), table_of_the_lost_datacenter()):
+        sys.stdout.write(f"\n{table}\n")
 
 
 if __name__ == "__main__":

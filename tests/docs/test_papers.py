@@ -3,6 +3,7 @@
 import json
 import re
 import shlex
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -14,6 +15,8 @@ from tests.docs.papers import (
     GUIDE,
     IN_STEP,
     IN_THE_GUIDE,
+    LOST,
+    OF_THE_LOST,
     command_of,
     estimate,
     figures_in,
@@ -21,9 +24,12 @@ from tests.docs.papers import (
     prepare_the_guides_sweep,
     stored,
     table_of,
+    table_of_the_lost_datacenter,
     tables_of_the_guide,
 )
-from tests.support.pages import page
+from tests.support.pages import commands, page
+from tests.support.prerequisites import require_machines
+from tests.support.processes import SIMULATE_WITHOUT_PLOTS
 
 OUTDATED = "run `python -m tests.docs.papers`, and update the manual's figures"
 
@@ -82,6 +88,41 @@ def test_the_guides_command_gives_the_stored_figures_for_its_first_two_sizes(tmp
 def test_the_guide_shows_the_stored_figures():
     for table in tables_of_the_guide():
         assert f"\n{table}\n" in GUIDE
+    assert f"\n{table_of_the_lost_datacenter()}\n" in LOST
+
+
+@pytest.mark.slow
+def test_the_sweep_of_the_wan_pool_gives_the_stored_figures_for_its_first_seed(capsys):
+    command, _confirming = commands("gossip simulate sweep", LOST)
+
+    assert main([*command[2:], "--seeds=1", "--jobs=1", "--json", "--no-plots"]) == 0
+
+    document = json.loads(capsys.readouterr().out)
+    assert [run["status"] for run in document["runs"]] == ["passed"] * 3
+    for figure in OF_THE_LOST:
+        for value, found in figures_in(document, figure).items():
+            expected = stored("lost-datacenter")[figure][value]["first_seed"]
+            assert found["first_seed"] == pytest.approx(expected), OUTDATED
+
+
+@pytest.mark.system
+@pytest.mark.timeout(180)
+def test_real_agents_take_the_wan_setting_of_the_confirming_sweep():
+    require_machines()
+    _virtual, command = commands("gossip simulate sweep", LOST)
+
+    done = subprocess.run(
+        [*SIMULATE_WITHOUT_PLOTS, *command[2:], "--seeds=1", "--json", "--no-plots"],
+        stdout=subprocess.PIPE, check=True,
+    )  # fmt: skip
+
+    runs = json.loads(done.stdout)["runs"]
+    assert [(run["on"], run["status"]) for run in runs] == [
+        ("virtual", "passed"),
+        ("processes", "passed"),
+    ]
+    # A suspicion lasts six probe intervals. With the default interval, that is 30 s.
+    assert all(6 <= run["wan_kill_all_s"] < 30 for run in runs)
 
 
 @pytest.mark.parametrize("plan", FIGURE)

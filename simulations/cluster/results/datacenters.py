@@ -51,12 +51,20 @@ class DatacentersRecord(Record):
     """
 
     def __init__(
-        self, datacenters: Iterable[str], wan_changes: list[tuple[float, str, str, int]]
+        self,
+        datacenters: Iterable[str],
+        wan_changes: list[tuple[float, str, str, int]],
+        origin: str = "processes",
     ) -> None:
-        super().__init__("processes")
+        super().__init__(origin)
         self.datacenters = list(datacenters)
         self.wan_changes = wan_changes
         self.crossings: list[Crossing] = []
+
+    @property
+    def has_agents(self) -> bool:
+        """See `Record`. Datacenters need whole agents."""
+        return True
 
     def crossed(self, crossing: Crossing) -> None:
         """Record a fire for another datacenter. Its server passes the event on there."""

@@ -100,7 +100,7 @@ def _is_delayed(record: Record, sent_at: float, took: float) -> bool:
 
 def _joins_warning(record: Record, figures: list[str]) -> Iterator[str]:
     if figures:
-        key = "staged" if record.origin == "processes" else "joined"
+        key = "staged" if record.has_agents else "joined"
         # The first push/pulls of all nodes add traffic for 30 s, so a few seconds do not cure that.
         later = "after second 30" if "the traffic" in figures else "some seconds later"
         yield (
@@ -111,7 +111,7 @@ def _joins_warning(record: Record, figures: list[str]) -> Iterator[str]:
 
 def _loss_warning(plan: Plan, record: Record) -> Iterator[str]:
     """Name the first step with which the losses at a node, which combine, become heavy."""
-    if record.origin == "processes":
+    if record.has_agents:
         return
     steps = (
         (deed, deed.step, plan.steps[deed.step]) for deed in record.deeds if deed.step is not None

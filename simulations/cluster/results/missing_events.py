@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 __all__ = ["ONLY_EXPECT", "missing_event", "missing_event_warnings"]
 
 ONLY_EXPECT = 'To fail the run on a missing event, add an "expect" step with "event".'
-"""In virtual time, a missing event fails no check by itself."""
+"""Without whole agents, a missing event fails no check by itself."""
 NAME_LENGTH = 30
 """Characters of an event's name."""
 
@@ -47,7 +47,7 @@ def missing_event_warnings(plan: Plan, record: Record) -> list[str]:
             f"{listed(new)} started without memory and joined only after it. "
             "Such a node skips older events."
         )
-    if record.origin != "processes":
+    if not record.has_agents:
         sentences.append(ONLY_EXPECT)
     return [" ".join(sentences)]
 

@@ -159,7 +159,7 @@ class Record:
         self.length = 0.0
         """The duration in seconds, including the time to settle."""
         self.healed_at = 0.0
-        """When the final heal began, on processes."""
+        """When the final heal began, if the run `has_agents`."""
         self.deeds: list[Deed] = []
         self.events: dict[str, Fired] = {}
         self.queries: list[Query] = []
@@ -184,9 +184,9 @@ class Record:
         self.failed_steps: dict[int, str] = {}
         """The first problem of each step that has one, by the step's index."""
         self.packets: dict[int, int] = {}
-        """The packets that each ended network fault touched, by the step's index. Only on processes."""
+        """The packets that each ended network fault touched, by the step's index. Only with agents."""
         self.idle: set[int] = set()
-        """The steps whose network fault ended without touching a packet. Only in virtual time."""
+        """The steps whose network fault ended without touching a packet. Only without agents."""
         self.verdicts: list[Verdict] = []
         self.runs: list[ProgramRun] = []
         self.workload: Findings | None = None
@@ -202,6 +202,11 @@ class Record:
         """The run was stopped at its first failure, so the nodes had no time to settle."""
         self.epoch = 0.0
         """The Unix time of second 0, for finding lines in the logs."""
+
+    @property
+    def has_agents(self) -> bool:
+        """Whether the nodes were whole agents, and not the bare gossip core."""
+        return self.origin == "processes"
 
     @property
     def kind(self) -> str:

@@ -1,5 +1,6 @@
 """Plans with datacenters: names, selectors, and what is refused before anything starts."""
 
+import json
 import re
 
 import pytest
@@ -122,16 +123,102 @@ def test_a_datacenter_that_was_killed_can_only_be_restarted():
         check_effects(plan(kill, fire))
 
 
-@pytest.mark.parametrize(
-    ("arguments", "message"),
-    [
-        (["run"], "has datacenters, which cannot run in virtual time"),
-        (["compare"], "has datacenters, which cannot run in virtual time"),
-        (["cluster", "--nodes", "9"], "change their sizes in its file"),
-    ],
-)
-def test_commands_refuse_what_datacenters_cannot_do(arguments, message, tmp_path, capsys):
-    status = main([*arguments, "two-datacenters", "--out", str(tmp_path)])
+@pytest.mark.parametrize("command", ["run", "cluster", "compare"])
+def test_the_size_of_datacenters_is_no_option(command, tmp_path, capsys):
+    status = main([command, "--nodes", "9", "two-datacenters", "--out", str(tmp_path)])
 
     assert status == 2
-    assert message in capsys.readouterr().err
+    assert "change their sizes in its file" in capsys.readouterr().err
+
+
+def test_wan_settings_take_durations_and_survive_a_saved_file(tmp_path):
+    tuned = plan(wan_settings={"probe_timeout": "500ms", "suspicion_mult": 3})
+    save_plan(tuned, tmp_path / "plan.toml")
+
+    assert tuned.wan_settings == {"probe_timeout": 0.5, "suspicion_mult": 3}
+    assert Plan.load(tmp_path / "plan.toml") == tuned
+
+
+@pytest.mark.parametrize(
+    ("settings", "message"),
+    [
+        ({"probe_intervall": 5}, "did you mean 'probe_interval'"),
+        ({"tcp_timeout": 5}, "wan_settings.tcp_timeout is unknown"),
+        ({"gossip_nodes": 1.5}, "wan_settings.gossip_nodes"),
+        ({"suspicion_mult": None}, "wan_settings.suspicion_mult"),
+        ({"probe_interval": "soon"}, "wan_settings.probe_interval"),
+        ({"probe_interval": 1}, "wan_settings: probe_timeout"),
+    ],
+)
+def test_a_wrong_wan_setting_is_named(settings, message):
+    with pytest.raises(PlanError, match=message):
+        plan(wan_settings=settings)
+
+
+def test_wan_settings_need_datacenters():
+    with pytest.raises(PlanError, match="wan_settings needs a WAN pool"):
+        Plan.parse({"wan_settings": {"suspicion_mult": 3}})
+
+
+def refusal(tmp_path, capsys, command, fields):
+    file = tmp_path / "plan.json"
+    file.write_text(json.dumps({"datacenters": {"east": 2, "west": 2}, **fields}))
+
+    assert main([command, str(file), "--out", str(tmp_path / "out")]) == 2
+    assert not list(tmp_path.glob("out/*"))
+    return capsys.readouterr().err
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("command", ["run", "cluster", "compare", "sweep"])
+@pytest.mark.parametrize(
+    ("fields", "what"),
+    [
+        ({"joined": True}, "joined = true"),
+        ({"protocol": "swim"}, 'protocol = "swim"'),
+        ({"plain": 1}, "plain"),
+        ({"datacenters": {"east": 501}}, "a size of 501 nodes"),
+        ({"settings": {"tcp_ping": False}}, "settings.tcp_ping"),
+        ({"steps": [{"at": 1, "do": "jump", "nodes": "all", "seconds": 1}]}, "steps[0]: jump"),
+    ],
+)
+def test_what_no_agent_can_do_is_refused_without_advice_to_use_another_command(
+    tmp_path, capsys, command, fields, what
+):
+    error = refusal(tmp_path, capsys, command, fields)
+
+    assert f"{what} does not combine with datacenters" in error
+    assert "gossip simulate" not in error
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("command", ["run", "compare", "sweep"])
+@pytest.mark.parametrize(
+    ("step", "message"),
+    [
+        ({"do": "disk_full"}, "disk_full cannot run in virtual time, because"),
+        ({"do": "plaintext"}, "plaintext cannot run in virtual time, because"),
+        ({"do": "restart", "new_address": True}, "new_address cannot run in virtual time, because"),
+        ({"do": "kill", "power": True}, "power needs a real disk"),
+        ({"do": "run", "command": ["true"]}, "programs or commands, which cannot run"),
+    ],
+)
+def test_virtual_time_refuses_the_steps_that_need_processes(
+    tmp_path, capsys, command, step, message
+):
+    steps = [{"at": 1, "nodes": "west-001", **step}]
+
+    error = refusal(tmp_path, capsys, command, {"encrypted": True, "steps": steps})
+
+    assert message in error
+    assert ("--on processes" if command == "sweep" else "simulate cluster") in error
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("command", ["run", "compare", "sweep"])
+def test_a_setting_that_only_the_agent_rejects_is_refused_beforehand(tmp_path, capsys, command):
+    error = refusal(tmp_path, capsys, command, {"settings": {"reconnect_timeout": 5}})
+
+    assert "reconnect_timeout" in error
+    assert "below the minimum" in error
+    assert "settings.json" not in error

@@ -1,0 +1,55 @@
+"""The settings of a plan that whole agents take: some of ``settings``, and all ``wan_settings``."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from gossip.config import Config
+from gossip.errors import ConfigError
+from simulations.plans.steps import PlanError, check_type, key_hint
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+__all__ = ["AGENT_SETTINGS", "agent_keys", "check_wan_settings"]
+
+_DURATIONS: Final = (
+    "gossip_interval", "probe_interval", "probe_timeout", "restart_grace", "silence_grace",
+)  # fmt: skip
+_POOL_SETTINGS: Final = (*_DURATIONS, "gossip_nodes", "suspicion_mult", "retransmit_mult")
+"""The keys of an agent's ``gossip_lan`` and ``gossip_wan``."""
+AGENT_SETTINGS: Final = (*_POOL_SETTINGS, "tags", "reconnect_timeout")
+"""The keys of ``settings`` that an agent has too."""
+
+
+def check_wan_settings(settings: Mapping[str, Any]) -> None:
+    """Raise PlanError for an unknown key or an invalid value."""
+    for key, value in settings.items():
+        if key not in _POOL_SETTINGS:
+            hint = key_hint(key, _POOL_SETTINGS, f"the WAN pool has {', '.join(_POOL_SETTINGS)}")
+            raise PlanError(f"wan_settings.{key} is unknown{hint}")
+        check_type(value, (int, float) if key in _DURATIONS else int, f"wan_settings.{key}")
+    try:
+        Config.wan("node", **settings)
+    except ConfigError as error:
+        raise PlanError(f"wan_settings: {error}") from None
+
+
+def agent_keys(settings: Mapping[str, Any], wan_settings: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a plan's two tables as keys of an agent's configuration file."""
+    keys = {
+        "tags": settings.get("tags", {}),
+        "gossip_lan": _pool_keys(settings),
+        "gossip_wan": _pool_keys(wan_settings),
+    }
+    if "reconnect_timeout" in settings:
+        keys["reconnect_timeout"] = f"{settings['reconnect_timeout']}s"
+    return keys
+
+
+def _pool_keys(settings: Mapping[str, Any]) -> dict[str, Any]:
+    return {
+        key: f"{value}s" if key in _DURATIONS else value
+        for key, value in settings.items()
+        if key in _POOL_SETTINGS
+    }

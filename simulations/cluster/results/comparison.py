@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import os
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from statistics import median
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
+from simulations.cluster.results.alarms import accused
 from simulations.cluster.results.cases import cases_of
 from simulations.cluster.results.figures import figures
 from simulations.cluster.results.reach import event_reaches, kill_reaches
@@ -109,6 +110,7 @@ class Comparison:
             "problems": self.problems,
             "reasons": self.reasons(),
             "processes": record_json(self.real),
+            "simulator_false_alarms": [asdict(one) for one in accused(self.virtual)],
             "seeds": len(self.virtual),
         }
 

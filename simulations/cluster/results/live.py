@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from simulations.cluster.results.agreement import settled
+from simulations.cluster.results.alarms import accused_text
 from simulations.cluster.results.cases import summary
 from simulations.cluster.results.pool_tables import pool_tables
 from simulations.cluster.results.record import OWN_SOCKETS
@@ -13,6 +14,7 @@ from simulations.cluster.results.report import (
     MECHANISMS,
     ONE_RUN,
     compared,
+    compared_alarms,
     excused_deliveries,
     figure_table,
     findings,
@@ -124,6 +126,8 @@ def _table_lines(record: Record, plan: Plan | None, scope: Scope) -> Iterator[st
     if scope.caption:
         yield scope.caption
     yield from text_table(*figure_table(record, scope.records))
+    if names := accused_text(scope.records or [record]):
+        yield from ("", printable(names))
 
 
 def _remarks(record: Record, plan: Plan | None) -> Iterator[str]:
@@ -180,6 +184,7 @@ def comparison_lines(comparison: Comparison) -> Iterator[str]:
     yield ""
     yield from text_table(*compared(comparison))
     yield ""
+    yield from map(printable, compared_alarms(comparison))
     if comparison.real.mechanism == OWN_SOCKETS:
         yield MECHANISMS[OWN_SOCKETS]
     yield verdict(comparison)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from simulations.cluster.results.acceptances import acceptances
 from simulations.cluster.results.agreement import recoveries, settled
-from simulations.cluster.results.alarms import false_alarms
+from simulations.cluster.results.alarms import accused, false_alarms
 from simulations.cluster.results.datacenters import DatacentersRecord
 from simulations.cluster.results.figures import figures
 from simulations.cluster.results.reach import (
@@ -41,6 +41,7 @@ def record_json(record: Record) -> dict[str, Any]:
             key: {"noticed": reach.delays, "missed": reach.missed}
             for key, reach in kill_reaches(record).items()
         },
+        "false_alarms": [asdict(one) for one in accused([record])],
         "moves": [one.to_dict() for one in acceptances(record)],
         "power_cuts": [asdict(cut) for cut in record.power_cuts],
         "facts": record.facts,

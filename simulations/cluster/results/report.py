@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from simulations.cluster.results.acceptances import acceptances, behind_in_the_end
 from simulations.cluster.results.agreement import recoveries, settled, shown_alive_by
-from simulations.cluster.results.alarms import pauses, pauses_text
+from simulations.cluster.results.alarms import accused_text, pauses, pauses_text
 from simulations.cluster.results.cases import cases_of, expected, summary
 from simulations.cluster.results.comparison import WITHIN
 from simulations.cluster.results.datacenters import DatacentersRecord
@@ -55,6 +55,7 @@ __all__ = [
     "ONE_RUN",
     "Scope",
     "compared",
+    "compared_alarms",
     "comparison_document",
     "excused_deliveries",
     "figure_table",
@@ -513,9 +514,15 @@ def _record_lines(
         yield from ("## Our agents", "", OURS, *_agents(record), "", PLOTS)
     else:
         yield from ("## Figures", "")
+    yield from _figure_lines(record, scope)
+
+
+def _figure_lines(record: Record, scope: Scope) -> Iterator[str]:
     if scope.caption:
         yield from (markdown(scope.caption), "")
     yield from _markdown(figure_table(record, scope.records))
+    if names := accused_text(scope.records or [record]):
+        yield from ("", markdown(names))
 
 
 def _result(plan: Plan, record: Record, cases: Sequence[Case], caveat: str) -> Iterator[str]:
@@ -620,6 +627,8 @@ def _comparison_lines(comparison: Comparison, again: str) -> Iterator[str]:
     yield from (STORY, PLOTS)
     yield from _markdown(compared(comparison))
     yield ""
+    for names in compared_alarms(comparison):
+        yield from (markdown(names), "")
     for problem in comparison.problems:
         yield f"* did not work: {markdown(problem)}"
     if comparison.problems:
@@ -642,6 +651,12 @@ def verdict(comparison: Comparison) -> str:
         + "; ".join(f"{name} ({MEANINGS[name]})" for name in far)
         + "."
     )
+
+
+def compared_alarms(comparison: Comparison) -> list[str]:
+    """Name the members of the false alarms, in a sentence for each side that had some."""
+    sides = {"agents": [comparison.real], "simulated nodes": comparison.virtual}
+    return [text for kind, records in sides.items() if (text := accused_text(records, kind))]
 
 
 def compared(comparison: Comparison) -> Table:

@@ -32,6 +32,8 @@ COMPARED: Final = (
     "kill noticed by all, s",
 )  # fmt: skip
 """The figures that must be within the tolerance. The rest are only reported."""
+_SOURCES: Final = {name: name.partition(" ")[0] for name in COMPARED}
+"""What one sample of each compared figure is: an ``event`` or a ``kill``."""
 Row: TypeAlias = tuple[str, float | None, float | None, float | None]
 """A figure's name, real value, simulated value and relative difference."""
 
@@ -65,6 +67,30 @@ class Comparison:
             for name, real, virtual, difference in self.judged()
             if (real != virtual if difference is None else abs(difference) > TOLERANCE)
         ]
+
+    def single_sample(self) -> list[str]:
+        """The compared figures for which one side has just one sample.
+
+        A sample is an event or a kill. Its delays at several nodes are not independent: one node
+        detects a kill, and the others mostly hear of it from that one.
+        """
+        sides = _samples([self.real]), _samples(self.virtual)
+        return [name for name in COMPARED if any(len(side[_SOURCES[name]]) == 1 for side in sides)]
+
+    def caveats(self) -> list[str]:
+        """Say which times are judged by a `single_sample`, and how to get more samples."""
+        real, virtual = _samples([self.real]), _samples(self.virtual)
+        found = []
+        for source in real:
+            sides = {"on the agents": real[source], "in the simulator": virtual[source]}
+            if single := [where for where, samples in sides.items() if len(samples) == 1]:
+                more = f"{source}s to the plan" if len(real[source]) == 1 else "seeds"
+                found.append(
+                    f"The times of {source}s are judged by a single sample: 1 {source} "
+                    f"{' and 1 '.join(single)}. Chance alone can move one sample by more than "
+                    f"{WITHIN}, so add {more}."
+                )
+        return found
 
     @property
     def problems(self) -> list[str]:
@@ -107,6 +133,7 @@ class Comparison:
             "judged": _as_dicts(self.judged()),
             "tolerance": TOLERANCE,
             "far": self.far(),
+            "single_sample": self.single_sample(),
             "problems": self.problems,
             "reasons": self.reasons(),
             "processes": record_json(self.real),
@@ -129,9 +156,16 @@ def _as_dicts(rows: Iterable[Row]) -> list[dict[str, Any]]:
     ]
 
 
-def _judged_figures(records: Sequence[Record]) -> dict[str, float | None]:
+def _samples(records: Sequence[Record]) -> dict[str, list[list[float]]]:
+    """Return the judged delays of each ``event`` and of each ``kill``."""
     events = [some for one in records for some in _lasting(one, event_reaches(one).values())]
     kills = [some for one in records for some in _lasting(one, kill_reaches(one).values())]
+    return {"event": events, "kill": kills}
+
+
+def _judged_figures(records: Sequence[Record]) -> dict[str, float | None]:
+    found = _samples(records)
+    events, kills = found["event"], found["kill"]
     samples = {
         "event at a node, s": [time for times in events for time in times],
         "event at all, s": [max(times) for times in events],

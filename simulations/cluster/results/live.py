@@ -188,6 +188,7 @@ def comparison_lines(comparison: Comparison) -> Iterator[str]:
     if comparison.real.mechanism == OWN_SOCKETS:
         yield MECHANISMS[OWN_SOCKETS]
     yield verdict(comparison)
+    yield from comparison.caveats()
     for problem in comparison.problems:
         yield from map(printable, f"PROBLEM: {problem}".splitlines())
     yield "Overheads that affect the agents but not the simulator:"

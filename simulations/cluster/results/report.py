@@ -615,6 +615,8 @@ def _comparison_lines(comparison: Comparison, again: str) -> Iterator[str]:
     yield ""
     yield f"**{verdict(comparison)}**"
     yield ""
+    for caveat in comparison.caveats():
+        yield from (caveat, "")
     yield (
         f"One plan, run once on agents as processes, which are the baseline, and {runs} "
         f"time{'s' if runs > 1 else ''} on simulated nodes in virtual time."

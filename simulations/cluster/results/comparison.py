@@ -118,7 +118,12 @@ class Comparison:
             f"found {way:.2f} ms from one process to another, which the simulator was given; news wakes "
             "all of them at once and takes longer."
         )
-        if any(step.do in {"restart", "join"} for step in self.plan.steps):
+        if self.plan.datacenters:
+            found.append(
+                "The agents' CPU time: with datacenters the simulated nodes are whole agents, which "
+                "compute in no time. Their runs check no invariant of the protocol."
+            )
+        elif any(step.do in {"restart", "join"} for step in self.plan.steps):
             found.append(
                 "The start of a process: views are right again when it has started and joined; a "
                 "simulated node starts in no time."

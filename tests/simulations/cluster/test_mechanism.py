@@ -95,7 +95,7 @@ def test_anything_else_is_refused_with_its_name_and_the_remedy(plan, named):
     [
         ({}, True),
         ({"programs": [{"name": "web", "command": ["true"]}]}, False),
-        ({"datacenters": {"east": 2, "west": 2}}, False),
+        ({"datacenters": {"east": 2, "west": 2}}, True),
     ],
 )
 def test_a_refusal_offers_run_only_if_that_takes_the_plan(monkeypatch, step, keys, is_offered):

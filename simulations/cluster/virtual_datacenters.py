@@ -80,6 +80,8 @@ def run_datacenters(
         asyncio.Runner(loop_factory=lambda: loop) as runner,
     ):
         record = runner.run(run(folder))
+    # A step is recorded when it has finished, and here several can begin at exactly the same time.
+    record.deeds.sort(key=lambda deed: (deed.at, deed.step or 0))
     record.facts.clear()  # they are about processes and their CPU time
     record.end_faults(min(plan.seconds, record.length))
     record.warnings.append(NO_CPU_TIME)

@@ -27,6 +27,7 @@ from simulations.cluster.results.live import (
 )
 from simulations.cluster.results.missing_events import missing_event_warnings
 from simulations.cluster.results.report import ONE_RUN, Scope, comparison_document, record_document
+from simulations.cluster.virtual_limits import check_virtual
 from simulations.commands.chaos import Search
 from simulations.commands.process_runs import Run, Runs, Task, run_task
 from simulations.commands.run_files import FIRST, discard_first, discard_run
@@ -383,6 +384,8 @@ def _again(command: str, path: str, plan: Plan) -> str:
 
 
 def _compare(options: argparse.Namespace, plan: Plan) -> int:
+    check_virtual(plan)  # before the table says that agents start
+    check(plan)
     say_row = progress_of(options)
     progress = Progress(options.seeds, "runs")
 

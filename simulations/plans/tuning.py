@@ -24,11 +24,20 @@ AGENT_SETTINGS: Final = (*_POOL_SETTINGS, "tags", "reconnect_timeout")
 
 def check_wan_settings(settings: Mapping[str, Any]) -> None:
     """Raise PlanError for an unknown key or an invalid value."""
+    default = Config.wan("node")
     for key, value in settings.items():
         if key not in _POOL_SETTINGS:
-            hint = key_hint(key, _POOL_SETTINGS, f"the WAN pool has {', '.join(_POOL_SETTINGS)}")
-            raise PlanError(f"wan_settings.{key} is unknown{hint}")
+            known = f"the WAN pool has {', '.join(_POOL_SETTINGS)}"
+            if hasattr(default, key):
+                raise PlanError(f"wan_settings.{key} cannot be set: {known}")
+            raise PlanError(f"wan_settings.{key} is unknown{key_hint(key, _POOL_SETTINGS, known)}")
         check_type(value, (int, float) if key in _DURATIONS else int, f"wan_settings.{key}")
+    interval = settings.get("probe_interval", default.probe_interval)
+    if "probe_timeout" not in settings and 0 < interval < default.probe_timeout:
+        raise PlanError(
+            f"wan_settings.probe_interval is {interval:g} s, but must not be below probe_timeout. "
+            f"That is {default.probe_timeout:g} s by default, so set wan_settings.probe_timeout too"
+        )
     try:
         Config.wan("node", **settings)
     except ConfigError as error:

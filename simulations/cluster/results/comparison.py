@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from simulations.cluster.results.alarms import accused
 from simulations.cluster.results.cases import cases_of
+from simulations.cluster.results.datacenters import DatacentersRecord
 from simulations.cluster.results.figures import figures
 from simulations.cluster.results.reach import event_reaches, kill_reaches
 from simulations.cluster.results.record import ONE_WAY
@@ -27,13 +28,19 @@ __all__ = ["COMPARED", "TOLERANCE", "WITHIN", "Comparison"]
 TOLERANCE = 0.15
 """The largest accepted difference, as a fraction of the real figure."""
 WITHIN = f"{100 * TOLERANCE:g} %"
-COMPARED: Final = (
-    "event at a node, s", "event at all, s", "kill noticed first, s", "kill noticed by a node, s",
-    "kill noticed by all, s",
-)  # fmt: skip
-"""The figures that must be within the tolerance. The rest are only reported."""
-_SOURCES: Final = {name: name.partition(" ")[0] for name in COMPARED}
-"""What one sample of each compared figure is: an ``event`` or a ``kill``."""
+_IN_THE_WAN: Final = "kill noticed by the WAN pool, s"
+COMPARED: Final = {
+    "event at a node, s": "event",
+    "event at all, s": "event",
+    "kill noticed first, s": "kill",
+    "kill noticed by a node, s": "kill",
+    "kill noticed by all, s": "kill",
+    _IN_THE_WAN: "server kill",
+}
+"""The figures that must be within the tolerance, each with what one of its samples is.
+
+The other figures are only reported.
+"""
 Row: TypeAlias = tuple[str, float | None, float | None, float | None]
 """A figure's name, real value, simulated value and relative difference."""
 
@@ -58,7 +65,8 @@ class Comparison:
 
         Whether a node is reached just before it stops is chance, not a fault of the simulator.
         """
-        return _rows(_judged_figures([self.real]), _judged_figures(self.virtual))
+        rows = _rows(_judged_figures([self.real]), _judged_figures(self.virtual))
+        return [row for row in rows if self.plan.datacenters or row[0] != _IN_THE_WAN]
 
     def far(self) -> list[str]:
         """The compared figures that differ by more than `TOLERANCE`, or that only one side has."""
@@ -75,7 +83,7 @@ class Comparison:
         detects a kill, and the others mostly hear of it from that one.
         """
         sides = _samples([self.real]), _samples(self.virtual)
-        return [name for name in COMPARED if any(len(side[_SOURCES[name]]) == 1 for side in sides)]
+        return [name for name in COMPARED if any(len(side[COMPARED[name]]) == 1 for side in sides)]
 
     def caveats(self) -> list[str]:
         """Say which times are judged by a `single_sample`, and how to get more samples."""
@@ -162,10 +170,12 @@ def _as_dicts(rows: Iterable[Row]) -> list[dict[str, Any]]:
 
 
 def _samples(records: Sequence[Record]) -> dict[str, list[list[float]]]:
-    """Return the judged delays of each ``event`` and of each ``kill``."""
+    """Return the judged delays of each sample, by the kinds of `COMPARED`."""
     events = [some for one in records for some in _lasting(one, event_reaches(one).values())]
     kills = [some for one in records for some in _lasting(one, kill_reaches(one).values())]
-    return {"event": events, "kill": kills}
+    wans = [one.wan() for one in records if isinstance(one, DatacentersRecord)]
+    of_servers = [some for one in wans for some in _lasting(one, kill_reaches(one).values())]
+    return {"event": events, "kill": kills, "server kill": of_servers}
 
 
 def _judged_figures(records: Sequence[Record]) -> dict[str, float | None]:
@@ -177,6 +187,7 @@ def _judged_figures(records: Sequence[Record]) -> dict[str, float | None]:
         "kill noticed first, s": [min(times) for times in kills],
         "kill noticed by a node, s": [time for times in kills for time in times],
         "kill noticed by all, s": [max(times) for times in kills],
+        _IN_THE_WAN: [max(times) for times in found["server kill"]],
     }
     return {name: median(samples[name]) if samples[name] else None for name in COMPARED}
 

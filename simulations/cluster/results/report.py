@@ -160,9 +160,7 @@ def figure_table(record: Record, records: Sequence[Record] = ()) -> Table:
         found["event at a node, worst s"] = None
     if "kill noticed by all, s" not in never:
         found["kill noticed by a node, worst s"] = None
-    labels = dict(MEANINGS)
-    if isinstance(record, DatacentersRecord):
-        labels["kill noticed by all, s"] = f"{KILL_IN_DATACENTER} (median)"
+    labels = _labels(record)
     rows: list[Sequence[str]] = [
         (labels.get(name) or name.replace("_", " ").capitalize(), cell)
         for name in dict.fromkeys([*_FIGURES, *found])
@@ -170,6 +168,12 @@ def figure_table(record: Record, records: Sequence[Record] = ()) -> Table:
     ]
     head = "measured on our agents" if is_about_programs(record) else "what was measured"
     return (head, "result"), rows
+
+
+def _labels(record: Record) -> Mapping[str, str]:
+    if isinstance(record, DatacentersRecord):
+        return {**MEANINGS, "kill noticed by all, s": f"{KILL_IN_DATACENTER} (median)"}
+    return MEANINGS
 
 
 def _cell(name: str, value: float | None, never: Mapping[str, str]) -> str:
@@ -650,7 +654,7 @@ def verdict(comparison: Comparison) -> str:
         return f"Every compared figure of the simulator is within {WITHIN} of the agents'."
     return (
         f"Further apart than {WITHIN}, or on one side only: "
-        + "; ".join(f"{name} ({MEANINGS[name]})" for name in far)
+        + "; ".join(f"{name} ({_labels(comparison.real)[name]})" for name in far)
         + "."
     )
 
@@ -667,7 +671,7 @@ def compared(comparison: Comparison) -> Table:
     judged = {name: rest for name, *rest in comparison.judged()}
     nevers = _never([comparison.real]), _never(comparison.virtual)
     rows: list[Sequence[str]] = []
-    for name, label in MEANINGS.items():
+    for name, label in _labels(comparison.real).items():
         cells = _values(name, *found.get(name, (None, None))[:2])
         for side, never in enumerate(nevers):
             if name in never:

@@ -13,6 +13,8 @@ from agent.daemon.daemon import Daemon
 from gossip.errors import ConfigError
 from simulations.__main__ import main
 from simulations.campaign.checkers import CHECKERS
+from simulations.cluster.results.comparison import Comparison
+from simulations.cluster.results.report import verdict
 from simulations.cluster.results.samples import measure
 from simulations.cluster.virtual import run_virtual
 from simulations.plans.plan import Plan
@@ -177,7 +179,9 @@ def test_a_wrong_view_in_the_end_fails_the_run_without_an_expectation(tmp_path, 
     )
 
     assert main(["run", saved(tmp_path, plan)]) == 1
-    assert "still has west-000 in the WAN pool" in capsys.readouterr().out
+    printed = capsys.readouterr().out
+    assert "still has west-000 in the WAN pool" in printed
+    assert "raise its seconds" in printed
 
 
 def test_chaos_finds_and_shrinks_a_cut_between_datacenters(tmp_path, capsys):
@@ -291,6 +295,27 @@ def test_the_clocks_and_the_randomness_are_restored_even_after_an_error():
     loop.close()
 
     assert system() == before
+
+
+def test_steps_of_one_second_are_listed_in_the_order_of_the_plan():
+    record = record_of(step(1, "leave", "east-001"), step(1, "kill", "west-001"), seconds=2)
+
+    assert [deed.what for deed in record.deeds] == ["leave", "kill"]
+
+
+def test_compare_judges_the_time_of_the_wan_pool():
+    def lost(**wan_settings):
+        plan = Plan.parse(table(step(1, "kill", "dc:west"), seconds=2, wan_settings=wan_settings))
+        return plan, run_virtual(plan, 1)
+
+    (plan, slow), (_, quick) = lost(), lost(**QUICK_WAN)
+    figure = "kill noticed by the WAN pool, s"
+
+    assert Comparison(plan, slow, [quick]).far() == [figure]
+    same = Comparison(plan, slow, [slow])
+    assert verdict(same).startswith("Every compared figure")
+    assert same.single_sample() == [figure]
+    assert "1 server kill on the agents" in same.caveats()[0]
 
 
 def test_compare_runs_datacenters_both_ways(tmp_path):

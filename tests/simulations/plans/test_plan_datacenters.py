@@ -143,11 +143,11 @@ def test_wan_settings_take_durations_and_survive_a_saved_file(tmp_path):
     ("settings", "message"),
     [
         ({"probe_intervall": 5}, "did you mean 'probe_interval'"),
-        ({"tcp_timeout": 5}, "wan_settings.tcp_timeout is unknown"),
+        ({"push_pull_interval": 5}, "push_pull_interval cannot be set: the WAN pool has gossip_"),
         ({"gossip_nodes": 1.5}, "wan_settings.gossip_nodes"),
         ({"suspicion_mult": None}, "wan_settings.suspicion_mult"),
         ({"probe_interval": "soon"}, "wan_settings.probe_interval"),
-        ({"probe_interval": 1}, "wan_settings: probe_timeout"),
+        ({"probe_interval": 1}, "is 3 s by default, so set wan_settings.probe_timeout too"),
     ],
 )
 def test_a_wrong_wan_setting_is_named(settings, message):
@@ -166,7 +166,9 @@ def refusal(tmp_path, capsys, command, fields):
 
     assert main([command, str(file), "--out", str(tmp_path / "out")]) == 2
     assert not list(tmp_path.glob("out/*"))
-    return capsys.readouterr().err
+    printed = capsys.readouterr()
+    assert printed.out == ""
+    return printed.err
 
 
 @pytest.mark.slow

@@ -132,6 +132,19 @@ def test_state_of_another_shape_is_refused(fields: dict[str, object]) -> None:
     assert refusal.value.layer == "pushPull"
 
 
+@pytest.mark.parametrize("name", ["b", "\u00e9", "a\udcbd", "", "x" * NAME_MAX])
+def test_status_times_keep_any_name_within_the_limit(name: str) -> None:
+    state = StateSync(1, {"a": 0, name: 2**64 - 1}, [], 1, [], 1)
+
+    assert decode_serf(state.encode()) == state
+
+
+def test_the_status_time_of_an_overlong_name_is_skipped() -> None:
+    state = StateSync(1, {"a": 1, "x" * (NAME_MAX + 1): 2}, [], 1, [], 1)
+
+    assert decode_serf(state.encode()) == StateSync(1, {"a": 1}, [], 1, [], 1)
+
+
 def test_invalid_status_time_is_refused_for_any_member_name() -> None:
     with pytest.raises(WireError, match="pushPull: StatusLTimes: 1 bytes is not") as refusal:
         decode_serf(b"\x02" + pack_large({"StatusLTimes": {"a\udcbd\n": b"x"}}))

@@ -5,8 +5,8 @@ for seconds. Without ``joined``, more than 512 nodes let their push/pulls time o
 takes such a plan, so that existing seeds keep their histories. A sweep refuses it.
 
 With ``joined``, a seed gives another history. The nodes store their equal member lists only once,
-and their push/pulls are spread over the whole interval. For 1,000 nodes and 30 s with an event and
-a kill, ``run`` needs about 75 s of CPU.
+and their push/pulls are spread over the whole interval. ``docs/reference/performance.md`` gives the
+cost of such a plan.
 """
 
 from __future__ import annotations
@@ -23,9 +23,10 @@ from simulations.world.shared import rare_collections
 from simulations.world.switches import Component, without
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
 
     from simulations.campaign.faults import Faults
+    from simulations.world.host import Host
 
 __all__ = ["LOOK_INTERVAL", "started_pool"]
 
@@ -61,8 +62,16 @@ def started_pool(faults: Faults, *, wait: bool) -> Iterator[None]:
 def _wait_for_joins(faults: Faults) -> None:
     world = faults.world
     hosts = world.running()
-    world.run_until(lambda: have_joined(hosts), JOIN_WITHIN, every=LOOK_INTERVAL)
+
+    def wait(condition: Callable[[list[Host]], bool], limit: float, what: str) -> None:
+        def look() -> bool:
+            world.on_progress(f"waiting for {what}")
+            return condition(hosts)
+
+        world.run_until(look, limit, every=LOOK_INTERVAL)
+
+    wait(have_joined, JOIN_WITHIN, f"{len(hosts)} nodes to join")
     if faults.plan.is_baseline:
         # It needs many seconds to send the news of all joins, which would delay the plan's own news.
         limit = Bounds.of(hosts[0].node.config, len(hosts)).drain
-        world.run_until(lambda: not has_queued_news(hosts), limit, every=LOOK_INTERVAL)
+        wait(lambda some: not has_queued_news(some), limit, "the gossip of the joins to end")

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 PROGRAM = "python -m simulations.bench.page"
 STORED = "docs/performance.json"
 EXAMPLES = f"""examples:
-  {PROGRAM}                    everything, about 20 minutes on two idle cores
+  {PROGRAM}                    everything, about 25 minutes on two idle cores
   {PROGRAM} -parts dns,crowd   measure two parts again, and keep the others
   {PROGRAM} -write             only write pages and plots from {STORED}
 
@@ -54,7 +54,8 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
 
 def measure(names: Sequence[str], path: Path, *, quick: bool) -> list[str]:
     """Replace these parts in the stored results. Return the errors of those that failed."""
-    current = conditions(quick=quick)
+    with_peers = any(PARTS[name].systems != "simulator" for name in names)
+    current = conditions(quick=quick, with_peers=with_peers)
     results = Results(current)
     errors = []
     if path.exists() and (stored := Results.read(path)).parts.keys() - names:

@@ -18,7 +18,8 @@ if TYPE_CHECKING:
 __all__ = ["ALIASES", "PARTS", "Part"]
 
 WITHIN = 400.0
-"""Seconds after which a part counts as hung. The longest takes less than half of that."""
+"""Seconds after which a part counts as hung. The longest takes less than half of that, unless it
+sets `Part.patience`."""
 
 
 @dataclass(frozen=True)
@@ -32,6 +33,7 @@ class Part:
         together: run all systems at once, each in its own network. Only for pools that mostly wait,
             or that run in virtual time.
         separate: its table names its own conditions, so it may be measured on another machine.
+        patience: multiplies `WITHIN`.
     """
 
     command: str
@@ -39,6 +41,7 @@ class Part:
     quick: str = ""
     together: bool = False
     separate: bool = False
+    patience: float = 1
 
     def measure(self, *, quick: bool) -> PartSamples:
         """Run the command, and return its samples. Its progress goes to standard error.
@@ -51,7 +54,8 @@ class Part:
         module, *arguments = f"{self.command} {self.quick if quick else ''} -format json".split()
         command = [*python_module(f"simulations.bench.{module}"), *arguments, "-systems"]
         samples: PartSamples = {}
-        deadline = time.monotonic() + WITHIN
+        within = self.patience * WITHIN
+        deadline = time.monotonic() + within
         with contextlib.ExitStack() as stack:
             runs = []
             for systems in self.systems.split(",") if self.together else [self.systems]:
@@ -63,7 +67,7 @@ class Part:
                 try:
                     status = child.wait(deadline - time.monotonic())
                 except subprocess.TimeoutExpired:
-                    raise RuntimeError(f"`{self.command}` took over {WITHIN:g} s") from None
+                    raise RuntimeError(f"`{self.command}` took over {within:g} s") from None
                 if status:
                     raise RuntimeError(f"`{self.command}` ended with status {status}")
                 output.seek(0)
@@ -120,6 +124,7 @@ PARTS = {
         _API,
         "-seconds 0.5",
     ),
+    "plans": Part("plan_size", "simulator", "-seconds 2", separate=True, patience=3),
 }
 """The parts by name, in the order they run."""
 ALIASES = {"join": "crowd", "pause": "crowd", "fire": "http"}

@@ -62,12 +62,13 @@ class Results:
         return [math.inf if value is None else value for value in values]
 
 
-def conditions(*, quick: bool) -> dict[str, Any]:
-    """Describe this release, this machine and the peers.
+def conditions(*, quick: bool, with_peers: bool = True) -> dict[str, Any]:
+    """Describe this release, this machine and, unless no part needs them, the peers.
 
     Raises:
         OSError: a peer is missing, or this is not Linux.
     """
+    peers = {"serf": "version", "consul": "version", "etcd": "--version"} if with_peers else {}
     model = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
     return {
         "release": __version__,
@@ -75,9 +76,7 @@ def conditions(*, quick: bool) -> dict[str, Any]:
         "loop": LOOP,
         "cpu": model[1] if model else platform.machine(),
         "cores": len(os.sched_getaffinity(0)),
-        "serf": _version("serf", "version"),
-        "consul": _version("consul", "version"),
-        "etcd": _version("etcd", "--version"),
+        **{peer: _version(peer, argument) for peer, argument in peers.items()},
         "quick": quick,
     }
 

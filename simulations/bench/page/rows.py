@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
+from simulations.bench.plan_size import SIZES
 from simulations.bench.silence import DEATHS
 
 __all__ = ["NAMES", "OURS", "PER_CPU", "SPREAD", "TABLES", "Row", "Table"]
@@ -15,6 +16,7 @@ NAMES = {
     "consul": "Consul",
     "grace": "ours, with a grace of 3 s",
     "lifeguard": "`lifeguard`",
+    "simulator": "the simulator",
 }
 OURS = ("node", "agent", "grace")
 
@@ -161,6 +163,11 @@ _ETCD = Row(
     "kill-etcd.gap",
     without=("consul",),
 )
+_PLANS = tuple(
+    Row(f"{size:,} nodes: {label}", "plans", f"plan at {size}.{quantity}")
+    for label, quantity in (("CPU, s", "cpu"), ("peak of resident memory, MiB", "memory"))
+    for size in SIZES
+)
 _HEADLINES = (
     SPREAD,
     _DETECT,
@@ -181,6 +188,7 @@ TABLES = {
     "exchange": Table("CPU of an exchange of the whole state", _API, _EXCHANGE, ratio=True),
     "rollout": Table("`gossip event -batch=10`", ("agent",), _ROLLOUT),
     "servers": Table("three servers", _API, (*_SERVERS, _ETCD)),
+    "plans": Table("one kill in 10 s of virtual time", ("simulator",), _PLANS),
     "headlines": Table("on one machine", _GOSSIP, _HEADLINES),
 }
 """The tables by the name in their marker."""

@@ -172,7 +172,11 @@ def figure_table(record: Record, records: Sequence[Record] = ()) -> Table:
 
 def _labels(record: Record) -> Mapping[str, str]:
     if isinstance(record, DatacentersRecord):
-        return {**MEANINGS, "kill noticed by all, s": f"{KILL_IN_DATACENTER} (median)"}
+        return {
+            **MEANINGS,
+            "kills noticed": "Killed nodes that were noticed in their datacenter",
+            "kill noticed by all, s": f"{KILL_IN_DATACENTER} (median)",
+        }
     return MEANINGS
 
 

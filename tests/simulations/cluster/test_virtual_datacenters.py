@@ -181,7 +181,7 @@ def test_a_wrong_view_in_the_end_fails_the_run_without_an_expectation(tmp_path, 
     assert main(["run", saved(tmp_path, plan)]) == 1
     printed = capsys.readouterr().out
     assert "still has west-000 in the WAN pool" in printed
-    assert "raise its seconds" in printed
+    assert "raise the plan's seconds" in printed
 
 
 def test_chaos_finds_and_shrinks_a_cut_between_datacenters(tmp_path, capsys):

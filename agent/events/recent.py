@@ -42,7 +42,7 @@ __all__ = [
 
 RING_SIZE = 256
 MAX_NOTICES = 32
-"""Notices that are kept. Events do not push them out, since a large catch-up often follows one."""
+"""How many loss notices are kept. Events do not evict them, since a large catch-up often follows one."""
 SIZE_LIMIT = 512
 """Bytes of prefixed name and encoded event together (Consul's limit, Serf's default)."""
 
@@ -106,7 +106,7 @@ def _index_of(event: UserEvent | None) -> int:
 
 @dataclass(slots=True)
 class Logged:
-    """An entry of the log, its decoded event unless it is a notice, and the API's cached JSON."""
+    """A log entry with its decoded event (None for a notice) and the API's cached JSON."""
 
     entry: Entry
     event: UserEvent | None = None
@@ -120,7 +120,7 @@ class EventBuffer:
         count: the number of events ever appended or skipped. A stream uses it as its position.
         noted: the number of notices ever added.
         logged: the log's entries for the listed events, by ID.
-        listeners: set by each new event or notice.
+        listeners: asyncio events that are set whenever an event or a notice is added.
         on_event: called with the name of each new event.
     """
 
@@ -156,7 +156,7 @@ class EventBuffer:
         self._wake(event.name, "")
 
     def skip(self, count: int) -> None:
-        """Count events that left the log before they were listed. The list restarts after them."""
+        """Count events that the log dropped before they were listed, and empty the list."""
         while self._ring:
             self._drop_oldest()
         self.count += count

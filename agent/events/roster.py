@@ -10,15 +10,18 @@ The member list is not enough, because an agent knows of members that it does no
                                                       and otherwise away
     is a peer that only this agent's disk remembers   away, and *awaited*
 
-So an unlisted member counts only if a running member vouches for it. It is then silent, as it is at an
-agent that lists it. An away member owes no receipt, but gets an event by tag when it returns. A slow
-machine and a replaced one leave the same snapshot, so an awaited peer cannot be more than away. It
-still blocks ``receipts -expect`` and key rotation, which promise something about every machine.
+So an unlisted member counts only if a running member vouches for it. It is then treated as a member
+that does not answer, just as an agent that lists it would treat it. An away member owes no receipt,
+but receives an event that selects by tag when it returns. An awaited peer counts only as away,
+because the snapshot does not show whether its machine is slow or was replaced. It still blocks
+``receipts -expect`` and key rotation, which promise something about every machine.
 
-A join's state has the suspects, but does not show which of them were forced to leave. The *roll call*
-therefore asks other members, the *witnesses*, for their record of each. If they are silent, or the
-roll call runs out of time, the suspect counts: the member that sent the state has vouched for it,
-and nobody has contradicted that. Without such suspects, nothing is sent or awaited.
+The state received in a join includes the suspects, but does not show which of them were forced to
+leave. The *roll call* therefore asks other members, the *witnesses*, for their record of each
+suspect. If the witnesses do not answer, or the roll call times out, their last answer applies.
+Without one, the suspect counts: the member that sent the state has vouched for it, and no member
+has contradicted that. If there are no unlisted suspects, the roll call sends nothing and does not
+wait.
 
 `RollCall.take` is the only source of a `Roster`.
 """
@@ -48,13 +51,13 @@ if TYPE_CHECKING:
 __all__ = ["SUSPECTED", "RollCall", "Roster", "recorded_members", "recorded_status"]
 
 FIRST_WITNESSES = 8
-"""Members that are asked first. The others are asked only if none of these knows the suspect."""
+"""How many witnesses are asked first. The others are asked only if none of these knows the suspect."""
 MAX_QUESTIONS = 16
-"""Suspects about which the witnesses are asked at a time."""
+"""Limit on the suspects that are looked up concurrently."""
 QUESTION_TIME = 1.0
-"""Seconds for which a silent witness is awaited."""
+"""Seconds to wait for a witness to answer."""
 ROLL_CALL_TIME = 2.0
-"""Most seconds by which a roll call delays a request."""
+"""The longest time, in seconds, by which a roll call delays a request."""
 ANSWER_LIFETIME = 1.0
 """Seconds for which an answer is reused, so that concurrent requests share their questions."""
 SUSPECTED = "the pool has suspected it since before this agent joined"
@@ -83,7 +86,7 @@ def recorded_status(cluster: Cluster, name: str) -> MemberStatus:
 
 
 class Roster:
-    """The members for one request. It follows the member list, but asks no witness again.
+    """The members for one request. It tracks the member list, but does not repeat the roll call.
 
     `vouched` are the unlisted suspects that counted at the roll call.
     """
@@ -98,7 +101,7 @@ class Roster:
         return recorded_members(self._cluster) + self.suspects()
 
     def suspects(self) -> list[Member]:
-        """Return the unlisted suspects that count. They are alive, as at an agent that lists them."""
+        """Return the unlisted suspects that count, as alive. An agent that lists them does the same."""
         return [one for name, one in self._vouched.items() if self.is_suspect(name)]
 
     def status_of(self, name: str) -> MemberStatus:
@@ -108,7 +111,7 @@ class Roster:
         return recorded_status(self._cluster, name)
 
     def awaited(self) -> list[Member]:
-        """Return the peers of the last start that are not among the `members`, as after a power cut."""
+        """Return the peers from before the restart that are not in `members`, as after a power cut."""
         return self._not_among_members(self._cluster.internals.awaited_members())
 
     def unconfirmed(self) -> list[Member]:
@@ -117,13 +120,17 @@ class Roster:
         return list({one.name: one for one in self.awaited() + suspects}.values())
 
     def gives_receipts(self, name: str) -> bool:
-        """Whether a listed member or one of the `suspects` can say what became of an event."""
+        """Whether a listed member, or one of the `suspects`, supports receipts."""
         if self.is_suspect(name):
             return is_capable(self._metas[name])
         return self._cluster.gives_receipts(name)
 
     def cannot_confirm(self, name: str) -> bool:
-        """Whether a member is known to give no receipts. Of other unlisted ones, that is unknown."""
+        """Whether a member is known not to support receipts.
+
+        False for an unlisted member that is not one of the `suspects`, because its support is
+        unknown.
+        """
         is_known = self.is_suspect(name) or self._cluster.member(name) is not None
         return is_known and not self.gives_receipts(name)
 
@@ -135,11 +142,15 @@ class Roster:
         return bool(internals.departure(name)) or is_our_kind(internals.unlisted_meta(name))
 
     def silence_of(self, name: str, observed: str) -> str:
-        """Return why a member gave no report. A call to an unlisted one only finds it unknown."""
+        """Return why a member gave no report: the `observed` reason, or `SUSPECTED`.
+
+        `SUSPECTED` replaces the reason for one of the `suspects`, because a call to an unlisted
+        member only reports that the member is unknown.
+        """
         return SUSPECTED if observed and self.is_suspect(name) else observed
 
     def is_suspect(self, name: str) -> bool:
-        """Whether a member is one of the `suspects`. It is not retired then, whatever is stored."""
+        """Whether a member is one of the `suspects`. If so, ignore any stored retirement of it."""
         return name in self._vouched and not recorded_status(self._cluster, name)
 
     def _not_among_members(self, unlisted: list[Member]) -> list[Member]:
@@ -201,7 +212,7 @@ class RollCall:
         return self._answers.get(name, _UNASKED)
 
     async def _renew_answers(self) -> None:
-        """Begin with the oldest answers, so that a roll call continues one that ran out of time."""
+        """Renew the expired answers, oldest first, so that a roll call resumes one that timed out."""
         self._answers = {one.name: self._answer(one.name) for one in self._suspects()}
         expired_at = asyncio.get_running_loop().time() - ANSWER_LIFETIME
         expired = [name for name, answer in self._answers.items() if answer.at < expired_at]
@@ -239,7 +250,10 @@ class RollCall:
 
 
 def _is_present(record: MemberInfo) -> bool:
-    """A failed member counts too: an agent that lists it reports it as down."""
+    """Whether a witness's record shows a member that is not away.
+
+    This includes a failed member, because an agent that lists it reports it as down.
+    """
     return record.status not in AWAY
 
 

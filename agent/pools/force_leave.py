@@ -3,8 +3,9 @@
 Serf and Consul do not tell newcomers about failed members. The leave intent is therefore broadcast for
 any name, as in Serf. The other members are asked first, so that a misspelt name can be reported.
 
-Only an agent that suspects a member can end its `silence_grace`. One that has joined during the silence
-holds no suspicion, so it passes the request on to a few others, as the call `RELAY_CALL`.
+Only an agent that suspects a member can end that member's `silence_grace`. An agent that joined
+after the member fell silent has no suspicion of its own. It therefore relays the request to a few
+other members, with the call `RELAY_CALL`.
 """
 
 from __future__ import annotations
@@ -31,12 +32,15 @@ TIMEOUT = 2.0
 """Seconds to wait for silent members."""
 RELAY_CALL = "_serf_force_leave"
 MAX_RELAYS = 8
-"""Members that a request is passed on to. Some may be newcomers too, or of an earlier release."""
+"""Most members that a request is relayed to. Some may be newcomers too, or run an earlier release."""
 _PRUNE, _KEEP = b"\x01", b"\x00"
 
 
 def find_member(cluster: Cluster, name: str) -> Member | None:
-    """Return the member with this name, else one whose name differs in case, a failed one first."""
+    """Return the member with this name, or else one whose name differs only in case.
+
+    Among several of the latter, a failed member is preferred.
+    """
     similar = (one for one in cluster.members() if folded(one.name) == folded(name))
     return cluster.member(name) or min(
         similar, key=lambda one: one.status is not MemberStatus.FAILED, default=None
@@ -64,7 +68,10 @@ async def force_leave(cluster: Cluster, name: str, log: logging.Logger, *, prune
 
 
 async def _relay(cluster: Cluster, name: str, *, prune: bool) -> None:
-    """Pass a request on. If that fails, our own broadcast still removes the member after its grace."""
+    """Relay a force-leave to other members.
+
+    If that fails, our own broadcast still removes the member once its grace has expired.
+    """
     payload = (_PRUNE if prune else _KEEP) + name.encode("utf-8", "surrogateescape")
 
     async def call(member: str) -> None:
@@ -79,7 +86,7 @@ async def _relay(cluster: Cluster, name: str, *, prune: bool) -> None:
 
 
 async def answer_relayed(cluster: Cluster, call: QueryReceived) -> None:
-    """Force a member to leave for a newcomer, if this agent suspects it.
+    """Carry out a force-leave that a newcomer has relayed, if this agent suspects the member.
 
     The caller gains no power, since any member can broadcast a leave intent for any name.
     """

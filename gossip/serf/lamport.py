@@ -1,4 +1,4 @@
-"""Lamport clocks, which date intents, events and queries without a common clock.
+"""Lamport clocks, which timestamp intents, events and queries without a shared clock.
 
 A Lamport time does not decide the order of delivery, and several events can share one.
 
@@ -17,7 +17,7 @@ class LamportClock:
     """One logical clock, starting at 1.
 
     Args:
-        max_jump: a value further ahead is refused.
+        max_jump: a received time that is more than this ahead of the clock is rejected.
     """
 
     def __init__(self, max_jump: int) -> None:

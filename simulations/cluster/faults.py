@@ -107,7 +107,10 @@ def _check_settings(plan: Plan) -> None:
 
 
 def check_datacenters(plan: Plan) -> None:
-    """Raise PlanError for what a plan with datacenters cannot have, on processes or in virtual time."""
+    """Raise PlanError for a feature that a plan with datacenters cannot use.
+
+    The same limits apply on processes and in virtual time.
+    """
     for what, why in _beyond_agents(plan):
         raise PlanError(f"{what} does not combine with datacenters, which run whole agents: {why}")
 
@@ -169,7 +172,7 @@ def needs_relay(plan: Plan) -> str:
 
 
 def _drawn(plan: Plan, wanted: Sequence[str]) -> str:
-    """The first kind of ``[chaos]`` that is in `wanted`, or whose action is, as text."""
+    """Describe the first fault kind in ``[chaos]`` whose name or action is in `wanted`, or return ""."""
     for kind in plan.chaos.faults if plan.chaos else ():
         if kind in wanted or action_of(kind) in wanted:
             return f"chaos.faults: {kind}"
@@ -234,7 +237,7 @@ class RealFaults:
         running: bool,
         among: Iterable[Host] | None = None,
     ) -> list[Host]:
-        """Resolve `selector`, or else the step's nodes. With `running`, the step needs them to run."""
+        """Resolve `selector`, by default the step's nodes. With `running`, report and omit stopped ones."""
         selector = selector or step.nodes
         if step.revives_program:
             hosts = self._pool.without_program(selector, self._rng, step.program)
@@ -252,7 +255,7 @@ class RealFaults:
             self._record.step_failed(number, step, why)
 
     def _later(self, seconds: float, action: Callable[[], Awaitable[None]]) -> None:
-        """Schedule the end of a fault. It must do no harm after a `heal`."""
+        """Schedule `action`, which ends a fault. It must be safe to call after a `heal`."""
 
         async def end() -> None:
             await asyncio.sleep(seconds)
@@ -273,7 +276,7 @@ class RealFaults:
     async def _begin(
         self, step: Step, number: int, hosts: Sequence[Host] = (), to: Sequence[Host] = ()
     ) -> Sequence[Host]:
-        """Put a fault in force until its time is up, or until `heal`. Return `hosts`."""
+        """Activate a fault until its duration has passed, or until `heal`. Return `hosts`."""
         nodes, others = (frozenset(host.name for host in side) for side in (hosts, to))
         fault = Fault(step, number, nodes, others)
         fault.note_running(host.name for host in self._pool.running())
@@ -323,7 +326,10 @@ class RealFaults:
         return joined
 
     def _connect_new(self, name: str) -> None:
-        """Put a new node under the network faults of its datacenter, or it would be far from it."""
+        """Apply a datacenter's active network faults to its new node.
+
+        The node would otherwise behave as if it were outside that datacenter.
+        """
         if self._pool.plan.datacenters:
             for fault in self._active.of(*_ON_THE_NETWORK):
                 fault.adopt(name)

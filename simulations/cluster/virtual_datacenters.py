@@ -54,7 +54,10 @@ def run_datacenters(
     fail_fast: bool,
     checks: Checks | None,
 ) -> Record:
-    """See `simulations.cluster.virtual.run_virtual`. `checks` only get the trace's digest."""
+    """See `simulations.cluster.virtual.run_virtual`.
+
+    `checks` check nothing here. They receive only the trace, the fault counts and the duration.
+    """
     check_virtual(plan)
     allow_open_files()
     loop = VirtualLoop(seed, weather=Weather(latency=one_way) if one_way else None, limit=inf)

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 __all__ = ["EventRing", "Verdict"]
 
 MAX_BUFFERED_EVENTS = 16384
-"""Events in all slots together; a slot grows when many nodes fire at the same time."""
+"""Limit on the events in all slots together. A slot grows when many nodes fire at the same time."""
 
 
 class Verdict(Enum):
@@ -32,7 +32,7 @@ class Verdict(Enum):
 
 
 class EventRing:
-    """Recent user events, `size` Lamport times of them."""
+    """The user events of the last `size` Lamport times."""
 
     def __init__(self, size: int) -> None:
         self._size = size
@@ -73,7 +73,7 @@ class EventRing:
         return next(self.holes(start, end, clock), None)
 
     def holes(self, start: int, end: int, clock: int) -> Iterator[int]:
-        """Yield all such times."""
+        """Yield each time from `start` to `end` that is in ring range but has no event."""
         for ltime in range(max(start, self.min_time, clock - self._size), end + 1):
             slot = self._slots[ltime % self._size]
             if slot is None or slot[0] < ltime:
@@ -92,7 +92,7 @@ class EventRing:
         ]
 
     def stamped(self) -> Iterator[tuple[tuple[int, int], UserEvent]]:
-        """Yield the events that have a stamp, each after its Lamport time and index in the slot."""
+        """Yield ``((Lamport time, index in the slot), event)`` for each event that has a stamp."""
         for slot in filter(None, self._slots):
             for index, event in enumerate(slot[1].values()):
                 if event is not None:

@@ -1,10 +1,10 @@
-"""What we add for names that move to another address, and addresses that pass to another node.
+"""Our additions to memberlist for names that change address, and addresses that another node reuses.
 
-memberlist assumes that a name keeps its address. In containers neither does. This folder does not
-know Serf, and does no I/O.
+memberlist assumes that a name keeps its address. In containers, names move and addresses are
+reused. This folder does not know Serf, and does no I/O.
 
     claims           a member's name is announced from another address
     reclaim_name     this node takes its own name back from its former address
-    recipient_check  keeps broadcasts from a stranger at a member's address
+    recipient_check  withholds broadcasts from another node that now has a member's address
     quarantine       keeps a node that changed its datacenter from bridging two pools
 """

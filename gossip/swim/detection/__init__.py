@@ -3,11 +3,11 @@
 It does not know Serf, and does no I/O.
 
     early_verdict   declares a member dead before its suspicion ends, if its port refuses connections
-    witnesses       what the rest of the pool says before such a verdict
-    verdict_check   pings a member before believing another member's verdict
+    witnesses       asks other members to confirm such a failure first
+    verdict_check   pings a member before accepting a dead message about it
     final_ping      pings a suspect just before its suspicion ends
     repeated_accusation
-                    sends an unconfirmed accusation to its subject again, in case a cut swallowed it
+                    resends an unconfirmed accusation to the suspect, in case a partition dropped it
     reminders       tells a dead member of its status, so that it can refute it
     stall_clock     keeps a pause of this process from counting against others
     false_accusers  counts refuted accusations, for diagnosis only

@@ -1,11 +1,11 @@
-"""Counts refuted accusations by accuser. A member that is often wrong is in trouble itself."""
+"""Counts refuted accusations by accuser. A member that is often wrong is probably unhealthy itself."""
 
 from __future__ import annotations
 
 __all__ = ["MAX_ACCUSERS", "WINDOW", "Accusers"]
 
 MAX_ACCUSERS = 32
-"""Accusers counted by name. Earlier ones are added up under the empty name."""
+"""How many accusers are counted by name. The counts of older ones are summed under the empty name."""
 MAX_MISTAKES = 100
 """Mistakes remembered per accuser."""
 WINDOW = 300.0

@@ -359,7 +359,7 @@ def test_a_machine_of_0_6_0_is_upgraded(machines):
 
 def test_the_upgraded_machine_gets_what_is_new(machines):
     *_, four, ci = machines
-    advice = section("reference/upgrading", "Machines that an older init set up")
+    advice = section("reference/older-releases", "Machines that an older init set up")
     (usermod,) = re.findall(r"`(sudo usermod .*?)`", advice)
     outdated = re.findall(r"delete `(.*?)`", advice)
     four.run(f"rm -f {' '.join(outdated)}; systemctl stop gossip-agent; {usermod}")

@@ -276,7 +276,7 @@ COMMAND = Command(
     "-where and -member select as in `gossip event`, and an unknown -member gives status 2. With "
     "-wan, names are node.datacenter.\n\n"
     "-watch lists the current members and then every change until interrupted: join, leaving, "
-    "leave, failed, update (address or tags) and reap (forgotten). A change is shown if the "
+    "leave, failed, update (address or tags) and reap (removed from the list). A change is shown if the "
     "member matches after it.",
     flags=(
         Flag(

@@ -51,7 +51,7 @@ SPREAD = 1.0
 """Seconds by which a member may have begun an event before those that answer."""
 NOBODY = "no member is selected"
 NO_RUNS = "no member has run this event"
-LEFT_IN_ROLLOUT = "it left after its turn in the rollout"
+LEFT_IN_ROLLOUT = "it left after its step in the rollout"
 DRIFTED = "other members under the same selector have another payload"
 DRIFTED_BY_MOVE = "it ran this before a move, and other members under that selector differ"
 UNDONE = "a successful deployment was replaced by one that was made before it"

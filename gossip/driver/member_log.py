@@ -22,7 +22,7 @@ _NEWS = {
     State.LEAVING: "is leaving",
     State.LEFT: "left",
     State.FAILED: "failed",
-    State.FORGOTTEN: "was forgotten",
+    State.FORGOTTEN: "was reaped",
 }
 
 

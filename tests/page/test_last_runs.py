@@ -127,7 +127,7 @@ async def test_an_answer_of_a_thousand_members_is_capped_and_moves_nothing(page,
     members |= {f"web-{age}": run | {"ID": f"id-{age}", "LTime": age} for age in range(20)}
     members["web-0"] |= {"State": "failed", "Exit": -9, "Stderr": "W" * 100, "Payload": "V1dX" * 40}
     members["web-0"]["Right"] = False
-    members["web-20"] = {"State": "left", "Right": False, "Remark": "it left after its turn"}
+    members["web-20"] = {"State": "left", "Right": False, "Remark": "it left after its step"}
     unfinished = {"ID": ROLLOUT, "Payload": None}
     answer = {"Complete": False, "Reason": "bad", "Members": members, "Unfinished": unfinished}
     requests = asyncio.Queue()
@@ -150,7 +150,7 @@ async def test_an_answer_of_a_thousand_members_is_capped_and_moves_nothing(page,
         await shows(page, "#runs-gist", "1 failed, 1 left. The last rollout has not finished.")
         assert await page.locator("#runs").bounding_box() == box
         assert requests.empty()
-        await shows(page, CARDS, ["web-0 signal 9", "web-20 it left after its turn", "979 handled"])
+        await shows(page, CARDS, ["web-0 signal 9", "web-20 it left after its step", "979 handled"])
         await counts(page, "#runs .group li", 9 + 50)
         assert not await page.evaluate(OVERFLOWS)
         await page.evaluate(axe.read_text())

@@ -197,7 +197,7 @@ class Report:
         if self._having(NO_HANDLER):
             yield NO_HANDLER_ADVICE
         if self.too_late:
-            yield f"Joined too late for a turn: {listed(self.too_late)}"
+            yield f"Joined too late for a step: {listed(self.too_late)}"
         if names := self._having(MISSING):
             yield f"Shut down, and overdue: {listed(names)}"
         fate = "will get the event on return" if self.has_addressed_away else "not addressed"

@@ -83,7 +83,7 @@ async def test_a_member_that_goes_down_in_its_turn_holds_the_rollout_until_it_re
     assert "longer -wait" in output
     assert await receipts(pool, "-where=app=web", "new") == (2, [
         "v2 handled web-1",
-        "- left web-2 it left after its turn in the rollout",
+        "- left web-2 it left after its step in the rollout",
         '- none web-3 not reached by the rollout of "v2"',
         'The rollout of "v2" did not finish. Its ID is ID',
         "It ended with 1 left, 1 not started.",

@@ -76,7 +76,7 @@ def test_only_a_timeout_below_eight_hours_warns(key):
     for seconds in (60, 8 * 3600 - 1):
         (warning,) = agent_config(**{key: seconds}).warnings()
         assert warning.startswith(f"{key} is ")
-        assert "only cut off for that long is forgotten too" in warning
+        assert "only cut off for that long is reaped too" in warning
     assert agent_config(**{key: 8 * 3600}).warnings() == []
 
 
@@ -207,7 +207,7 @@ async def test_a_partition_promises_no_return_that_the_timeout_prevents():
         (incident,) = await eventually(one.monitor.incidents.current, within=60)
 
         for step in (incident.next, (await one.get("/v1/agent/overview")).json["Next"]):
-            assert "The parts forget each other after 10 min" in step
+            assert "The parts reap each other after 10 min" in step
 
 
 @pytest.mark.slow

@@ -51,7 +51,7 @@ async def test_the_start_and_each_change_of_status_are_logged_once(gossip_cluste
         f"member joined {two} was=failed",
         f"member is leaving {two} was=alive",
         f"member left {two} was=leaving",
-        "member was forgotten name='two' was=left",
+        "member was reaped name='two' was=left",
     ]
     assert {r.levelno for r in info.records if r.message.startswith("member ")} == {logging.INFO}
 

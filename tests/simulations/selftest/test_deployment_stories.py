@@ -197,4 +197,4 @@ def test_a_rollout_ends_although_a_machine_joins_in_every_turn():
 
     (command,) = stage.history.commands
     assert (command.status, command.is_retained, stage.violations) == (2, True, [])
-    assert any("Joined too late for a turn: m7" in text for _, text in stage.fleet.record.actions)
+    assert any("Joined too late for a step: m7" in text for _, text in stage.fleet.record.actions)

@@ -179,7 +179,7 @@ async def test_an_incident_says_how_it_ended():
     assert heard[0].news == "a failed: its process ended."
     assert heard[3].news == "a is back after 27 s. Its process had ended."
     assert heard[4].news.startswith("b was removed from the pool after 27 s.")
-    assert heard[5].news.startswith("c never returned, and was given up after 1 m")
+    assert heard[5].news.startswith("c never returned, and was reaped after 1 m")
 
 
 @pytest.mark.parametrize("step", [3 * 3600, -3600])

@@ -391,7 +391,8 @@ COMMAND = Command(
             Flag(
                 "retain",
                 "Keep the event for the `latest` handlers of members that come later. It replaces the "
-                "one of the same name and selectors. A rollout is retained at its end, unless a turn failed.",
+                "one of the same name and selectors. A rollout is retained at its end, unless it "
+                "failed on a member.",
             ),
             Flag(
                 "forget", "Fire nothing, and forget the retained event of this name and selectors."

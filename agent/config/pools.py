@@ -108,7 +108,8 @@ def _shared_values(
         "event_retention": config.event_retention,
         "event_log_size": config.event_log_size,
         "record_size": config.record_size,
-        "remember_absences": not config.data_dir_optional,  # a file of Serf reaps as Serf does
+        # With a Serf configuration file, the agent reaps as Serf does.
+        "remember_absences": not config.data_dir_optional,
         "min_queue_depth": 4096,
         "resolve_name_conflicts": False,
     }

@@ -39,7 +39,7 @@ def test_every_file_key_is_documented() -> None:
 
 
 def test_every_ignored_key_is_documented_with_its_reason() -> None:
-    title = "Keys of Consul that have no effect"
+    title = "Consul settings that have no effect"
     assert {reason: tuple(quoted(keys)) for reason, keys in rows(title)} == WITHOUT_EFFECT
     flags = {f"-{flag}" for flag, (key, _) in CONSUL_FLAGS.items() if key not in REFUSED}
     assert set(quoted(section(title).rpartition("\n\n")[2])) == flags
@@ -47,16 +47,16 @@ def test_every_ignored_key_is_documented_with_its_reason() -> None:
 
 def test_every_refused_key_is_documented_with_its_reason() -> None:
     found = {
-        quoted(key)[0]: (when, why) for key, when, why in rows("Keys of Consul that are refused")
+        quoted(key)[0]: (when, why) for key, when, why in rows("Consul settings that are refused")
     }
     assert found == {key: (refusal.when, refusal.reason) for key, refusal in REFUSED.items()}
 
 
 def test_every_serf_key_is_documented() -> None:
-    found = {quoted(key)[0]: here for key, here in rows("Files of Serf")}
+    found = {quoted(key)[0]: here for key, here in rows("Serf configuration files")}
     assert found == {key: here for key, (here, _) in TRANSLATED.items()}
     assert set(SAME) <= SETTINGS.keys()
-    assert set(quoted(section("Files of Serf"))) >= {*SAME, *SERF_WITHOUT_EFFECT}
+    assert set(quoted(section("Serf configuration files"))) >= {*SAME, *SERF_WITHOUT_EFFECT}
 
 
 def test_every_flag_is_documented() -> None:

@@ -126,6 +126,6 @@ class Recheck:
         return [name for name in names if self._passed[name].is_open]
 
     def _is_overdue(self, name: str, noticed_at: float) -> bool:
-        """One that has recovered in time also gets the time to prove it."""
+        """A member that recovers before the deadline still gets the full ``-healthy`` period."""
         grace = self._options.healthy if name in self._recovering else 0.0
         return self._clock.now >= noticed_at + batch_seconds(self._options) + grace

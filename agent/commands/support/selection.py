@@ -35,7 +35,12 @@ EXACT_FLAGS = (
         value="key=value",
         many=True,
     ),
-    Flag("member", "Only the member of exactly this name. Names add up.", value="name", many=True),
+    Flag(
+        "member",
+        "Only the member of exactly this name. Repeat the flag to select several members.",
+        value="name",
+        many=True,
+    ),
 )
 SELECTOR_FLAGS = (
     *EXACT_FLAGS,

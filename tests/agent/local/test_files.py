@@ -200,7 +200,7 @@ async def test_a_stalled_disk_does_not_block_shutdown(
     await asyncio.sleep(0)
     files.save_state("mem", SavedStatus(Status.PASSING, ""), 10)
     await files.close()
-    assert "registrations not written before the stop" in caplog.text
+    assert "shut down before all registrations were saved" in caplog.text
     assert not saving.done()
     saving.cancel()
     answers.set()

@@ -37,7 +37,7 @@ EXACT_FLAGS = (
     ),
     Flag(
         "member",
-        "Only the member of exactly this name. Repeat the flag to select several members.",
+        "Only the member of exactly this name. Several names select several members.",
         value="name",
         many=True,
     ),

@@ -1,14 +1,20 @@
-"""The tag and the ``deploy`` handler that let a user try the deployment guide on ``make run``."""
+"""The tag and the ``deploy`` handler that let a user try the deployment guide on ``make run``.
+
+The hints of that demo also get the name of the ``gossip`` command here.
+"""
 
 from __future__ import annotations
 
+import os
 import shlex
-from typing import TYPE_CHECKING
+import shutil
+import sys
+import sysconfig
+from pathlib import Path
 
-if TYPE_CHECKING:
-    from pathlib import Path
+from simulations.local.python import python_module
 
-__all__ = ["deployment_flags", "deployment_hint"]
+__all__ = ["deployment_flags", "deployment_hint", "gossip_command"]
 
 TAG = "app=web"
 DEFAULT_URL = "http://127.0.0.1:8500"
@@ -30,10 +36,30 @@ def deployment_flags(folder: Path) -> list[str]:
     return [f"-tag={TAG}", f"-event-handler=latest:deploy={handler}"]
 
 
+def gossip_command() -> str:
+    """Return the shell words that run this installation's ``gossip`` in another terminal.
+
+    That is plain ``gossip`` if the other terminal will find it, and otherwise its absolute path.
+    The other terminal may have another working directory, and has not activated our virtual or
+    conda environment. So relative folders on our PATH, and that of the environment, are ignored.
+    """
+    scripts = Path(sysconfig.get_path("scripts"))
+    script = scripts / "gossip"
+    if not script.is_file():  # such as a checkout that is not installed
+        return shlex.join(python_module("agent"))
+    folders = [folder for folder in os.get_exec_path() if Path(folder).is_absolute()]
+    if sys.prefix != sys.base_prefix or Path(sys.prefix, "conda-meta").is_dir():
+        folders = [folder for folder in folders if Path(folder).resolve() != scripts.resolve()]
+    found = shutil.which("gossip", path=os.pathsep.join(folders))
+    if found and script.samefile(found):
+        return "gossip"
+    return shlex.quote(str(script))
+
+
 def deployment_hint(url: str, folder: Path) -> str:
     """Return the commands that roll out a version through the agent at `url`, and show it."""
     address = "" if url == DEFAULT_URL else f" -http-addr={url}"
     return (
-        f"  gossip event{address} -where={TAG} -batch=2 deploy v2\n"
+        f"  {gossip_command()} event{address} -where={TAG} -batch=2 deploy v2\n"
         f"  grep . {shlex.quote(str(folder))}/*/version\n"
     )

@@ -27,7 +27,7 @@ from typing import TYPE_CHECKING, Any
 from simulations.cluster.by_hand import FaultsByHand
 from simulations.cluster.cluster import LocalCluster, leader_of
 from simulations.cluster.datacenters import LocalDatacenters
-from simulations.cluster.demo_deployment import deployment_flags, deployment_hint
+from simulations.cluster.demo_deployment import deployment_flags, deployment_hint, gossip_command
 from simulations.cluster.demo_receiver import prepare_receiver, printing_receiver
 from simulations.cluster.screen import Screen, clock, payload_text, table_of
 from simulations.commands.terminal import add_command, between
@@ -292,7 +292,7 @@ async def follow(
     host, port = first.agents[0].gossip
     inspect = ""
     if not options.encrypt:  # it would need the key
-        inspect = f"  gossip inspect {host}:{port}\n"
+        inspect = f"  {gossip_command()} inspect {host}:{port}\n"
     dig = ""
     if first.dns_port:
         at = f"  dig @{first.agents[0].http[0]} -p {first.dns_port} +short"

@@ -254,7 +254,7 @@ async def test_make_run_rolls_out_a_version_and_stops_at_a_broken_one(tmp_path) 
 
     async def deploy(version):
         command = await asyncio.create_subprocess_exec(
-            *(sys.executable, "-m", "agent", *hint[1:-1], version),
+            *(*hint[:-1], version),
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.PIPE,
         )

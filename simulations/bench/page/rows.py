@@ -101,13 +101,16 @@ _SILENCE = tuple(
         (f"{size:,} members: tolerated silence, s", "tolerated"),
     )
 )
+_BURST = (
+    Row("a burst of 1,000 events: delivered, %", "burst", "burst.delivered", above=True),
+    Row("the last of these deliveries, s", "burst", "burst.last"),
+)
 _STRESS = (
     Row("10 % loss: p99 of delivery, ms", "loss", "loss10.p99"),
     Row("10 % loss: deliveries missing", "loss", "loss10.lost"),
     Row("30 % loss: p99 of delivery, ms", "loss", "loss.p99"),
     Row("30 % loss: deliveries missing", "loss", "loss.lost"),
-    Row("a burst of 1,000 events: delivered, %", "burst", "burst.delivered", above=True),
-    Row("the last of these deliveries, s", "burst", "burst.last"),
+    *_BURST,
     Row(
         "a member was down for 2,000 events: missing 5 s after its restart",
         "return",
@@ -170,6 +173,7 @@ _PLANS = tuple(
 )
 _HEADLINES = (
     SPREAD,
+    *_BURST,
     _DETECT,
     replace(_MEMORY, label="resident memory of an idle member, MiB"),
     replace(_CPU, label="CPU of an idle member, ms per minute"),

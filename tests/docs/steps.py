@@ -10,10 +10,12 @@ import signal
 import subprocess
 import sys
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 from simulations.local.wait import eventually
 from tests.support.processes import has_in_order
+from tests.support.terminal import on_a_terminal
 
 STEP = re.compile(r"(?s)```(sh|console)\n(.*?)```(?:\s*```text\n(.*?)```)?")
 VARIES = re.compile(r"[0-9a-f-]{36}|\b\d\d(:\d\d)+|\b\d{5}\b|(?<=pid )\d+|(?<=after )[\d.]+")
@@ -55,17 +57,25 @@ async def type_in(commands):
     return output
 
 
+async def _read(line):
+    """Type a read. `gossip events` runs on a terminal, because a pipe gets fewer columns."""
+    if not line.startswith("gossip events"):
+        return await type_in(line)
+    async with on_a_terminal(["bash", "-c", f"{line}; echo {END} $?."], Path.cwd()) as terminal:
+        return await terminal.shows(f"{END} 0.")
+
+
 async def take_step(commands, shown):
     *lines, last = commands.splitlines()
     if last.startswith(READS):
         before = await type_in("\n".join(lines))
-        output = before + await type_in(last)
+        output = before + await _read(last)
     else:
         output = await type_in(commands)
 
     async def read_again():
         nonlocal output
-        output = before + await type_in(last)
+        output = before + await _read(last)
         return shows(output, shown)
 
     if last.startswith(READS) and not shows(output, shown):
@@ -88,18 +98,24 @@ async def take_steps_in_one_shell(text):
 
 
 async def _take_step_in(shell, commands, shown):
-    *lines, last = commands.replace("\\\n", "").splitlines()
-    before = "".join([await _type_line(shell, line) for line in lines])
-    output = before + await _type_line(shell, last)
+    """Paste one block. A reader can wait between two blocks, but not between the lines of one.
+
+    So only a block that is a single read is repeated, and only the next block waits for an agent
+    that this one starts.
+    """
+    lines = commands.replace("\\\n", "").splitlines()
+    output = "".join([await _type_line(shell, line) for line in lines])
 
     async def read_again():
         nonlocal output
-        output = before + await _type_line(shell, last)
+        output = await _type_line(shell, lines[0])
         return shows(output, shown)
 
-    if last.startswith(READS) and not shows(output, shown):
+    if len(lines) == 1 and lines[0].startswith(READS) and not shows(output, shown):
         await eventually(read_again, within=60, every=1, what=lambda: f"{shown} in {output}")
     assert shows(output, shown), output
+    for log in map(Path, re.findall(r"(?m)>(\S+) 2>&1 &$", commands)):
+        await eventually(partial(_has_started, log), within=60, what=log.read_text)
 
 
 async def _type_line(shell, line):
@@ -108,9 +124,6 @@ async def _type_line(shell, line):
         output = (await shell.stdout.readuntil(END.encode())).decode().removesuffix(END)
         status = int(await shell.stdout.readline())
     assert status == 0, line + output
-    if started := re.search(r">(\S+) 2>&1 &$", line):
-        log = Path(started[1])
-        await eventually(lambda: _has_started(log), within=60, what=log.read_text)
     return output
 
 

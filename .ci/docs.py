@@ -15,6 +15,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
+from html import unescape
 from html.parser import HTMLParser
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
@@ -45,8 +46,21 @@ SEARCHES = {
     "backup": "docs/guide/operate.html",
 }
 """The page that each word must find first. A heading that begins with the word ranks highest."""
-STYLE = ".md-grid { max-width: 80rem }\n"
-"""The manual's commands and tables are wider than the theme expects."""
+STYLE = """\
+/* The manual's commands and tables are wider than the theme expects. */
+.md-grid { max-width: 80rem }
+.md-typeset code .word { white-space: nowrap }
+/* Commands have a coloured bar. Output has only an outline. */
+.md-typeset :is(.language-sh, .language-console) pre > code {
+  border-left: .2rem solid var(--md-accent-fg-color);
+}
+.md-typeset .language-text pre > code {
+  background: none;
+  border: 1px dashed var(--md-default-fg-color--lighter);
+}
+"""
+LONGEST_WORD = 40
+"""A longer word of inline code may still break, or it would not fit a phone's screen."""
 LOCAL_WORKER = """if (location.protocol === "file:") Worker = class extends Worker {
   constructor() { super(URL.createObjectURL(new Blob([%s]))) }
 }
@@ -107,6 +121,16 @@ def unescape_pipes(text: str) -> str:
         return re.sub(r"`[^`]*`", lambda code: code[0].replace(r"\|", "|"), line[0])
 
     return re.sub(r"(?m)^\|.*", row, text)
+
+
+def keep_words_whole(html: str) -> str:
+    """Let inline code break only at its spaces. Browsers also break inside keys and flags."""
+
+    def word(found: re.Match[str]) -> str:
+        fits = len(unescape(found[0])) <= LONGEST_WORD
+        return f'<span class="word">{found[0]}</span>' if fits else found[0]
+
+    return re.sub(r"(?<=<code>)[^<]+(?=</code>)", lambda code: re.sub(r"\S+", word, code[0]), html)
 
 
 def menu() -> list[object]:
@@ -210,6 +234,8 @@ def build() -> None:
     (SITE / "iframe-worker.js").write_text(LOCAL_WORKER % json.dumps(worker))
     rewrite_search_index()
     (SITE / "wide.css").write_text(STYLE)
+    for page in SITE.rglob("*.html"):
+        page.write_text(keep_words_whole(page.read_text("utf-8")), "utf-8")
     # In a docstring, :: introduces an example.
     for page in (SITE / CLASSES).glob("*.html"):
         page.write_bytes(page.read_bytes().replace(b"<p>::</p>", b""))

@@ -13,7 +13,7 @@ extra:
 markdown_extensions:
   - tables
   - pymdownx.escapeall # as on GitHub, \$ is a dollar sign
-  - pymdownx.highlight
+  - pymdownx.highlight: {pygments_lang_class: true} # the style tells commands from output by it
   - pymdownx.superfences
   - toc: {permalink: true}
 plugins:

@@ -30,6 +30,15 @@ def test_only_the_bad_link_is_reported(tmp_path, html, problem):
     assert BUILD["bad_links"](tmp_path) == [f"{tmp_path}/a.html: {problem}"]
 
 
+def test_inline_code_breaks_only_at_spaces_and_in_very_long_words():
+    path = "/long" * 9
+
+    html = BUILD["keep_words_whole"](f"a-b <code>-tag a_b {path}</code>")
+
+    words = '<span class="word">-tag</span> <span class="word">a_b</span>'
+    assert html == f"a-b <code>{words} {path}</code>"
+
+
 def test_the_reference_has_every_exported_name():
     exported = {f"gossip.{name}" for name in gossip.__all__ if name != "__version__"}
 

@@ -50,6 +50,8 @@ STYLE = """\
 /* The manual's commands and tables are wider than the theme expects. */
 .md-grid { max-width: 80rem }
 .md-typeset code .word { white-space: nowrap }
+/* Unbroken keys and flags need room, which the last column would lose otherwise. */
+.md-typeset table:not([class]) :is(th, td) { min-width: 0; padding-inline: .7em }
 /* Commands have a coloured bar. Output has only an outline. */
 .md-typeset :is(.language-sh, .language-console) pre > code {
   border-left: .2rem solid var(--md-accent-fg-color);

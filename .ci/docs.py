@@ -49,7 +49,7 @@ SEARCHES = {
 STYLE = """\
 /* The manual's commands and tables are wider than the theme expects. */
 .md-grid { max-width: 80rem }
-.md-typeset code .word { white-space: nowrap }
+.md-typeset .word { white-space: nowrap }
 /* Unbroken keys and flags need room, which the last column would lose otherwise. */
 .md-typeset table:not([class]) :is(th, td) { min-width: 0; padding-inline: .7em }
 /* Commands have a coloured bar. Output has only an outline. */
@@ -132,7 +132,12 @@ def keep_words_whole(html: str) -> str:
         fits = len(unescape(found[0])) <= LONGEST_WORD
         return f'<span class="word">{found[0]}</span>' if fits else found[0]
 
-    return re.sub(r"(?<=<code>)[^<]+(?=</code>)", lambda code: re.sub(r"\S+", word, code[0]), html)
+    def cell(found: re.Match[str]) -> str:
+        """The generated tables come from help texts, whose flags are not marked as code."""
+        return re.sub(r"(?<= )-[a-z][\w-]*", word, found[0])
+
+    html = re.sub(r"(?<=<code>)[^<]+(?=</code>)", lambda code: re.sub(r"\S+", word, code[0]), html)
+    return re.sub(r"<td>.*?</td>", cell, html)
 
 
 def menu() -> list[object]:

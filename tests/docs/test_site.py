@@ -39,6 +39,12 @@ def test_inline_code_breaks_only_at_spaces_and_in_very_long_words():
     assert html == f"a-b <code>{words} {path}</code>"
 
 
+def test_a_flag_in_the_plain_text_of_a_table_does_not_break():
+    html = BUILD["keep_words_whole"]("<td>in-memory, as with -dev.</td>")
+
+    assert html == '<td>in-memory, as with <span class="word">-dev</span>.</td>'
+
+
 def test_the_reference_has_every_exported_name():
     exported = {f"gossip.{name}" for name in gossip.__all__ if name != "__version__"}
 

@@ -409,6 +409,16 @@ async def test_a_reload_names_an_edit_of_the_file_and_does_not_apply_it(file):
         assert await reload(one) == []
 
 
+async def test_a_reloads_warning_about_broken_json_keeps_its_remedy(file):
+    async with running(tags_file=str(file)) as one:
+        file.write_text("{")
+        await reload(one)
+
+        answer = await one.put("/v1/agent/reload")
+
+    assert answer.headers["x-reload-warning"].endswith("and run `gossip reload`.")
+
+
 async def test_a_reload_and_the_overview_warn_of_an_edit_that_spoils_the_file(file):
     file.write_text('{"app": "web"}')
     async with running(tags_file=str(file)) as one:

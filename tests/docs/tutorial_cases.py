@@ -67,7 +67,7 @@ async def test_the_parts_on_five_agents(tmp_path):
         printed = first.printed
         await first.shows("Or type a fault here")
         assert shows(printed(), listed), printed()
-        assert "node5" in await type_in(re.search(r"gossip inspect .*", printed())[0])
+        assert "node5" in await type_in(re.search(r"\S*gossip inspect .*", printed())[0])
         for title in ON_THE_AGENTS:
             await take_steps(title, first)
         await eventually(lambda: shows(printed(), notified), within=60, what=printed)

@@ -1,13 +1,13 @@
 """The HTTP interface, one module per category of Consul's API.
 
-It does not know the process that starts it, nor how the store is kept.
+This package does not know the process that starts it, nor how the store saves its data.
 
 The path of a request, for `PUT /v1/kv/a` at a client agent:
 
 1. `agent/http/gate.py` limits connections and enforces deadlines; `agent/http/watchers.py` limits
-   blocking queries, and `agent/http/crowds.py` spreads their work over turns of the loop. For
-   HTTPS, `agent/http/https_port.py` adds TLS behind the gate, and `agent/http/handshakes.py` paces
-   the handshakes. `agent/net/tls.py` makes every TLS context, for servers and clients.
+   blocking queries, and `agent/http/crowds.py` spreads their work over iterations of the event loop.
+   For HTTPS, `agent/http/https_port.py` adds TLS behind the gate, and `agent/http/handshakes.py`
+   paces the handshakes. `agent/net/tls.py` makes every TLS context, for servers and clients.
    `agent/http/app.py` passes the request to `agent/http/dispatcher.py`.
 2. The dispatcher finds the route (`agent/http/routing.py`) and checks the host name and the caller
    (`agent/http/guard.py`).

@@ -1,51 +1,59 @@
 """``gossip event -batch``: fires an event at a few members at a time, and stops at failures.
 
-The command only sets the pace. The agents keep the rollout's age and members, and each member its
-outcome, so the same ID resumes it at any agent.
-This file moves requests, time and text for `machine`, and is the only one here with I/O.
+The command only sets the pace. The agents store the rollout's age and members, and each member stores
+its own outcome, so a command with the same ID resumes the rollout at any agent. If the command dies,
+the rollout stops, which is the safe way to fail.
 
-When the command dies, the rollout stops, which is the safe direction.
+This file drives `machine`: it sends the requests, reads the clock and prints the output. No other
+file here does I/O.
+
+A member's *step* is its part of the rollout: it receives its event, runs its handler, and is
+judged. The code calls that a `Turn`.
 
 The path of a rollout:
 
 1. `agent/commands/rollout/machine.py` is a state machine without I/O, which the command and the
-   fleet simulation both drive. Its `agent/commands/rollout/batches.py` takes each step through
-   `agent/http/api/rollout.py`. Every step can be repeated, so the command outlasts a restart of its
-   agent.
-2. The *start* is an event that selects nobody (`agent/events/rollouts/steps.py`). Its Lamport time
+   fleet simulation both drive. Its `agent/commands/rollout/batches.py` requests each operation from
+   `agent/http/api/rollout.py`. Every request can be repeated, so the command survives a restart of
+   its agent.
+2. The *start* is an event that selects no member (`agent/events/rollouts/steps.py`). Its Lamport time
    is the rollout's *age*.
-3. Each member gets an event of its own, whose ID derives from the rollout's ID and its name.
-   Members drop an ID that they have had, so other batches or a second command run no handler twice.
-   The event carries the age, by which `gossip/serf/event_log/latest.py` ranks it. A rollback
-   therefore wins at each member, whatever the command does.
+3. Each member is sent its own event, whose ID derives from the rollout's ID and the member's name.
+   Members drop an event whose ID they have seen, so no handler runs twice, even with different
+   batches or a second command. The event carries the age, by which
+   `gossip/serf/event_log/latest.py` ranks it. A rollback is newer, so for each `latest` handler it
+   supersedes the rollout's event, whatever the command does.
 4. The agent asks the members of the batch for their receipts, and for their *reports*
    (`gossip/api/reports.py`): stored outcomes, services and critical checks. Reports travel over a
    channel, outside the core, because they do not fit a datagram. For `-healthy`,
    `agent/local/report.py` runs the member's checks. `agent/deploy/verdict.py` judges the member.
 5. `agent/events/rollouts/rivals.py` looks for a newer event, which ends the rollout early.
-6. After the last batch, newcomers get turns, and the members that are away their events. If all
-   turns went well, a *finish* event follows. A *note* event carries the options, or counts the
-   failures that the user was shown, so that a resumed rollout stops at any others.
+6. After the last batch, the members that have joined or returned take their steps. Then, if at least
+   one member has handled its event, the command fires the events of the members that are still away
+   or dead. If all steps succeeded, a *finish* event follows. A *note* event carries either the
+   options or the number of failures that the user was shown, so that a resumed rollout stops at any
+   further failure.
 
-`agent/events/rollouts/records.py` stores what these events say, and
-`gossip/api/handlers/journal.py` a member's outcomes. From these, `agent/deploy/__init__.py` judges
-the members again for `gossip receipts` and the web UI.
+`agent/events/rollouts/records.py` stores the contents of these events, and
+`gossip/api/handlers/journal.py` stores a member's outcomes. From both, `agent/deploy/__init__.py`
+judges the members again for `gossip receipts` and the web UI.
 
 What makes a rollout safe in each situation:
 
-* A member leaves before its turn: it is *away*, and is addressed last.
-* A member leaves or fails in its turn: its batch waits. It returns with its outcome on disk, or the
-  rollout stops.
+* A member leaves before its step: it is *away*, and its event is fired last.
+* A member leaves or fails during its step: its batch waits. Either the member returns with its
+  outcome on disk, or its step fails, which stops the rollout unless ``-max-failures`` allows it.
 * A member never returns, and the rollout is resumed at an agent that never knew it: the other
-  agents' records name it.
-* A member is retired after its turn, and the pool forgets it: the records keep the retirement
-  (`agent/events/rollouts/retirements.py`).
+  agents' records still list the member.
+* A member is retired after its step, and is then reaped: the records keep the retirement, even
+  after the pool has dropped it (`agent/events/rollouts/retirements.py`).
 * The rollout is resumed after its events have expired: the records have its age, and a member that
-  reports an outcome gets no second event.
-* The agent has not joined yet: it takes no step, because its clock and member list are behind.
-* A clock is wrong: order is Lamport time, and each duration is measured on one machine.
-* A member runs an earlier release, which ignores the age: the agent sends it nothing once it has
-  seen a newer event for it.
+  reports an outcome is sent no second event.
+* The agent has not joined yet: it refuses the rollout's requests, because its Lamport clock and its
+  member list are out of date.
+* A clock is wrong: events are ordered by Lamport time, and each duration is measured on one machine.
+* A member runs an earlier release, which ignores the age: once the agent has seen a newer event for
+  that member, it sends the member none of the rollout's events.
 """
 
 from __future__ import annotations

@@ -1,23 +1,26 @@
 """The history: groups failures into incidents, lists routine changes, and stores both in a file.
 
-It knows nothing of HTTP, and sends nothing to other agents.
+This package knows nothing of HTTP, and sends nothing to other agents.
 
 Every agent keeps its own history, because a central monitor could be the machine that fails. The
 price is that agents must agree on who notifies. The path of an incident:
 
-1. `agent/monitoring/incidents/tracker.py` wakes at a change of the members, and otherwise every
+1. `agent/monitoring/incidents/tracker.py` wakes when the member list changes, and otherwise every
    30 s.
-2. `agent/monitoring/incidents/grouping.py` joins failures into entries by the rules of
+2. `agent/monitoring/incidents/grouping.py` groups failures into entries by the rules of
    `agent/monitoring/conclusions.py`, which the overview uses too.
-   `agent/monitoring/incidents/roll_call.py` pings members, because the member list is minutes
-   behind at an agent that is cut off, and `agent/monitoring/incidents/partitions.py` decides which
-   side is ours. `agent/monitoring/incidents/routine.py` joins the other changes.
-3. `agent/monitoring/incidents/ledger.py` bounds the entries and writes them. The format,
-   `agent/monitoring/incidents/stored.py`, names the fields of `Entry` and `Change`, so do not
-   rename them. `agent/monitoring/incidents/retained.py` keeps the retained events beside them.
-4. Entries hold facts. `agent/monitoring/incidents/listing.py` and
-   `agent/monitoring/incidents/wording.py` make each reader's text.
+   `agent/monitoring/incidents/roll_call.py` pings members, because an agent that is cut off needs
+   minutes to declare the others failed. `agent/monitoring/incidents/partitions.py` decides on which
+   side of a partition this agent is. `agent/monitoring/incidents/routine.py` groups the routine
+   changes: joins, leaves and restarts.
+3. `agent/monitoring/incidents/ledger.py` limits the entries and writes them. The file format,
+   `agent/monitoring/incidents/stored.py`, uses the field names of `Entry` and `Change`, so do not
+   rename those fields. `agent/monitoring/incidents/retained.py` stores the retained events beside
+   the entries.
+4. Entries store facts. `agent/monitoring/incidents/listing.py` and
+   `agent/monitoring/incidents/wording.py` turn those facts into text for each reader.
 5. `agent/monitoring/notifications/notifier.py` queues an incident in an
    `agent/monitoring/notifications/outbox.py` for each receiver.
-   `agent/monitoring/notifications/election.py` asks the pool whether another agent sends it.
+   `agent/monitoring/notifications/election.py` asks the pool whether another agent sends the
+   notification.
 """

@@ -1,8 +1,10 @@
-"""Detects at the start that a data directory was copied, renamed or moved to another pool.
+"""Detects at startup that a data directory was copied, renamed or moved to another pool.
 
 One pure function, `compare` in `gossip/api/directory/owner.py`, decides whether a starting member
 was renamed, copied or moved. `gossip/api/directory/directory.py` applies the result in
-`Cluster.start`. It renames foreign files before they are loaded, has the keeper move its table to
-`gossip/api/retained/aside.py`, and replaces the record last. So the start after a kill finds the
-same change again. No other module judges which pool this is.
+`Cluster.start`. It sets aside the files of another member or pool, by renaming them before they are
+loaded. After a move, it has the keeper set aside the retained events too
+(`gossip/api/retained/aside.py`). Last, it replaces the record of who owns the files. So if the
+process is killed before that, the next start detects the same change again. No other module decides
+whether the files belong to this pool.
 """

@@ -30,9 +30,9 @@ The path of a rollout:
 5. `agent/events/rollouts/rivals.py` looks for a newer event, which ends the rollout early.
 6. After the last batch, the members that have joined or returned take their steps. Then, if at least
    one member has handled its event, the command fires the events of the members that are still away
-   or dead. If all steps succeeded, a *finish* event follows. A *note* event carries either the
-   options or the number of failures that the user was shown, so that a resumed rollout stops at any
-   further failure.
+   or dead. If all steps succeeded and no member is unaccounted for, a *finish* event follows. A
+   *note* event carries either the options or the number of failures that the user was shown, so that
+   a resumed rollout stops at any further failure.
 
 `agent/events/rollouts/records.py` stores the contents of these events, and
 `gossip/api/handlers/journal.py` stores a member's outcomes. From both, `agent/deploy/__init__.py`

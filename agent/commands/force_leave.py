@@ -129,7 +129,7 @@ COMMAND = Command(
     examples=(
         ("gossip force-leave web7", "The machine web7 will not come back."),
         ("gossip force-leave -wan db1.east", "Do the same for a server in another datacenter."),
-        ("gossip force-leave -prune web7", "Forget it at once."),
+        ("gossip force-leave -prune web7", "Remove it from the list at once."),
     ),
     run=run,
 )

@@ -224,7 +224,7 @@ async def test_the_keys_of_a_rollout_are_ignored(member):
     peer = member.peer
     if peer.name == "serf":
         await collect_events(peer, "user")
-    payload = EXAMPLES["turn of a rollout"].replace(b"\xa6^web2$", b"\xa6consul")
+    payload = EXAMPLES["step of a rollout"].replace(b"\xa6^web2$", b"\xa6consul")
     message = UserMessage(UserEvent(7, "consul:event:deploy", payload, False).encode()).encode()
 
     member.send(message)

@@ -85,7 +85,7 @@ export function fireEvent() {
 export function forgetMember() {
   const text = "All members remove it from their lists and stop reconnecting. It can join again.";
   const name = view.member;
-  confirmThen("Forget", name, text, async () => {
+  confirmThen("Remove", name, text, async () => {
     await request(`agent/force-leave/${encodeURIComponent(name)}?prune`, { method: "PUT" });
     setView({ member: "" });
   });

@@ -19,7 +19,6 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 PLANS = sorted(path.stem for path in (ROOT / "simulations" / "plans").glob("*.toml"))
-PLANS.remove("two-datacenters")  # it needs real agents, and has a test of its own
 PLANS = [name for name in PLANS if not Plan.find(name).is_baseline]  # tests/docs/test_papers.py
 
 
@@ -36,7 +35,9 @@ def test_bundled_plans_are_valid_for_processes_and_converge_in_virtual_time(
     assert record.problems == []
     assert settled(record)
     assert undelivered(record) == 0
-    assert len(record.deeds) == len(plan.steps)
+    expectations = {number for number, step in enumerate(plan.steps) if step.has_verdicts}
+    assert len(record.deeds) == len(plan.steps) - len(expectations)
+    assert {(one.step, one.met) for one in record.verdicts} == {(one, True) for one in expectations}
 
 
 @pytest.mark.slow

@@ -17,15 +17,15 @@ __all__ = ["doubts_about", "size_doubt"]
 MOST_JOINING = 200
 """Nodes whose joins take up to about half a minute to simulate. 1,000 need some gigabytes."""
 MOST_AGENTS = 60
-"""The nodes of a plan with datacenters that virtual time still runs several times faster."""
+"""The most nodes of a plan with datacenters that get no warning about their cost."""
 
 
 def size_doubt(plan: Plan) -> str:
     """Return a warning if a plan is too large to begin soon in virtual time, or an empty string."""
     if plan.datacenters and plan.nodes > MOST_AGENTS:
         return (
-            f"with datacenters, each of the {plan.nodes} nodes is a whole agent. "
-            "About 150 of them are no faster in virtual time than in real time"
+            f"with datacenters, each of the {plan.nodes} nodes is a whole agent, so the run "
+            "is slow. 150 nodes need about 40 s of CPU to start and to simulate one minute"
         )
     if plan.joined or plan.nodes <= MOST_JOINING:
         return ""

@@ -38,10 +38,6 @@ if TYPE_CHECKING:
 
 __all__ = ["run_datacenters"]
 
-NO_CPU_TIME = (
-    "In virtual time, agents compute in no time. So a time of less than 0.1 s is longer on "
-    "processes, and the counts of packets differ too."
-)
 FIRST_PORT = 8300
 
 
@@ -87,7 +83,6 @@ def run_datacenters(
     record.deeds.sort(key=lambda deed: (deed.at, deed.step or 0))
     record.facts.clear()  # they are about processes and their CPU time
     record.end_faults(min(plan.seconds, record.length))
-    record.warnings.append(NO_CPU_TIME)
     return record
 
 

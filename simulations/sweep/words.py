@@ -34,7 +34,8 @@ _METHOD = (
     "The unit is the run: a run with several kills or events counts once, with their median. A time "
     "that was never reached ranks above all others, so it cannot lower a median. *At least* means "
     "that the median depends on such runs. Counts are means, because their median is often 0. An "
-    f"interval needs {LEAST_RUNS} runs. A sweep checks no invariants of the protocol."
+    f"interval needs {LEAST_RUNS} runs. A sweep checks no invariants of the protocol. In virtual "
+    "time, nodes compute in no time."
 )
 
 

@@ -99,6 +99,8 @@ def test_the_sweep_of_the_wan_pool_gives_the_stored_figures_for_its_first_seed(c
 
     document = json.loads(capsys.readouterr().out)
     assert [run["status"] for run in document["runs"]] == ["passed"] * 3
+    assert document["warnings"] == []
+    assert "nodes compute in no time" in Path("lost", "report.html").read_text()
     for figure in OF_THE_LOST:
         for value, found in figures_in(document, figure).items():
             expected = stored("lost-datacenter")[figure][value]["first_seed"]

@@ -15,6 +15,7 @@ from tests.support.prerequisites import can_give_files_away
 from tests.support.signals import children_receive_signals  # noqa: F401
 
 pytest_plugins = [
+    "tests.support.shell",
     "tests.support.tiers",
     "tests.support.costs",
     "tests.support.eager_tasks",

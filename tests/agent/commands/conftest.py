@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import io
-import os
 from typing import TYPE_CHECKING, NamedTuple
 
 import pytest
@@ -32,8 +31,6 @@ Run = "Callable[..., Result]"
 
 @pytest.fixture
 def fake(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeAgent]:
-    for name in [name for name in os.environ if name.startswith("CONSUL_")]:
-        monkeypatch.delenv(name)
     agent = FakeAgent()
     monkeypatch.setenv("CONSUL_HTTP_ADDR", agent.address)
     yield agent
@@ -49,8 +46,6 @@ async def server(request, tmp_path_factory):
         agent = ours(
             "one", folder, ports, "-server", "-bootstrap", f"-server-port={ports.take()}", config
         )
-        for name in [name for name in os.environ if name.startswith("CONSUL_HTTP")]:
-            patch.delenv(name)
         patch.setenv("CONSUL_HTTP_ADDR", agent.url)
 
         async def registered():

@@ -22,8 +22,7 @@ HEAVY = {"aiohttp", "asyncio", "asyncio_dgram", "cryptography", "msgpack", "goss
 
 
 def environment(address: str = "127.0.0.1:1") -> dict[str, str]:
-    kept = {key: value for key, value in os.environ.items() if not key.startswith("CONSUL_")}
-    return kept | {"CONSUL_HTTP_ADDR": address, "PYTHONWARNINGS": "error"}
+    return os.environ | {"CONSUL_HTTP_ADDR": address, "PYTHONWARNINGS": "error"}
 
 
 def run(*argv: str, address: str = "127.0.0.1:1") -> subprocess.CompletedProcess[str]:

@@ -29,7 +29,7 @@ from agent.model.entries import DENIED, NOT_FOUND
 from agent.overload import BusyError
 from agent.secrets.credentials import can_be_sent, digest
 from gossip.errors import GossipError
-from gossip.system.tasks import Tasks
+from gossip.system.tasks import Tasks, shield
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -203,7 +203,7 @@ class TokenResolver:
                 await asyncio.wait([lookup], timeout=max(began + patience - now, 0))
                 if not lookup.done() and isinstance(grant := self._while_slow(key), Grant):
                     return grant
-            await asyncio.shield(lookup)
+            await shield(lookup)
             cached = self._known.get(key) or self._unknown[key]
         if isinstance(cached.outcome, str):
             raise _refusal(cached.outcome)

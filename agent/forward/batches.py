@@ -23,6 +23,7 @@ from agent.forward.messages import (
 )
 from agent.forward.trust import without_token
 from gossip.errors import GossipError, WireError
+from gossip.system.tasks import shield
 
 if TYPE_CHECKING:
     from agent.forward.forwarder import Forwarder
@@ -79,7 +80,7 @@ class Batcher:
         parts, sending = self._open[lane]
         position = len(parts)
         parts.append(part)
-        answers = await asyncio.shield(sending)
+        answers = await shield(sending, GossipError)
         # Alone, a read that failed can move on to another server.
         if not answers or (reads and answers[position].status != 200):
             return None

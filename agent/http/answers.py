@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 
 from agent.http.endpoint import Rows
 from agent.process.workers import worker
+from gossip.system.tasks import shield
 
 if TYPE_CHECKING:
     from collections.abc import Hashable
@@ -70,7 +71,7 @@ class Renderer:
         if isinstance(known, bytes):
             return known
         try:
-            body = await asyncio.shield(known)  # other clients share this future
+            body = await shield(known)  # other clients share this future
         except BaseException:
             if known.done() and self._holds(query, known):
                 self._drop(query)

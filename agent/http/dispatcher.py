@@ -51,6 +51,7 @@ from agent.model.definitions import DefinitionError
 from agent.overload import BusyError
 from agent.secrets.credentials import can_be_sent
 from gossip.errors import GossipError
+from gossip.system.tasks import shield
 
 if TYPE_CHECKING:
     from agent.http.endpoint import Call, Route
@@ -220,11 +221,7 @@ class Dispatcher:
         task = asyncio.create_task(self._serve(route, call))
         self.writes.add(task)
         task.add_done_callback(self.writes.discard)
-        try:
-            return await asyncio.shield(task)
-        except asyncio.CancelledError:
-            task.add_done_callback(_report_abandoned)
-            raise
+        return await shield(task, HttpError, ConnectionError)
 
     async def _prepare_filter(self, route: Route, call: Call) -> None:
         """Compile ``?filter=``. Unsupported filters and scopes get 400 rather than too much."""
@@ -408,13 +405,6 @@ def _revocable(answer: Answer, route: Route, call: Call, caller: Caller | None) 
     if (lease := lease_of(call, caller)) is not None:
         lines = lease.stream(lines)
     return replace(answer, lines=lines)
-
-
-def _report_abandoned(write: asyncio.Task[Answer]) -> None:
-    """Log an unexpected failure of a write whose client has disconnected."""
-    error = None if write.cancelled() else write.exception()
-    if error is not None and not isinstance(error, HttpError | ConnectionError):
-        log.error("request failed after its client disconnected", exc_info=error)
 
 
 def _error_answer(error: HttpError | GossipError, call: Call) -> Answer:

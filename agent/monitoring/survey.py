@@ -38,6 +38,7 @@ from agent.secrets.credentials import can_be_sent, digest
 from agent.store.engine import NoLeaderError
 from agent.store.watch import Topic
 from gossip.errors import GossipError
+from gossip.system.tasks import shield
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -154,7 +155,7 @@ class Survey:
         if reader.waiting is None and (must_wait or is_due):
             reader.waiting = reader.newest = self._tasks.spawn(self._renew(reader, token, rights))
         if must_wait and reader.waiting is not None:
-            await asyncio.shield(reader.waiting)
+            await shield(reader.waiting)
         assert reader.last is not None  # noqa: S101 - set by `_renew`
         return reader.last
 

@@ -28,6 +28,7 @@ from gossip.errors import GossipError
 from gossip.events import MemberStatus, QueryAnswer
 from gossip.serf.queries.views import ANSWER, COUNTED, MARK, VIEW_QUERY, ticket
 from gossip.swim.evidence import State
+from gossip.system.tasks import shield
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -123,7 +124,7 @@ class Agreement:
     async def compare(self) -> Comparison:
         """Return a fresh comparison. Raise `BusyError` if no query can be sent."""
         if self._recent(MIN_INTERVAL) is None:
-            await asyncio.shield(self._start())
+            await shield(self._start())
         if self._last is None:
             raise BusyError("the members cannot be asked at the moment")
         return self._last

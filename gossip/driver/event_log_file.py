@@ -25,6 +25,7 @@ from gossip.errors import ConfigError
 from gossip.serf.event_log.entries import size_of
 from gossip.serf.event_log.stored import NewerFormatError, StoredLog
 from gossip.system.locked_file import InUseError, LockedFile
+from gossip.system.tasks import shield
 
 if TYPE_CHECKING:
     from collections import Counter
@@ -112,7 +113,7 @@ class EventLogWriter:
         """
         reading = asyncio.ensure_future(asyncio.to_thread(self._load))
         try:
-            is_usable = await asyncio.shield(reading)
+            is_usable = await shield(reading, ConfigError)
         except asyncio.CancelledError:
             reading.add_done_callback(lambda _: self._file.close())
             raise

@@ -20,10 +20,12 @@ import logging
 from typing import TYPE_CHECKING
 
 from gossip.driver.history import JoinHistory
+from gossip.errors import ConfigError
 from gossip.serf.snapshot import OPENED, Snapshot
 from gossip.swim.meter import Meter
 from gossip.system.locked_file import LockedFile
 from gossip.system.machine import machine_of
+from gossip.system.tasks import shield
 
 if TYPE_CHECKING:
     from collections import Counter
@@ -121,7 +123,7 @@ class SnapshotWriter:
 
         reading = asyncio.ensure_future(asyncio.to_thread(read))
         try:
-            snapshot = await asyncio.shield(reading)
+            snapshot = await shield(reading, ConfigError)
         except asyncio.CancelledError:
             reading.add_done_callback(lambda _: file.close())
             raise

@@ -25,7 +25,9 @@ from agent.http.api.fire_options import MAY_HAVE_FIRED, WAIT, event_selector
 from agent.http.api.fire_targets import FOR_EVENT, Targets, targets_of
 from agent.http.api.fire_unknown import warn_of_unknown
 from agent.http.endpoint import Call, Reply
+from agent.http.error_responses import HttpError
 from gossip.errors import GossipError
+from gossip.system.tasks import shield
 
 if TYPE_CHECKING:
     from collections.abc import Coroutine
@@ -97,7 +99,7 @@ async def _despite_hangup(work: Coroutine[Any, Any, T]) -> T:
     """Continue if the client disconnects, like any write. But not for all of a long ``?wait=``."""
     task = asyncio.create_task(work)
     try:
-        return await asyncio.shield(task)
+        return await shield(task, HttpError, GossipError)
     except asyncio.CancelledError:
         asyncio.get_running_loop().call_later(WAIT, task.cancel)
         raise

@@ -5,7 +5,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import logging
 from base64 import b64encode
 from typing import TYPE_CHECKING, Any
@@ -22,6 +21,8 @@ from agent.http.endpoint import Call, Forwards, Methods, Reply, Route
 from agent.http.error_responses import HttpError
 from agent.logs.lines import Value
 from agent.pools.phrases import some_names
+from gossip.errors import GossipError
+from gossip.system.tasks import shield
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Iterable, Mapping
@@ -87,17 +88,15 @@ async def adopt(call: Call) -> Reply:
     _refuse_parameters(call)
     if reason := await doubt_about_pool(call):
         raise HttpError(503, reason)
-    return await asyncio.shield(
-        _resolve(call, call.agent.cluster.internals.keeper.adopt(), "adopted")
-    )
+    change = call.agent.cluster.internals.keeper.adopt()
+    return await shield(_resolve(call, change, "adopted"), HttpError, GossipError)
 
 
 async def discard(call: Call) -> Reply:
     """Delete the retained events that this agent has set aside, and list them."""
     _refuse_parameters(call)
-    return await asyncio.shield(
-        _resolve(call, call.agent.cluster.internals.keeper.discard(), "discarded")
-    )
+    change = call.agent.cluster.internals.keeper.discard()
+    return await shield(_resolve(call, change, "discarded"), HttpError, GossipError)
 
 
 def _refuse_parameters(call: Call) -> None:
@@ -130,7 +129,8 @@ async def forget(call: Call) -> Reply:
     read_selection(call)
     if reason := await doubt_about_pool(call):
         raise HttpError(503, reason)
-    return await asyncio.shield(_forget(call))  # its token is named even if the client hangs up
+    # Its token is named even if the client hangs up.
+    return await shield(_forget(call), HttpError, GossipError)
 
 
 async def _forget(call: Call) -> Reply:

@@ -171,7 +171,7 @@ class _Spreading:
         self._first_tick = np.zeros(members, np.int32)
         self._result = Spread(np.full(members, inf))
         learning = np.flatnonzero(np.isfinite(sources)).astype(np.int32)
-        self._bin_now = floor(float(sources[learning].min()) / self._bin)
+        self._bin_now = floor(float(np.min(sources[learning])) / self._bin)
         self._unknowing = members
         nobody = np.full(len(learning), -1, np.int32)
         self._book(self._flights, _Flight(learning, nobody, sources[learning]), self._bin_now)

@@ -1,12 +1,13 @@
 """The library's tasks on a loop with a task factory. From Python 3.12, that one is eager."""
 
 import asyncio
+import gc
 import inspect
 
 import pytest
 
 from gossip import Cluster, Config
-from gossip.system.tasks import start_task
+from gossip.system.tasks import shield, start_task
 from tests import ROOT
 
 
@@ -61,3 +62,45 @@ async def test_the_library_creates_no_task_that_may_begin_at_once():
     sources = {path: path.read_text() for path in (ROOT / "gossip").rglob("*.py")}
 
     assert [path for path, text in sources.items() if "asyncio.create_task(" in text] == []
+
+
+@pytest.fixture
+async def reported():
+    """The exceptions that reach the loop's handler, which would log them."""
+    found = []
+    asyncio.get_running_loop().set_exception_handler(
+        lambda _, context: found.append(type(context["exception"]))
+    )
+    return found
+
+
+async def abandon(waiting):
+    caller = asyncio.create_task(waiting)
+    await asyncio.sleep(0)
+    caller.cancel()
+    await asyncio.wait([caller])
+
+
+async def test_shielded_work_outlasts_a_waiter_and_its_error_reaches_only_the_other(reported):
+    loop = asyncio.get_running_loop()
+    work = loop.create_future()
+    await abandon(shield(work))
+
+    loop.call_soon(work.set_exception, KeyError())
+    with pytest.raises(KeyError):
+        await shield(work)
+
+    assert reported == []
+
+
+@pytest.mark.parametrize(("error", "logged"), [(KeyError, []), (TypeError, [TypeError])])
+async def test_abandoned_work_logs_only_an_unexpected_error(reported, error, logged):
+    work = asyncio.get_running_loop().create_future()
+    await abandon(shield(work, LookupError))
+
+    work.set_exception(error())
+    await asyncio.sleep(0)
+    del work
+    gc.collect()
+
+    assert reported == logged

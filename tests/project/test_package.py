@@ -68,3 +68,10 @@ def test_systemd_accepts_the_service(tmp_path: Path) -> None:
     # It also complains about other units of the machine.
     assert [line for line in done.stderr.splitlines() if "gossip" in line] == []
     assert done.returncode == 0, done.stderr
+
+
+def test_the_readme_names_the_pythons_of_the_classifiers():
+    project = (ROOT / "pyproject.toml").read_text()
+    oldest, *_, newest = re.findall(r'Python :: (3\.\d+)"', project)
+
+    assert f"Python {oldest} to {newest}" in (ROOT / "README.md").read_text()

@@ -10,6 +10,7 @@ import subprocess
 import sys
 import threading
 from contextlib import closing
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -76,6 +77,32 @@ async def test_writes_are_copied_while_the_agent_runs(store: Store, tmp_path: Pa
         await store.register(node(name))
         await copied(store)
     assert names(tmp_path / "catalog.copy.db") == ["a", "b"]
+
+
+async def test_sqlite_3_26_makes_a_private_copy_without_deleted_secrets(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    class OldConnection(sqlite3.Connection):
+        def execute(self, sql: str, *parameters: Any) -> sqlite3.Cursor:
+            if sql.startswith("VACUUM INTO"):
+                raise sqlite3.OperationalError('near "INTO": syntax error')
+            return super().execute(sql, *parameters)
+
+    monkeypatch.setattr(sqlite3, "sqlite_version_info", (3, 26, 0))
+    monkeypatch.setattr(sqlite3, "connect", partial(sqlite3.connect, factory=OldConnection))
+    store = Store(tmp_path / "catalog.db")
+    await store.start()
+    await store.register(node("kept"))
+    await store.register(node("secret", **{f"token{n}": SECRET * 6 for n in range(40)}))
+    await store.deregister(Deregistration(node="secret"))  # frees whole pages
+
+    await store.close()
+
+    copy = tmp_path / "catalog.copy.db"
+    assert files(tmp_path) == {"catalog.db", copy.name}
+    assert names(copy) == ["kept"]
+    assert copy.stat().st_mode & 0o777 == 0o600
+    assert SECRET.encode() not in copy.read_bytes()
 
 
 async def test_stopping_copies_the_latest_writes(tmp_path: Path) -> None:

@@ -206,6 +206,8 @@ with mock.patch("requests.post") as post:
     post.return_value = mock.Mock(status_code=200, headers={}, content=b"{}")
     runpy.run_path(sys.argv[1], run_name="__main__")
 data = post.call_args.kwargs["data"]
+if isinstance(data, bytes):  # ntfy, since Apprise 2.5
+    data = data.decode()
 pathlib.Path(sys.argv[2]).write_text(data if isinstance(data, str) else json.dumps(data))
 """
 """Runs the child, and saves what Apprise would post. The addresses of most services are fixed."""

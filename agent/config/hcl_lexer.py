@@ -174,6 +174,7 @@ class Lexer:
         raise self.error("EOF before closing string quote")
 
     def _unescape(self, found: re.Match[str]) -> str:
+        r"""Unlike Consul, read ``\xc3`` as a character, not a byte. Stored rules depend on that."""
         if found[0].startswith("$"):
             return found[0]
         short, middle, long, octal, letter = found.groups()

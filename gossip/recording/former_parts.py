@@ -18,6 +18,7 @@ from gossip.serf.status.standing import NO_FAREWELL
 from gossip.serf.user_events.brief import BriefStates
 from gossip.serf.user_events.neighbors import Neighbors
 from gossip.swim.detection.repeated_accusation import RepeatedAccusations
+from gossip.swim.detection.stall_clock import StallSeries
 from gossip.swim.detection.tcp_only import TcpOnly
 from gossip.swim.runtime.sliced_jobs import Slices
 
@@ -37,6 +38,7 @@ if TYPE_CHECKING:
 
 __all__ = [
     "ClockPast",
+    "ExcusedSeries",
     "ForgetfulRuns",
     "FullGraces",
     "FullStates",
@@ -165,3 +167,14 @@ class UnpacedSlices(Slices):
     def work(self, now: float, *, asked: bool = False) -> None:
         """Run one slice, and the next one after the usual pause."""
         super().work(now)
+
+
+class ExcusedSeries(StallSeries):
+    """Excuses every stall, like releases up to 0.9.3."""
+
+    def __init__(self) -> None:
+        pass
+
+    def add(self, *, calm: float, elapsed: float) -> bool:
+        """Return False."""
+        return False

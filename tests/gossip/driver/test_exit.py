@@ -43,11 +43,12 @@ KILLS = "the exit kills a running handler, because {}: event=job member=a\n"
 
 
 @contextmanager
-def program(text):
+def program(text, within=40):
+    """Run it for at most `within` seconds, by default less than an exit waits for handlers."""
     command = [sys.executable, "-W", "ignore::DeprecationWarning", "-c", PRELUDE + dedent(text)]
     pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
     with subprocess.Popen(command, text=True, **pipes) as process:
-        watchdog = threading.Timer(40, process.kill)  # less than the default limit
+        watchdog = threading.Timer(within, process.kill)
         watchdog.start()
         try:
             yield process

@@ -47,8 +47,8 @@ EXAMPLES = """examples:
 The binaries are found through SERF_BIN and CONSUL_BIN or the search path. Above about 60 agents on
 two cores the machine is measured, not the protocol.
 """
-ON_REQUEST = ("small", "healthy")
-"""Figures that are meant to be compared with a release."""
+ON_REQUEST = ("small", "healthy", "stalled")
+"""Figures that are meant to be compared with a release, or that mostly wait."""
 SMALL = (
     "-figures small -n 30 -systems serf,release,agent -release 6367c54 -loop asyncio -seconds 10"
     " -rounds 2"

@@ -18,6 +18,7 @@ from simulations.bench.figures import (
     rate,
     restart,
     small,
+    stalled,
     start,
     watch,
 )
@@ -28,6 +29,6 @@ FIGURES: dict[str, Figure] = {
     module.FIGURE.name: module.FIGURE
     for module in (
         start, restart, idle, join, event, rate, watch, burst, leave, detect, pause, mixed, small,
-        healthy,
+        healthy, stalled,
     )
 } | {figure.name: figure for figure in (outage.POWER, outage.CUT)}  # fmt: skip

@@ -102,6 +102,13 @@ PARTS = {
     ),
     "power": Part("peers -figures power -n 20 -trials 5", "agent,serf", "-trials 1", together=True),
     "cut": Part("peers -figures cut -n 9 -trials 6", "agent,serf", "-trials 1", together=True),
+    "stalled": Part(
+        "peers -figures stalled -rpc -n 3 -trials 7",
+        "agent,serf",
+        "-trials 1",
+        together=True,
+        separate=True,
+    ),
     "silence": Part("silence", "grace,lifeguard", "-share 0.1", together=True, separate=True),
     "http": Part(
         "http -cases members,health,fire,kv-get,kv-put,wake-health -rounds 3",

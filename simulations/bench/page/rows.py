@@ -93,6 +93,7 @@ _OUTAGES = (
     Row("healed partitions that caused a false failure, %", "cut", "cut.cuts"),
     Row("false failures, summed over all members and partitions", "cut", "cut.false"),
 )
+_STALLED = (Row("it announces a killed process, s", "stalled", "stalled.announced"),)
 _SILENCE = tuple(
     Row(label, "silence", f"silence at {size}.{quantity}", above=quantity == "tolerated")
     for size, deaths in DEATHS.items()
@@ -184,6 +185,7 @@ TABLES = {
     "news": Table("in a healthy pool", _GOSSIP, _NEWS),
     "stress": Table("under stress", _GOSSIP, _STRESS),
     "outages": Table("in an outage", ("agent", "serf"), _OUTAGES),
+    "stalled": Table("one of three members keeps stalling", ("agent", "serf"), _STALLED),
     "silence": Table("one machine loses power", ("grace", "lifeguard"), _SILENCE),
     "requests": Table("answers per CPU second", _API, PER_CPU),
     "list": Table("the list of 256 events: answers per CPU second", _API, _LIST),

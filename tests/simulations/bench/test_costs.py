@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from simulations.bench.figures import FIGURES, restart, small, watch
+from simulations.bench.figures import FIGURES, restart, small, stalled, watch
 from simulations.bench.lab import Lab
 from simulations.bench.launch import LAUNCH
 
@@ -39,3 +39,13 @@ def test_launch():
 
     measured = [row["quantity"] for row in json.loads(output)["figures"] if row["median"]["agent"]]
     assert measured == [quantity.key for quantity in LAUNCH.quantities]
+
+
+@pytest.mark.slow
+async def test_a_stalling_agent_is_timed_until_it_announces_the_kill(monkeypatch):
+    monkeypatch.setattr(stalled, "LEAD", 1.0)
+
+    samples = await stalled.measure(Lab(3, 0.2, 1, print, None), "agent")
+
+    (seconds,) = samples["announced"]
+    assert 1 < seconds < float("inf")

@@ -82,6 +82,12 @@ def test_force_leave_of_a_client_in_the_wan_pool_suggests_no_live_server(fake, g
     assert (result.code, "e1.east" in result.err, "without -wan" in result.err) == (1, False, True)
 
 
+def test_force_leave_in_the_wan_pool_suggests_the_full_name_of_a_failed_server(fake, gossip):
+    fake.set_members(member("x1.east"), member("x1.west", 4), member("x10.west", 4))
+    code, _, err = gossip("force-leave", "-wan", "x1")
+    assert (code, 'did you mean "x1.west"?' in err, "without -wan" in err) == (1, True, False)
+
+
 def test_force_leave_says_that_a_member_is_alive(fake, gossip):
     stage(fake)
     assert gossip("force-leave", "e0") == (0, "", "")

@@ -13,6 +13,7 @@ from agent.http.api.routes import ROUTES
 from agent.http.routing import Router
 from agent.monitoring import survey
 from agent.monitoring.critical import MAX_LISTED, MAX_OUTPUT
+from tests.agent.released.machines import SERVER, new_machines
 from tests.support.agents import eventually, running
 from tests.support.forwarding import KEY, encrypted, join, join_wan, server, stats
 from tests.support.invented import CALM, invented
@@ -211,3 +212,19 @@ async def test_a_failure_in_maintenance_names_the_end_of_the_hold():
         reason = (await says(one, "holds back notifications until"))["Reason"]
         end = datetime.fromisoformat(reason.split("until ")[1].split(" UTC")[0] + "Z")
         assert end.timestamp() - time.time() == pytest.approx(7200, abs=120)
+
+
+@pytest.mark.slow
+def test_a_dead_server_of_another_datacenter_is_a_current_problem_with_a_next_step():
+    with new_machines() as machines:
+        machines.start("e1", **SERVER, datacenter="east")
+        for name in ("x1", "x2"):
+            machines.start(name, **SERVER, datacenter="west", retry_join_wan=(machines.ip("e1"),))
+        machines.wait(60)
+        machines.kill("x1")
+        machines.wait(120)
+        seen = machines.get("e1", "/v1/agent/overview")
+
+    assert (seen["State"], seen["Headline"]) == ("incident", "1 open incident: failed")
+    assert ("x1.west" in seen["Reason"], "restart" in seen["Reason"]) == (True, False)
+    assert "-wan x1.west" in seen["Next"]

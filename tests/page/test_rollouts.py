@@ -61,8 +61,9 @@ async def test_a_good_rollout_raises_no_alarm_and_ends_complete(page, tmp_path):
             status = await rollout
 
         assert status == 0
+        complete = re.compile(r'^.Complete. At .*\d:\d\d:\d\d, each member had handled .*: "v2"\.$')
         for tab in page, late:
-            await expect(tab.locator("#runs-gist")).to_have_text(re.compile("^.Complete. Each"))
+            await expect(tab.locator("#runs-gist")).to_have_text(complete)
             await shows(tab, "#runs-result", re.compile("Retained for .*: v2"))
             assert await tab.evaluate("alarms") == []
 

@@ -23,6 +23,7 @@ const TIMEOUT = 120_000; // milliseconds; 1,000 silent members take the agent 96
 const SHORTEST_PAUSE = 3000; // milliseconds between an answer and a request that the page sends unasked
 const PAUSE_PER_MEMBER = 30; // milliseconds, so that a page costs a large pool no more than a small one
 const SUGGESTED = 50; // names
+const NAMED_PAYLOADS = 2; // in the summary
 const FIRST_SHOWN = 10; // events, until the reader asks for all
 
 // `Reason`s of the agent
@@ -43,6 +44,7 @@ const isCritical = ([, { Critical }]) => Boolean(Critical);
 const isInProgress = ([, { InProgress }]) => Boolean(InProgress);
 const isAtFault = (one) => isWrong(one) && !isNotReached(one) && !isInProgress(one);
 const isAtWork = (one) => isInProgress(one) && ["running", "waiting"].includes(one[1].State);
+const noPayload = ({ Size }) => (Size ? "Payload not kept" : "No payload");
 const hasBad = (members) => members.some((one) => isAtFault(one) || isCritical(one));
 
 /** The [name, run] pairs of an answer. "unhealthy" would be a false word for one that only waits. */
@@ -62,7 +64,7 @@ function period(members) {
 /** The members that last ran one event, or those without a run. */
 function card(members) {
   const [, run] = members.find(([, { Payload }]) => Payload) ?? members[0];
-  const name = run.ID ? shortPayload(run) || (run.Size ? "Payload not kept" : "No payload") : "No known run";
+  const name = run.ID ? shortPayload(run) || noPayload(run) : "No known run";
   const id = run.ID && muted(run.Rollout ? " rollout " : " event ", run.ID);
   const groups = (chosen, tone) =>
     byState(chosen).map(([word, same]) => group(word, same, run.ID && period(same), tone));
@@ -99,9 +101,19 @@ function cards(members) {
   return [shown, events.length > FIRST_SHOWN && more];
 }
 
+/** Say when and for what "Complete" held. This agent may never hear of a later event. */
+function completion(members, at) {
+  const runs = members.map(([, run]) => run).filter(({ ID }) => ID);
+  const nameOf = (run) => (shortPayload(run) ? `"${shortPayload(run)}"` : noPayload(run).toLowerCase());
+  const names = [...new Set(runs.map(nameOf))];
+  const rest = names.length > NAMED_PAYLOADS ? ` and ${number(names.length - NAMED_PAYLOADS)} more` : "";
+  const payloads = names.length ? `: ${names.slice(0, NAMED_PAYLOADS).join(", ")}${rest}` : "";
+  return `At ${clock(at)}, each member had handled its newest event${payloads}.`;
+}
+
 /** The agent's verdict covers all members, including those that the token may not read. */
-function explanation({ Complete, Reason, OnlyUnselected }, members) {
-  if (Complete) return "Each member has handled the newest event that selects it.";
+function explanation({ Complete, Reason, OnlyUnselected }, members, at) {
+  if (Complete) return completion(members, at);
   if (OnlyUnselected) return ONLY_UNSELECTED;
   const isHidden = BLAMES_MEMBERS.test(Reason) && !members.some(isWrong);
   return sentence(Reason) + (isHidden ? " The token may not read all members." : "");
@@ -165,20 +177,21 @@ function notCounted(names) {
   return html("p", {}, `Not counted, because the retained event does not select them: ${some(names, 10)}.`);
 }
 
-function result({ answer, scope = "", outsiders = [] }) {
+function result({ answer, scope = "", outsiders = [] }, at) {
   const { Complete, InProgress, Unfinished, Retained = [], Ahead = [], Warnings = [] } = answer;
   const members = membersOf(answer);
   const isWell = goesWell(answer, members);
   const counts = byState(members).map(([word, same]) => [word, same.length]);
-  const reason = explanation(answer, members);
+  const reason = explanation(answer, members, at);
   const rollout = Unfinished?.Settled ? null : Unfinished;
   const critical = criticalChecks(answer, members);
   const subject = rollout?.Payload ? `The rollout of "${shortPayload(rollout)}"` : "The last rollout";
   const isUnderWay = InProgress && !rollout?.Reason; // an older rollout may be the one that goes on
   const unfinished = rollout && `${subject} ${isUnderWay ? "is under way" : "has not finished"}.`;
   const notes = [critical && `${critical}.`, unfinished].filter(Boolean).join(" ");
+  const warning = Complete && Warnings[0] ? `${Warnings[0]} ` : "";
   return {
-    gist: [...verdictOn(answer, members, rollout), notes || (Complete && Warnings[0]) || reason],
+    gist: [...verdictOn(answer, members, rollout), notes || warning + reason],
     scope,
     alarm: alarm(answer, members),
     critical: members.filter(isCritical).map(([name]) => name),
@@ -225,7 +238,7 @@ async function ask(name, tags, { isOwnChoice = false, keepsAnswer = false } = {}
   asked = own;
   if (!keepsAnswer) fill($("runs-result"), muted("Asking the members…"));
   renderRuns();
-  const { content, alarm: text, isTemporary, ...answer } = await fetchResult(own);
+  const { content, alarm: text, isTemporary, ...answer } = await fetchResult(own, began);
   if (own !== asked) return;
   const size = state.members.size;
   const pause = Math.max(SHORTEST_PAUSE, PAUSE_PER_MEMBER * size, Date.now() - began);
@@ -241,7 +254,7 @@ async function ask(name, tags, { isOwnChoice = false, keepsAnswer = false } = {}
   showAlarm();
 }
 
-async function fetchResult({ name, tags, controller }) {
+async function fetchResult({ name, tags, controller }, at) {
   const timer = setTimeout(() => controller.abort(), TIMEOUT);
   const receipts = async (selector) => {
     const pairs = Object.entries(selector).flatMap(([key, values]) => [values].flat().map((one) => [key, one]));
@@ -250,7 +263,7 @@ async function fetchResult({ name, tags, controller }) {
   };
   const found = await receipts({ where: tags })
     .then((answer) => (tags.length ? { answer } : withinRetained(answer, receipts)))
-    .then(result)
+    .then((one) => result(one, at))
     .catch(obstacle);
   clearTimeout(timer);
   return found;

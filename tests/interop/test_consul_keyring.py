@@ -123,6 +123,18 @@ async def test_r47_our_rotate_works_through_a_genuine_server(
         assert mine == with_fingerprints(theirs)
 
 
+async def test_our_rotate_removes_the_keys_that_consul_does_not_list_at_first(
+    start_consul: Any, tmp_path: Path
+) -> None:
+    async with joined(start_consul, tmp_path / "ours-data") as (server, ours):
+        # Only our member gets them, because Consul 1.8.7 panics when it lists 30 keys of its own.
+        for number in range(29):
+            ours.agent.cluster.node.keyring.install(bytes([number]) * 32)
+        code, out, err = await run([*OURS, "keyring"], "{}:{}".format(*server.http), "-rotate", NEW)
+        assert code == 0, out + err
+        assert (await ours.agent.cluster.keys.list()).keys == {NEW: 2}
+
+
 async def test_consuls_command_reads_and_changes_our_servers_keys(genuine_consul: str) -> None:
     consul = [genuine_consul, "keyring"]
     async with running("ours", encrypt=OLD, **WAN) as ours:

@@ -11,7 +11,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from gossip import Cluster, Config, ConfigError, MemberStatus
+from gossip import Cluster, Config, ConfigError, KeyResult, MemberStatus
+from gossip.api.rotation import rotate
 from gossip.driver import keyring_file
 from gossip.driver.keyring_file import read_keyring, write_keyring
 from gossip.wire.keyring import encode_key, fingerprint
@@ -21,7 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable
     from pathlib import Path
 
-    from gossip import KeyResult, RotationStep
+    from gossip import RotationStep
     from gossip.api.keys import KeyOperation
 
     Start = Callable[..., Awaitable[Cluster]]
@@ -187,7 +188,11 @@ async def test_r47_nothing_is_removed_while_a_member_has_not_confirmed(start: St
     internals.internal_queries(clusters[1].node.queries)["use-key"] = silent
     steps = await steps_of(clusters[0], NEW)
 
-    assert told(steps) == [("list", ""), ("install", ""), ("use", "no answer from n1")]
+    problem = (
+        "no answer from n1; if a member is now locked out, pass the previous key (fingerprint "
+        f"{fingerprint(OLD)}) to `keys.use`, wait until the member is alive, and rotate again"
+    )
+    assert told(steps) == [("list", ""), ("install", ""), ("use", problem)]
     assert ring(clusters[1]) == (OLD, NEW)
     assert ring(clusters[0]) == (NEW, OLD)
     await clusters[1].fire("understood")
@@ -270,6 +275,51 @@ async def test_r47_member_joining_during_rotation_is_detected(start: Start) -> N
 
     assert told(steps)[-1] == ("verify", "late joined meanwhile: rotate again")
     assert [step.ok for step in await steps_of(clusters[0], NEW)] == [True] * 5
+
+
+@pytest.mark.slow
+@pytest.mark.virtual_time
+async def test_a_member_that_arrives_after_the_install_gets_the_key(start: Start) -> None:
+    first, second = await pool(start, 2)
+    late = await start("late")
+
+    async for step in first.keys.rotate(NEW):
+        assert step.ok, step
+        if step.action == "install":
+            await asyncio.sleep(5)  # until the install is no longer gossiped
+            await late.join([address(first)])
+            await settled([first, second, late], 3)
+
+    assert ring(first) == ring(late) == (NEW,)
+
+
+@pytest.mark.slow
+@pytest.mark.virtual_time
+async def test_a_rotation_leaves_none_of_30_old_keys(start: Start) -> None:
+    clusters = await pool(start, 2, keys=tuple(bytes([n]) * 32 for n in range(10, 40)))
+
+    steps = await steps_of(clusters[0], NEW)
+
+    assert all(step.ok for step in steps)
+    assert [step.action for step in steps].count("remove") == 30
+    assert [ring(cluster) for cluster in clusters] == [(NEW,)] * 2
+
+
+@pytest.mark.parametrize(("invents_keys", "listings"), [(False, 2), (True, 64)])
+async def test_a_list_that_stays_truncated_fails_the_rotation(invents_keys, listings) -> None:
+    class Keys:
+        async def ask(self, *_):
+            old = encode_key(os.urandom(32)) if invents_keys else B_OLD
+            messages = {"a": "truncated key list response, showing first 2 of 9 keys"}
+            return KeyResult(messages, num_responses=1, keys={B_NEW: 1, old: 1})
+
+        async def failed(self):
+            return []
+
+    steps = [step async for step in rotate(Keys(), NEW)]
+
+    assert [step.action for step in steps].count("verify") == listings
+    assert steps[-1].problem.endswith("old keys may be left")
 
 
 async def test_a_rotation_without_encryption_ends_at_once(start: Start) -> None:

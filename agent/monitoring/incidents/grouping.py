@@ -43,9 +43,9 @@ from agent.monitoring.incidents.flapping import Flapping
 from agent.monitoring.incidents.impaired import Impaired
 from agent.monitoring.incidents.incident import Ending, Kind
 from agent.monitoring.incidents.lone_start import LoneStart
-from agent.monitoring.incidents.missing import end_missing, newly_late, open_missing
+from agent.monitoring.incidents.missing import end_missing, fault_of, newly_late, open_missing
 from agent.monitoring.incidents.open_entries import RUNNING, groups, is_presumed
-from agent.monitoring.incidents.partitions import Partitions, Phase
+from agent.monitoring.incidents.partitions import Fault, Partitions, Phase
 from agent.monitoring.incidents.routine import Routine
 from gossip.swim.evidence import State
 
@@ -142,14 +142,17 @@ class Grouping:
         """Whether waiting failures may yet show that this agent is cut off."""
         return not all(machine_answers(failure.change) for failure in self._unsettled())
 
-    def is_cut_off(self, schedule: Schedule) -> bool:
-        """Tell whether the fault may be on this side, so that the agent cannot judge the rest."""
-        if self._partitions.is_outnumbered(schedule):
+    def is_cut_off(self, schedule: Schedule, fault: Fault) -> bool:
+        """Tell whether the cause of a fault may be on this side, so that the agent cannot judge it."""
+        if self._partitions.is_outnumbered(schedule, fault):
             return True
         if self._met_at is None and any(is_presumed(f.change) for f in self._lasting.values()):
             return True
-        newest = [change for e in self.entries.of(Kind.FAILED)[-1:] for change in e.evidence]
-        return self._pool.seeds.isolated and not all(map(machine_answers, newest))
+        if not self._pool.seeds.isolated or not (failed := self.entries.of(Kind.FAILED)):
+            return False
+        # The loss of the last other member may have been a cut.
+        is_silent = not all(map(machine_answers, failed[-1].evidence))
+        return is_silent and self._partitions.explains(failed[-1], fault)
 
     def knows_pool(self, schedule: Schedule) -> bool:
         """Tell whether a member that this agent does not list is really gone."""
@@ -203,7 +206,7 @@ class Grouping:
         failure = self._lasting.get(name)
         is_planned = failure is not None and failure.stage is _Stage.PLANNED
         # To an agent with a loose cable, everybody else seems to flap.
-        if not is_planned and not self._partitions.is_outnumbered(schedule):
+        if not is_planned and not self._partitions.is_outnumbered(schedule, Fault.of(change)):
             self._flapping.count(change)
         if change.after is not State.FAILED:
             entries = open_by_member.pop(name, [])
@@ -335,7 +338,8 @@ class Grouping:
         late = newly_late(self._pool, self.entries, schedule)
         if self._met_at is None:
             self._lone_start.add([absent.name for absent in late])
-        elif not self._partitions.is_outnumbered(schedule):
+        else:
+            late = [a for a in late if not self._partitions.is_outnumbered(schedule, fault_of(a))]
             open_missing(late, self.entries)
 
     def _mark_planned(self, failure: _Failure) -> None:
@@ -350,7 +354,7 @@ class Grouping:
         if self._lan:
             return  # the sides of the WAN pool are its datacenters
         changes = [failure.change for failure in waiting]
-        is_explained = not waiting and any(e.side for e in self.entries.of(Kind.PARTITION))
+        is_explained = not waiting and self._cut_explains_suspects()
         is_new = self._roll is not self._roll_call.last
         self._roll = self._roll_call.last
         if is_explained:
@@ -360,6 +364,13 @@ class Grouping:
             self._partitions.note_roll(self._roll, lost)
         self._roll_call.follow(changes, schedule)
 
+    def _cut_explains_suspects(self) -> bool:
+        """Tell whether this agent knows its side. Later suspects may show a second cut."""
+        if not self._partitions.is_on_smaller_side(Fault()):
+            return False
+        suspects = self._pool.history.census().changes_to(State.SUSPECT)
+        return all(self._partitions.is_on_smaller_side(Fault.of(one)) for one in suspects)
+
     def _unsettled(self) -> list[_Failure]:
         flapping = self.entries.down(Kind.FLAPPING)
         failures = (*self._lasting.values(), *self._recovered)
@@ -367,8 +378,12 @@ class Grouping:
             f for f in failures if f.stage is not _Stage.PLANNED and f.change.member not in flapping
         ]
 
+    def _first_fault(self) -> Fault:
+        """Return the oldest lasting failure. A cut-off agent can take minutes to find the rest."""
+        return next((Fault.of(failure.change) for failure in self._lasting.values()), Fault())
+
     def _settle(self, schedule: Schedule) -> None:
-        if self._lan and self._lan.is_cut_off(schedule):
+        if self._lan and self._lan.is_cut_off(schedule, self._first_fault()):
             self._recovered.clear()
             return
         self._settle_flapping(schedule)

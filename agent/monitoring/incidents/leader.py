@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from math import inf
 from typing import TYPE_CHECKING
 
 from agent.monitoring.incidents.entry import Entry, identify
 from agent.monitoring.incidents.incident import Ending, Kind
+from agent.monitoring.incidents.partitions import Fault
 from agent.monitoring.listed_servers import Standing, due_at_of, listed_servers
 from gossip.events import MemberStatus
 
@@ -30,6 +32,7 @@ class Leaderless:
         stored = lan.entries.ledger.entries.values()
         self._entry = next((e for e in stored if e.kind is Kind.LEADERLESS and e.end is None), None)
         self._lacking_since: float | None = None
+        self._led_at = -inf  # when this agent last knew a leader
         if self._entry:
             self._entry.servers = listed_servers(agent.lan, agent.servers)
 
@@ -54,10 +57,13 @@ class Leaderless:
 
     def _open_or_end(self, schedule: Schedule) -> None:
         if not self._agent.lacks_leader():
+            if self._agent.had_server:
+                self._led_at = schedule.now
             self._end(schedule)
             self._lacking_since = None
             return
-        if self._entry is None and self._lan.is_cut_off(schedule):
+        servers = [server.name for server in self._agent.servers.lan_members()]
+        if self._entry is None and self._lan.is_cut_off(schedule, Fault(servers, self._led_at)):
             self._lacking_since = None  # the leader may be well on the other side
             return
         since = self._lacking_since = self._lacking_since or schedule.now

@@ -18,7 +18,6 @@ from agent.model.fail_tag import KeyState, keys_in, may_omit
 from agent.monitoring.conclusions import MAX_NAMED
 from agent.monitoring.incidents.entry import identify
 from agent.monitoring.incidents.incident import Ending, Kind
-from agent.monitoring.incidents.open_entries import MAX_OPEN
 from agent.pools.phrases import shorten
 from gossip.events import MemberStatus
 from gossip.wire.report import Question, Report
@@ -33,6 +32,8 @@ if TYPE_CHECKING:
 
 __all__ = ["UnhealthyEntries"]
 
+MAX_OPEN = 256
+"""Open entries. One member can announce any number of incidents."""
 MAX_CHECKS = 4
 MAX_CHECK_NAME = 80
 """The services or checks of one member that a message names, and the characters of each."""

@@ -91,8 +91,9 @@ class Notifier:
                 self._sender.counts["dropped"] += count
                 log.error("notifications for removed receivers dropped count=%d", count)
             self._is_loaded = True
-            for incident in self._tracker.current():
-                self._add(incident)
+            incidents = self._tracker.current()
+            for outbox, _ in self._running.values():
+                outbox.catch_up(incidents)
             self._save_soon()
 
     def problems(self) -> dict[str, str]:

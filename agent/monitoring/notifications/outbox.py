@@ -118,7 +118,7 @@ class Outbox(ABC):
         if opening and incident.end is None:
             opening.incident = incident
         else:
-            message = Waiting(incident, now, now - (self._tracker.now() - incident.start))
+            message = self._message(incident, now)
             message.due_at = now + self._delay(incident)
             message.is_held = self._is_held(message)
             if opening:
@@ -129,6 +129,23 @@ class Outbox(ABC):
             self.drop(self.queue[0], f"more than {MAX_WAITING} are waiting")
         self._sender.on_change()
         self._wake.set()
+
+    def catch_up(self, incidents: list[Incident]) -> None:
+        """Queue the open incidents, given oldest first, after a start or a reload.
+
+        The receiver has most of them already, so they must not displace a waiting message. If they
+        do not all fit, only the newest are considered.
+        """
+        now = time.monotonic()
+        waiting = {message.incident.id for message in self.queue if message.is_open}
+        others = [incident for incident in incidents if incident.id not in waiting]
+        excess = len(self.queue) + len(others) - MAX_WAITING
+        if excess > 0:
+            others = [i for i in others[excess:] if not self._is_delivered(self._message(i, now))]
+        chosen = waiting.union(incident.id for incident in others)
+        for incident in incidents:
+            if incident.id in chosen:
+                self.add(incident)
 
     def enqueue(self, message: Waiting) -> None:
         """Append a new message, or one that has waited through a restart."""
@@ -164,6 +181,13 @@ class Outbox(ABC):
     @abstractmethod
     async def _attempt(self) -> None:
         """Send what is due, and remove it from the queue. Raise `PostError` to be tried again."""
+
+    def _message(self, incident: Incident, now: float) -> Waiting:
+        return Waiting(incident, now, now - (self._tracker.now() - incident.start))
+
+    def _is_delivered(self, _message: Waiting, /) -> bool:
+        """Tell whether the receiver is known to have a message."""
+        return False
 
     def _delay(self, _incident: Incident) -> float:
         """Return the seconds for which a new message waits."""

@@ -110,3 +110,17 @@ def test_the_overview_names_a_new_failure_beside_an_old_partition(play):
         assert seen["failed"] == "1 of 6 members has failed: e."
 
     play(story, names="abcdeyz", prepare=sites, limit=2 * DAY)
+
+
+def test_the_overview_of_a_minority_calls_no_member_of_the_far_side_failed(play):
+    """Two members need over a minute to declare that many failed."""
+
+    async def story(pool, fleet):
+        fleet.loop.network.partition("switch", [["c", "d"]])
+        for _ in range(20):
+            await asyncio.sleep(10)
+            states = {one["State"] for one in (await pool.get("c", "overview"))["Problems"]}
+            assert not {"partition", "failed"} <= states
+        assert "partition" in states
+
+    play(story, names="abcdefghijklmnopqr", prepare=sites)

@@ -88,11 +88,16 @@ def test_only_unfinished_files_are_removed(tmp_path: Path) -> None:
         ".hidden",
         "a.123",
         ".123",
+        ".env.20260101",
+        ".zcompdump-host-5.9",
+        ".web.json.1",
     ]
     gone = [
         ".local.keyring.4711",
+        ".remote.keyring.4711",
+        f".{'0f' * 32}.4711",
         ".node-id.0123abcd.new",
-    ]  # the first as older versions named them
+    ]  # all but the last as 0.1.0 named them
     for name in (*kept, *gone):
         (tmp_path / name).touch()
     (tmp_path / ".folder.123").mkdir()

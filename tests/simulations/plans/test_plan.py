@@ -222,3 +222,20 @@ def test_simulator_implements_every_action() -> None:
 def test_a_key_of_the_plan_below_a_header_is_sent_above_it(header, stray):
     with pytest.raises(PlanError, match="move it above"):
         Plan.parse({header: [stray] if header in {"steps", "programs"} else stray})
+
+
+@pytest.mark.slow
+def test_a_huge_file_is_refused(tmp_path: Path) -> None:
+    path = tmp_path / "plan.toml"
+    with path.open("wb") as file:
+        file.truncate((64 << 20) + 1)
+
+    with pytest.raises(PlanError, match="at most 64 MiB"):
+        Plan.load(path)
+
+
+def test_a_file_at_the_size_limit_is_read(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    path = tmp_path / "plan.toml"
+    monkeypatch.setattr("simulations.plans.plan.MAX_FILE_BYTES", path.write_bytes(TOML.encode()))
+
+    assert Plan.load(path).nodes == 10

@@ -17,8 +17,6 @@ from simulations.local.python import python_module
 __all__ = ["deployment_flags", "deployment_hint", "gossip_command"]
 
 TAG = "app=web"
-DEFAULT_URL = "http://127.0.0.1:8500"
-"""The agent that ``gossip`` asks without ``-http-addr``."""
 HANDLER = (
     "version=$(cat); sleep 1; "
     # With several datacenters, names have a prefix, as in dc2-node3.
@@ -58,8 +56,8 @@ def gossip_command() -> str:
 
 def deployment_hint(url: str, folder: Path) -> str:
     """Return the commands that roll out a version through the agent at `url`, and show it."""
-    address = "" if url == DEFAULT_URL else f" -http-addr={url}"
+    # Without the address, CONSUL_HTTP_ADDR could lead the rollout to a real cluster.
     return (
-        f"  {gossip_command()} event{address} -where={TAG} -batch=2 deploy v2\n"
+        f"  {gossip_command()} event -http-addr={url} -where={TAG} -batch=2 deploy v2\n"
         f"  grep . {shlex.quote(str(folder))}/*/version\n"
     )

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.docs.steps import take_steps_in_one_shell, work_in
+from tests.docs.steps import another_agent_exported, take_steps_in_one_shell, work_in
 from tests.support.pages import page
 
 pytestmark = pytest.mark.timeout(200)
@@ -11,4 +11,5 @@ pytestmark = pytest.mark.timeout(200)
 async def test_every_command(tmp_path, monkeypatch):
     work_in(tmp_path, monkeypatch)
 
-    await take_steps_in_one_shell(page("guide/membership"))
+    async with another_agent_exported(monkeypatch):
+        await take_steps_in_one_shell(page("guide/membership"))

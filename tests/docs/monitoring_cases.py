@@ -15,6 +15,7 @@ import pytest
 
 from simulations.local.process import Process
 from simulations.local.wait import eventually
+from tests.docs.steps import another_agent_exported, prepare_terminal
 from tests.support.pages import blocks, page, section
 from tests.support.processes import has_in_order
 
@@ -68,11 +69,16 @@ async def test_every_command(tmp_path, monkeypatch):
     notified = blocks("text", section(GUIDE, "Get told of a failure"))[0]
     start = ["gossip", "simulate", "agents", "--keep", ".run"]
 
-    async with Process("the first terminal", start, log=tmp_path / "first") as first:
+    async with (
+        another_agent_exported(monkeypatch),
+        Process("the first terminal", start, log=tmp_path / "first") as first,
+    ):
         printed = first.log.read_text
         await eventually(lambda: "kill -9" in printed(), within=60, what=printed)
         pid = re.search(r"node5 .* pid (\d+)", printed())[1]
-        for commands, shown in STEP.findall(page(GUIDE)):
+        (preparation, _), *steps = STEP.findall(page(GUIDE))
+        await prepare_terminal(preparation, monkeypatch)
+        for commands, shown in steps:
             if commands.startswith("gossip notify"):
                 await eventually(lambda: shows(printed(), notified), within=60, what=printed)
             await take_step(commands.replace("PID", pid), shown)

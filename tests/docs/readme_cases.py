@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.docs.steps import STEP, take_step, work_in
+from tests.docs.steps import STEP, another_agent_exported, take_step, work_in
 from tests.support.pages import page
 from tests.support.terminal import on_a_terminal
 
@@ -23,7 +23,7 @@ async def test_every_command(tmp_path, monkeypatch):
     assert make[0].startswith("make run")
     assert "Type `kill node5`" in page("README")
 
-    async with on_a_terminal(DEMO, tmp_path) as first:
+    async with another_agent_exported(monkeypatch), on_a_terminal(DEMO, tmp_path) as first:
         await first.shows("Or type a fault here")
         await take_step(*events)
         await first.type("kill node5", "killed node5")

@@ -9,7 +9,7 @@ import re
 import signal
 import subprocess
 import sys
-from contextlib import suppress
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
 
@@ -37,6 +37,27 @@ def work_in(folder, monkeypatch):
     """Change to `folder`, with the `gossip` command on the PATH."""
     monkeypatch.chdir(folder)
     monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
+
+
+@asynccontextmanager
+async def another_agent_exported(monkeypatch):
+    """Point CONSUL_HTTP_ADDR at a stand-in for the reader's real agent, which must get no request."""
+    callers = []
+
+    def hang_up(_reader, writer):
+        callers.append(writer.get_extra_info("peername"))
+        writer.close()
+
+    async with await asyncio.start_server(hang_up, "127.0.0.1", 0) as server:
+        monkeypatch.setenv("CONSUL_HTTP_ADDR", f"127.0.0.1:{server.sockets[0].getsockname()[1]}")
+        yield
+    assert not callers, "a command reached the agent in CONSUL_HTTP_ADDR"
+
+
+async def prepare_terminal(commands, monkeypatch):
+    """Type commands. If they unset CONSUL_HTTP_ADDR, it stays unset in the shells of later steps."""
+    if not await type_in(commands + 'printf %s "$CONSUL_HTTP_ADDR"'):
+        monkeypatch.delenv("CONSUL_HTTP_ADDR")
 
 
 def shows(output, shown):

@@ -11,7 +11,16 @@ import shlex
 import pytest
 
 from simulations.local.wait import eventually
-from tests.docs.steps import STEP, shows, take_step, take_steps_in_one_shell, type_in, work_in
+from tests.docs.steps import (
+    STEP,
+    another_agent_exported,
+    prepare_terminal,
+    shows,
+    take_step,
+    take_steps_in_one_shell,
+    type_in,
+    work_in,
+)
 from tests.support.no_namespaces import is_supported, without_namespaces
 from tests.support.pages import blocks, page, section
 from tests.support.terminal import on_a_terminal
@@ -33,8 +42,10 @@ ANSWERS = {
 
 
 @pytest.fixture(autouse=True)
-def terminal(tmp_path, monkeypatch):
+async def terminal(tmp_path, monkeypatch):
     work_in(tmp_path, monkeypatch)
+    async with another_agent_exported(monkeypatch):
+        yield
 
 
 async def take_steps(title, first):
@@ -46,7 +57,7 @@ async def take_steps(title, first):
             await first.type(line, ANSWERS[line])
 
 
-def test_no_section_with_commands_is_left_out():
+async def test_no_section_with_commands_is_left_out():
     titles = (JOIN, START, *ON_THE_AGENTS, SPLIT, FAULTS)
     covered = "".join(section("guide/tutorial", title) for title in titles)
 
@@ -57,8 +68,8 @@ async def test_the_part_on_two_agents():
     await take_steps_in_one_shell(section("guide/tutorial", JOIN))
 
 
-async def test_the_parts_on_five_agents(tmp_path):
-    (command,) = blocks("sh", section("guide/tutorial", START))
+async def test_the_parts_on_five_agents(tmp_path, monkeypatch):
+    command, in_the_second = blocks("sh", section("guide/tutorial", START))
     (listed,) = blocks("text", section("guide/tutorial", START))
     notified = blocks("text", section("guide/tutorial", "Break a member"))[-1]
     start = shlex.split(command)
@@ -68,6 +79,7 @@ async def test_the_parts_on_five_agents(tmp_path):
         await first.shows("Or type a fault here")
         assert shows(printed(), listed), printed()
         assert "node5" in await type_in(re.search(r"\S*gossip inspect .*", printed())[0])
+        await prepare_terminal(in_the_second, monkeypatch)
         for title in ON_THE_AGENTS:
             await take_steps(title, first)
         await eventually(lambda: shows(printed(), notified), within=60, what=printed)

@@ -9,7 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from simulations.cluster.demo_deployment import DEFAULT_URL, deployment_hint
+from simulations.cluster.demo_deployment import deployment_hint
+
+DEFAULT_URL = "http://127.0.0.1:8500"
 
 
 def executable(folder):
@@ -32,6 +34,10 @@ def script(tmp_path, monkeypatch):
     monkeypatch.setattr(sys, "prefix", str(script.parents[1]))
     monkeypatch.setenv("PATH", str(tmp_path / "bin"))
     return script
+
+
+def test_the_rollout_names_its_agent_even_at_the_default_address():
+    assert f"-http-addr={DEFAULT_URL}" in deployment_hint(DEFAULT_URL, Path(".run"))
 
 
 def test_a_command_that_is_not_on_the_path_is_named_by_its_path(script):

@@ -1,5 +1,7 @@
 """Deployment scripts in pools whose machines come and go."""
 
+from unittest.mock import patch
+
 import pytest
 
 from tests.agent.released.machines import GRACE, WEB
@@ -64,3 +66,35 @@ def test_an_event_for_a_canary_is_retained_for_all_under_the_same_id(machines):
 
     machines.wait(10)
     assert machines.ran == {"canary": ["v1"], "web-1": ["v1"]}
+
+
+def test_the_id_that_a_canary_has_passed_is_retained_while_it_tries_the_next(machines):
+    """Every member that ran the ID has moved on, but the others still need that version."""
+    event = "event -id=7c9e6679-7425-40de-944b-e07fc1f90ae7 -handled"
+    machines.start("canary", **WEB | {"tags": {"app": "canary"}})
+    machines.gossip("canary", f"{event} -member=canary deploy v1")
+    machines.gossip("canary", "event -handled -member=canary deploy v2")
+    machines.wait(5)
+    machines.start("web-1", join="canary", **WEB)
+
+    machines.gossip("web-1", f"{event} -retain -where=app=web deploy v1")
+
+    machines.wait(10)
+    assert machines.ran == {"canary": ["v1", "v2"], "web-1": ["v1"]}
+
+
+def test_the_running_version_is_retained_after_the_next_one_failed_everywhere(machines):
+    """The members' last run is of v2, but they still serve v1, and new machines must get that."""
+    event = "event -id=7c9e6679-7425-40de-944b-e07fc1f90ae7 -handled -where=app=web"
+    machines.start("web-1", **WEB)
+    machines.gossip("web-1", f"{event} deploy v1")
+    with patch("agent.watches.script.run_program", return_value=3):
+        output = machines.gossip("web-1", "event -handled -where=app=web deploy v2", status=2)
+    assert "failed" in output
+    machines.wait(5)
+    machines.start("ci", join="web-1")
+
+    machines.gossip("ci", f"{event} -retain deploy v1")
+
+    machines.start("web-2", join="ci", **WEB)
+    machines.until(lambda: machines.ran["web-2"] == ["v1"])

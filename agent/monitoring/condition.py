@@ -6,10 +6,11 @@ from math import ceil
 from typing import TYPE_CHECKING, Any
 
 from agent.acl.needs import may_read
+from agent.flags import as_argument
 from agent.model.entries import CheckEntry, Status
 from agent.monitoring.critical import is_maintenance
 from agent.monitoring.incidents.listing import timestamp
-from agent.monitoring.outages import as_argument, check_story
+from agent.monitoring.outages import check_story
 from agent.pools.phrases import counted, roughly
 from gossip.wire.receipt import ReceiptState
 

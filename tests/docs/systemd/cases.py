@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.docs.systemd.machines import MAIN_PID, RUNNING, booted_machines
+from tests.docs.systemd.validation import validate_and_restart
 from tests.support.pages import blocks, page, section
 
 pytestmark = [pytest.mark.system, pytest.mark.timeout(900)]
@@ -55,6 +56,15 @@ def test_the_installed_agents_form_a_pool(machines):
 
     one.until(BOTH_ALIVE)
     assert "Gossip: true" in one.run("journalctl -u gossip-agent")
+
+
+def test_the_service_restarts_after_the_guides_validate(machines):
+    one, two = machines
+
+    validate_and_restart(two)
+
+    two.until(BOTH_ALIVE)
+    one.until(BOTH_ALIVE)
 
 
 def test_a_reload_applies_valid_files_only(machines):

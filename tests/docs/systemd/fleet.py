@@ -22,6 +22,7 @@ from tests.docs.systemd.machines import (
     host,
     tunnel_to,
 )
+from tests.docs.systemd.validation import validate_and_restart
 from tests.support.browser import chromium, counts
 from tests.support.howto import receiver
 from tests.support.pages import blocks, section
@@ -245,6 +246,15 @@ def test_the_guides_check_sees_a_full_disk(machines):
     two.until("gossip explain web-2 | grep 'disk.*100% used'")
     path.unlink()
     two.run("gossip reload")
+
+
+def test_the_service_restarts_after_the_guides_validate(machines):
+    one, two, three, *_ = machines
+
+    validate_and_restart(two)
+
+    for machine in (two, one, three):
+        machine.until(alive(3))
 
 
 def test_the_key_is_rotated(machines):

@@ -6,7 +6,7 @@ from agent.commands.simulate import run_simulation
 from agent.commands.support.arguments import subcommand
 from agent.commands.support.base import HTTP_FLAGS, Command, CommandError
 from agent.commands.support.requests import heading
-from agent.flags import Flag, UsageError
+from agent.flags import Flag, UsageError, as_argument
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -53,7 +53,7 @@ def _save(context: Context, file: str) -> int:
     except OSError as error:
         raise CommandError(f"cannot write {path}: {error.strerror or error}") from None
     context.print_result(
-        f"Saved {len(data)} bytes. Replay them with: gossip record replay {path}",
+        f"Saved {len(data)} bytes. Replay them with: gossip record replay {as_argument(str(path))}",
         {"File": str(path), "Bytes": len(data)},
     )
     if warning := _shortcoming(data):

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import json
 import os
+import re
 import signal
 from uuid import uuid4
 
@@ -22,8 +23,12 @@ Rollout ID: 6a2bc537-b6ae-458b-a3d9-5905162222d0
 batch 1 of 3  web-1, web-2 handled
 batch 2 of 3  web-3 handled; web-4 failed, exit 3: no space left on device
 Stopped: 3 handled, 1 failed, 1 not started.
-To resume: gossip event -where=app=web -batch=2 -wait=5m -max-failures=1 -id=6a2bc537-b6ae-458b-a3d9-5905162222d0 deploy v2
+To resume: gossip event -where=app=web -batch=2 -wait=5m -http-addr=URL -max-failures=1 -id=6a2bc537-b6ae-458b-a3d9-5905162222d0 deploy v2
 """
+
+
+def at_any_agent(command):
+    return re.sub(r" -http-addr=\S+", "", command)
 
 
 @pytest.fixture
@@ -68,14 +73,14 @@ async def test_a_rollout_stops_at_a_failure_and_goes_on_at_any_agent(pool):
     status, output = await pool.run(command)
     assert (status, UUID.sub("ID", output)) == (
         2,
-        UUID.sub("ID", expected),
+        UUID.sub("ID", expected).replace("URL", pool.agents["web-1"].url),
     )
     assert pool.ran() == {f"web-{n}": ["v2"] for n in (1, 2, 3, 4)} | {"web-10": [], "db": []}
 
     # The newcomer shifts the batches, and has none of the earlier events.
     await pool.add("web-0")
     await pool.join()
-    again = going_on(output)
+    again = at_any_agent(going_on(output))
     for at, words in (
         ("web-0", again),
         ("db", again),
@@ -101,7 +106,7 @@ async def test_a_rollout_stops_at_a_paused_member_and_at_ctrl_c(pool):
     pool.agents["web-2"].process.resume()
     await pool.join()
     (pool.folder / "web-4.slow").touch()
-    running = await pool.start(going_on(output), "web-10")
+    running = await pool.start(at_any_agent(going_on(output)), "web-10")
     await eventually(lambda: pool.ran()["web-4"], within=WITHIN)
     running.send_signal(signal.SIGINT)
     status, output = await result(running)
@@ -109,7 +114,8 @@ async def test_a_rollout_stops_at_a_paused_member_and_at_ctrl_c(pool):
     assert pool.ran()["web-10"] == []
 
     (pool.folder / "web-4.slow").unlink()
-    status, output = await pool.run(going_on(output).replace("event", "event -format=json", 1))
+    again = at_any_agent(going_on(output))
+    status, output = await pool.run(again.replace("event", "event -format=json", 1))
     report = json.loads(output[output.index("{\n") :])
     assert (status, report["Complete"], report["Resume"]) == (0, True, None)
     assert pool.ran() == {name: ["v2"] * (name != "db") for name in pool.agents}

@@ -72,6 +72,7 @@ class RolloutMachine:
     Attributes:
         status: the exit status, once it has ended.
         document: the result for ``-format=json``, once it has ended with one.
+        resume_address: set it to add this ``-http-addr`` to the command that resumes.
     """
 
     def __init__(
@@ -87,6 +88,7 @@ class RolloutMachine:
         self.phase = Phase.PLANNING
         self.status = ERROR
         self.document: dict[str, Any] | None = None
+        self.resume_address = ""
         self._flags = flags
         self._ident, self._options = read_options(flags, query, new_id)
         self._clock = Clock(now)
@@ -227,7 +229,9 @@ class RolloutMachine:
         failures = self._report.lasting_failures()
         if not self._keeps_records:  # so it cannot know that a command has stopped for them
             failures += len(self._report.dead)
-        resuming = resuming_command(self._flags, self._ident, self._options, failures)
+        resuming = resuming_command(
+            self._flags, self._ident, self._options, failures, self.resume_address
+        )
         self.document = self._report.end(resuming)
         source = self._flags.text("payload-file")
         if self.document["Resume"] and (source == "-" or source.startswith("/dev/")):

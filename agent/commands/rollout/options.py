@@ -95,14 +95,18 @@ def resumed(given: RolloutOptions, stored: RolloutOptions, flags: ParsedFlags) -
 
 
 def resuming_command(
-    flags: ParsedFlags, ident: str, options: RolloutOptions, failures: int
+    flags: ParsedFlags, ident: str, options: RolloutOptions, failures: int, address: str = ""
 ) -> list[str]:
     """Return the words of the command that resumes the rollout, without the token.
 
     It allows for the known `failures`: an older agent that lacks the earlier events takes them for new.
+    An `address` becomes its ``-http-addr``.
     """
     replaced = {"token", "id", "max-failures"}
     given = [pair for pair in flags.given if pair[0] not in replaced]
+    if address:
+        given = [pair for pair in given if pair[0] != "http-addr"]
+        given.append(("http-addr", address))
     if allowed := max(options.max_failures, failures):
         given.append(("max-failures", allowed))
     words = [f"-{key}" if value is True else f"-{key}={value}" for key, value in given]

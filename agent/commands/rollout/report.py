@@ -27,8 +27,9 @@ if TYPE_CHECKING:
 
 __all__ = ["Report"]
 
+_UNCONFIRMED = "unconfirmed"
 _ORDER = dict.fromkeys(
-    ("handled", *ReceiptState, NO_HANDLER, UNHEALTHY, MISSING, NOT_STARTED, IS_AWAY)
+    ("handled", *ReceiptState, _UNCONFIRMED, NO_HANDLER, UNHEALTHY, MISSING, NOT_STARTED, IS_AWAY)
 )
 _NOBODY = "No member is selected."
 NO_HANDLER_ADVICE = (
@@ -59,6 +60,8 @@ class Report:
         too_late: the members that came after the last round of turns.
         awaited_ttls: by member, its `Turn.awaited_ttl`.
         dead: the members that were dead at their turns, and were sent no event then.
+        unconfirmed: the members that answered before their turns, and were not seen since. Their
+            state is still `silent`, but the text does not blame them.
         doubts: what the health gate could not see.
     """
 
@@ -78,6 +81,7 @@ class Report:
         self.too_late: list[str] = []
         self.awaited_ttls: dict[str, float] = {}
         self.dead: list[str] = []
+        self.unconfirmed: set[str] = set()
         self.doubts = Doubts(self.note)
         self._failure_texts = FailureTexts()
         self._show = show
@@ -146,7 +150,7 @@ class Report:
 
     def print_states(self, title: str, names: list[str]) -> None:
         """Print the line of a batch, and what its failed handlers have written."""
-        groups = groupby(names, lambda name: _outcome(self.receipts[name]))
+        groups = groupby(names, lambda name: _outcome(self._shown(name)))
         outcomes = "; ".join(f"{', '.join(group)} {outcome}" for outcome, group in groups)
         self._print(f"{title}  {outcomes}")
         for line in self._failure_texts.lines({name: self.receipts[name] for name in names}):
@@ -218,10 +222,21 @@ class Report:
         if self._having(UNHEALTHY) and not (self.newer or self.error):
             yield from self._about_health()
         elif self.timed_out and not self.newer:
-            advice = "Give a batch more time with a longer -wait"
+            advice = self._remedy_for_timeout()
             if is_stopped:
                 advice += ", or continue without a member with a higher -max-failures"
             yield f"The time ran out after {format_duration(self.timed_out)}. {advice}."
+
+    def _remedy_for_timeout(self) -> str:
+        """No wait helps a handler that cannot start. Only its `running` receipt has a text."""
+        running = self._having(ReceiptState.RUNNING)
+        blocked = [name for name in running if self.receipts[name].get("Stderr")]
+        if not blocked:
+            return "Give a batch more time with a longer -wait"
+        repair = f"Repair the handler that cannot start at {listed(blocked)}"
+        if blocked == running:
+            return repair
+        return f"{repair} and give the others a longer -wait"
 
     def _about_health(self) -> Iterator[str]:
         """Advise on the unhealthy members. A late update is no fault of the version."""
@@ -252,8 +267,11 @@ class Report:
             if names := [name for name in self._plan[key] if name not in self._retired]:
                 self.note(f"{text}: {listed(names)}")
 
+    def _shown(self, name: str) -> Mapping[str, Any]:
+        return {"State": _UNCONFIRMED} if name in self.unconfirmed else self.receipts[name]
+
     def _counts(self, names: Iterable[str]) -> str:
-        counts = Counter(self.receipts[name]["State"] for name in names)
+        counts = Counter(self._shown(name)["State"] for name in names)
         return ", ".join(f"{counts[state]} {state}" for state in _ORDER if counts[state])
 
     def _print(self, line: str) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from agent.commands.support.requests import known, unknown
 from agent.commands.support.servers import is_client, run_on_server
 from agent.commands.support.sites import datacenters_of
+from agent.flags import as_argument
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -21,7 +22,9 @@ def unknown_here(client: Client, command: str, what: str, name: str, names: Iter
     With several datacenters it suggests no similar name, as west-3 is no misspelling of east-3.
     """
     if wan_name := _wan_name_of(client, name):
-        return f'"{wan_name}" is in the WAN pool: use `gossip {command} -wan {wan_name}`'
+        return (
+            f'"{wan_name}" is in the WAN pool: use `gossip {command} -wan {as_argument(wan_name)}`'
+        )
     own, others = datacenters_of(client)
     if not others:
         return unknown(what, name, names, "gossip members")

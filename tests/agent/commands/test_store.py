@@ -1,11 +1,13 @@
 """Backing up and restoring one server with ``gossip store copy``."""
 
 import asyncio
+import fcntl
 import os
 
 import pytest
 
 from agent.cli import main
+from agent.daemon.data_dir import LOCK_FILE
 from agent.store.catalog_file import index_after_restore
 from agent.store.watch import Topic
 from gossip.errors import ConfigError
@@ -62,6 +64,19 @@ async def test_the_result_names_the_file(data, tmp_path, capsys, target, file):
     assert await copy(data, f"{tmp_path}/{target}") == 0
     assert f"Wrote the file {tmp_path / file}" in capsys.readouterr().out
     assert (tmp_path / file).is_file()
+
+
+@pytest.mark.parametrize("is_running", [False, True])
+async def test_a_restore_says_that_the_server_must_stop(data, tmp_path, capsys, is_running):
+    target = tmp_path / "target"
+    target.mkdir()
+    with (target / LOCK_FILE).open("w") as lock:
+        if is_running:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+        assert await copy(data, target) == 0
+        assert ("an agent is running" in capsys.readouterr().err) == is_running
+        assert await copy(data, target) == 1
+        assert "stop any server on it, then move" in capsys.readouterr().err
 
 
 async def test_a_blocking_read_learns_at_once_that_a_restore_undid_a_write(data, tmp_path):

@@ -57,6 +57,8 @@ def test_no_server_admits_the_client_until_a_node_registered_by_hand_is_removed(
     machines.start("web-1", join="server", role="web")
     machines.wait(130)  # the first sync, and a periodic one
     assert len(machines.get("server", "/v1/catalog/service/shop")) == 1
+    refusal = machines.gossip("web-1", "kv put a 1", status=1)
+    assert ("deregister the node" in refusal, "gossip key" in refusal) == (True, False), refusal
 
     machines.put("server", "/v1/catalog/deregister", {"Node": "web-1"})
     machines.until(lambda: checks(machines) == {"serfHealth": "passing"}, within=130)

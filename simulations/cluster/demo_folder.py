@@ -90,7 +90,7 @@ def _is_leftover(path: Path) -> bool:
     if "log" not in found or data is None or not (path / "log").is_file():
         return False
     is_failed_start = found == {"log", "data"} and data <= {"agent.lock"}
-    return "node-id" in data or is_failed_start
+    return "node-id" in data or {"agent.lock", "serf"} <= data or is_failed_start
 
 
 def _is_vacant(path: Path) -> bool:

@@ -117,6 +117,12 @@ def test_a_failed_start_of_0_9_3_is_not_in_the_way(paths, demo, tmp_path):
     assert not list(tmp_path.rglob("log"))
 
 
+def test_an_agent_of_0_9_3_that_was_given_its_node_id_is_not_in_the_way(demo, tmp_path):
+    (unpack("demo", tmp_path) / "node1/data/node-id").unlink()
+
+    assert demo() == 0
+
+
 def demo_process(folder, *flags, **options):
     with Ports() as ports:
         port = ports.take()
@@ -183,7 +189,7 @@ def test_documented_plots_go_even_if_a_script_has_taken_the_html(tmp_path):
 
     discard_run(tmp_path)
 
-    assert not {"views.png", "detection.png"} & {path.name for path in tmp_path.iterdir()}
+    assert not list(tmp_path.glob("*.png"))
 
 
 @pytest.mark.parametrize(("name", "text"), [("a.toml", "nodes = 2"), ("a.json", '{"nodes": 2}')])

@@ -25,3 +25,14 @@ def test_an_audit_by_the_agents_user_finds_an_open_key(tmp_path, capsys):
     assert main(["validate", "-bind=127.0.0.1", "-format=json", str(file)]) == 0
 
     assert any("chmod 600" in one for one in json.loads(capsys.readouterr().out)["Warnings"])
+
+
+def test_an_audit_by_root_finds_an_open_key_without_any_data_dir(tmp_path, capsys, monkeypatch):
+    file = tmp_path / "serf.json"
+    file.write_text('{"encrypt_key": "AAECAwQFBgcICQoLDA0ODw==", "bind": "127.0.0.1:7946"}')
+    file.chmod(0o644)
+    monkeypatch.setattr("os.geteuid", lambda: 0)
+
+    assert main(["validate", "-format=json", str(file)]) == 0
+
+    assert any(str(file) in one for one in json.loads(capsys.readouterr().out)["Warnings"])

@@ -9,7 +9,7 @@ import pytest
 
 from simulations.__main__ import main
 from simulations.commands.cluster import junit_option
-from simulations.commands.run_files import discard_run
+from simulations.commands.run_files import discard_first, discard_run
 from simulations.local.ports import Ports
 from simulations.local.process import Process
 from simulations.local.wait import eventually
@@ -172,6 +172,17 @@ def test_files_that_a_foreign_report_mentions_stay(replace, tmp_path):
     replace(tmp_path)
 
     assert (tmp_path / "arch.png").read_text() == (tmp_path / "app.log").read_text() == "mine"
+
+
+def test_a_documented_name_in_a_foreign_report_is_no_proof(tmp_path):
+    make(tmp_path, "views.png first-failure/report.md first-failure/report.json")
+    before = content(tmp_path)
+    (tmp_path / "report.md").write_text("![Page views](views.png)\n")
+
+    discard_run(tmp_path)
+    discard_first(tmp_path)
+
+    assert content(tmp_path) == before
 
 
 def test_a_picture_that_the_user_added_to_our_report_stays(tmp_path):

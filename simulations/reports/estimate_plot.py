@@ -46,6 +46,7 @@ _STYLE = {
     "axes.spines.top": False,
     "axes.spines.right": False,
 }
+_RING = {"marker": "o", "markersize": 17, "markerfacecolor": "none", "markeredgewidth": 1.4}
 _SCALE_NOTES = {"linear": "", "log": ", log scale", "even": ", not to scale"}
 
 
@@ -127,6 +128,8 @@ class _Layout:
             axes.plot(*self._xy([place] * 2, [low, min(high, self._most)]), linewidth=1.8, **style)
             if high == inf:
                 axes.plot(*self._xy([place], [self._most]), self.bound_mark, markersize=4, **style)
+        if point.lacks_deliveries:
+            axes.plot(*self._xy([place], [point.value]), **_RING, **style)
         size = 7.5 if len(self._plot.ticks) <= 20 else 4.5
         axes.plot(
             *self._xy([place], [point.value]),
@@ -337,6 +340,8 @@ class _Legend:
             self._entries.append(("one run", {**plain, "marker": ".", "alpha": 0.5}))
         if any(point.is_bound for point in points):
             self._entries.append(("at least this long", {**plain, "marker": bound_mark}))
+        if any(point.lacks_deliveries for point in points):
+            self._entries.append(("deliveries are missing", {**plain, **_RING}))
         if any(point.is_busy for point in points):
             hollow = {**plain, "marker": "o", "markerfacecolor": "white", "markeredgewidth": 1.6}
             self._entries.append(("hollow: the machine was busy", hollow))
@@ -351,7 +356,7 @@ class _Legend:
 
         if self._entries:
             figure.legend(
-                [Line2D([], [], markersize=7.5, **style) for _, style in self._entries],
+                [Line2D([], [], **{"markersize": 7.5, **style}) for _, style in self._entries],
                 [label for label, _ in self._entries],
                 loc="outside lower center",
                 ncols=self._columns,

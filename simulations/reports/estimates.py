@@ -38,6 +38,8 @@ class Point:
     """Single runs to show."""
     text: str = ""
     """The value in words, for a plot that has room for it."""
+    lacks_deliveries: bool = False
+    """Some event never reached a node, which a median time can hide."""
 
 
 @dataclass(frozen=True)

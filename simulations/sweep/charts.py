@@ -125,6 +125,7 @@ class Arrangement:
             is_busy=summary.busy > 0,
             dots=dots,
             text=reading.value_text(summary) + reading.suffix,
+            lacks_deliveries=reading.figure.name == EVENT and any(cell.values(_MISSING[EVENT])),
         )
 
     def _note(self, reading: Reading, drivers: list[str], lacking: int) -> str:

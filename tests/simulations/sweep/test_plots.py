@@ -129,3 +129,18 @@ def test_no_label_touches_another_or_leaves_the_picture(tmp_path, vary):
     assert [(a, b) for (a, one), (b, other) in combinations(boxes, 2) if one.overlaps(other)] == []
     inside = figure.bbox.contains
     assert [text for text, box in boxes if not (inside(*box.min) and inside(*box.max))] == []
+
+
+@pytest.mark.slow
+def test_a_median_that_hides_missing_deliveries_is_marked(tmp_path):
+    def outcome(task):
+        missing = int(task.combination.values["nodes"] == 4 and task.seed == 1)
+        figures = {"event_all_s": 1, "event_all_s_at_least": 1, "deliveries_missing": missing}
+        return Outcome("passed", figures | {"busy": 0})
+
+    results = results_of(tmp_path, outcome, "nodes=3,4", seeds=2)
+    plot = Arrangement(results.grid).plot(Reading(FIGURES["event_all_s"], results), results)
+
+    assert [point.lacks_deliveries for point in plot.points()] == [False, True]
+    (legend,) = figure_of(plot).legends
+    assert "deliveries are missing" in [text.get_text() for text in legend.get_texts()]

@@ -1,4 +1,4 @@
-"""Clusters of local agent processes, such as ``LocalCluster(3)``, and experiments on them.
+"""Local clusters, such as ``LocalCluster(3)``, and plans run on processes or in virtual time.
 
 It must not know the fixture, the benchmarks or the command line.
 

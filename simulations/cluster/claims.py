@@ -9,16 +9,17 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from simulations.cluster.results.outcomes import Claim
-from simulations.plans.steps import WAN, datacenters_in, names_in
+from simulations.plans.steps import WAN, datacenter_of, datacenters_in, names_in
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable, Sequence
     from random import Random
 
     from simulations.cluster.host import Host
     from simulations.cluster.pool import Pool
     from simulations.plans.plan import Step
 
-__all__ = ["SelectionError", "claims_of"]
+__all__ = ["SelectionError", "claims_of", "skipped_nodes"]
 
 
 class SelectionError(Exception):
@@ -56,3 +57,28 @@ def claims_of(step: Step, pool: Pool, rng: Random) -> list[tuple[Host, Claim]]:
         if statuses or step.event or step.command or not host.running:  # a stopped node fails
             claims.append((host, replace(claim, statuses=statuses)))
     return claims
+
+
+def skipped_nodes(
+    step: Step, pool: Pool, starting: Iterable[str], checked: Sequence[Host]
+) -> list[str]:
+    """Return the `starting` nodes that ``all`` or ``dc:`` would have selected if they already ran.
+
+    `checked` are the nodes of `claims_of`.
+    """
+    wan = step.pool == WAN
+    servers = {host.name for host in pool.servers()}
+    programs = {program.name: program for program in pool.plan.programs}
+
+    def is_skipped(name: str) -> bool:
+        if wan and name not in servers:
+            return False
+        datacenter = datacenter_of(name) if pool.plan.datacenters else ""
+        has_program = not step.program or name in pool.plan.nodes_of(programs[step.program])
+        if has_program and (step.nodes == "all" or datacenter in datacenters_in(step.nodes)):
+            return True
+        if step.alive == "all":
+            return wan or any(host.datacenter == datacenter for host in checked)
+        return datacenter in datacenters_in(step.alive)
+
+    return [name for name in starting if is_skipped(name)]

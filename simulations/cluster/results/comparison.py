@@ -113,19 +113,22 @@ class Comparison:
     def reasons(self) -> list[str]:
         """Describe the measured overheads that affect only the real figures."""
         cores, load = os.cpu_count() or 1, os.getloadavg()[0]
-        api, way = 1000 * (api_delay(self.real) or 0.0), 1000 * self.real.facts.get(ONE_WAY, 0.0)
         found = []
-        if self.real.events:
+        if (api := api_delay(self.real)) is not None:
             found.append(
-                f"The HTTP API: the node that fires an event shows it itself after {api:.1f} ms, which is "
-                "in every real time of an event."
+                "The HTTP API: the node that fires an event shows it itself after "
+                f"{1000 * api:.1f} ms, which is in every real time of an event."
             )
-        found.append(
+        waiting = (
             f"Processes that wait for a core: {self.plan.nodes} agents and the observer share {cores} "
-            f"cores with other processes, at a final load of {load:.1f}. Probes, one at a time, "
-            f"found {way:.2f} ms from one process to another, which the simulator was given; news wakes "
-            "all of them at once and takes longer."
+            f"cores with other processes, at a final load of {load:.1f}."
         )
+        if way := self.real.facts.get(ONE_WAY):
+            waiting += (
+                f" Probes, one at a time, found {1000 * way:.2f} ms from one process to another, "
+                "which the simulator was given; news wakes all of them at once and takes longer."
+            )
+        found.append(waiting)
         if self.plan.datacenters:
             found.append(
                 "The agents' CPU time: with datacenters the simulated nodes are whole agents, which "

@@ -189,6 +189,7 @@ def comparison_lines(comparison: Comparison) -> Iterator[str]:
         yield MECHANISMS[OWN_SOCKETS]
     yield verdict(comparison)
     yield from comparison.caveats()
+    yield from (f"WARNING: on processes: {printable(line)}" for line in comparison.real.warnings)
     for problem in comparison.problems:
         yield from map(printable, f"PROBLEM: {problem}".splitlines())
     yield "Overheads that affect the agents but not the simulator:"

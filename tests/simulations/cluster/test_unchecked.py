@@ -54,6 +54,17 @@ def test_an_event_that_lost_only_its_confirmation_is_not_missing():
     assert (figures["deliveries_missing"], figures["event_all_s"]) == (0, 2)
 
 
+def test_an_event_for_a_dead_datacenter_does_not_read_as_delivered():
+    record = unconfirmed_crossing()
+    record.ended("west-000", 0.5, "kill")
+    record.ended("west-001", 0.5, "kill")
+    steps = [step(1, "fire", "east-001", datacenter="west")]
+
+    _, (row,) = step_table(record, Plan.parse({"datacenters": SITES, "steps": steps}))
+
+    assert row[-1].startswith("reached no node")
+
+
 def test_compare_gives_the_time_of_the_api_only_if_it_was_measured():
     record = unconfirmed_crossing()
     record.arrived("key", "west-000", 2)

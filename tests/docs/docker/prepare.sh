@@ -21,4 +21,4 @@ fi
 "$python" -m pip download --quiet --disable-pip-version-check --dest "$cache/base/wheels" \
     --only-binary=:all: --python-version=3.11 \
     --platform="manylinux_2_28_$(uname -m)" --platform="manylinux2014_$(uname -m)" \
-    -c constraints.txt '.[speed]' setuptools pyhcl==0.4.5
+    -c constraints.txt '.[speed]' setuptools pyhcl

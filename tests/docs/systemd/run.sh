@@ -29,7 +29,7 @@ fi
 "$python" -m pip download --quiet --disable-pip-version-check --dest "$cache/wheels" \
     --only-binary=:all: --python-version=3.11 \
     --platform="manylinux_2_28_$(uname -m)" --platform="manylinux2014_$(uname -m)" \
-    -c constraints.txt . pip setuptools wheel pyhcl==0.4.5
+    -c constraints.txt . pip setuptools wheel pyhcl
 
 # A private /run keeps the names of the network namespaces, and nspawn's locks, off the host.
 GOSSIP_SYSTEMD_CACHE=$cache exec unshare --mount --net sh -ec 'mount -t tmpfs run /run; exec "$@"' sh \

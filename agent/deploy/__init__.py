@@ -1,7 +1,8 @@
 """Judges deployments: whether each member has run the event that it should, and is healthy.
 
 This package does not know its callers. `gossip receipts`, a rollout and the web UI all use its
-verdicts, so that they cannot disagree. `agent/commands/rollout/__init__.py` follows a rollout.
+verdicts, so that they cannot disagree. `agent/commands/rollout/__init__.py` follows a rollout, whose
+events and records are in `agent/deploy/rollouts/`.
 
 The path of `gossip receipts`:
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from gossip.errors import GossipError
 
-__all__ = ["BACKLOG", "BusyError"]
+__all__ = ["BACKLOG", "OverloadError"]
 
 BACKLOG = 65536
 """Limit on the events waiting in a subscription. Joining a pool produces one event per member."""
 
 
-class BusyError(GossipError):
+class OverloadError(GossipError):
     """The agent is at capacity. Nothing was done; retry shortly."""

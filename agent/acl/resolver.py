@@ -26,7 +26,7 @@ from agent.config.rule_language import Policy, Rules, parse_rules
 from agent.decode import Body
 from agent.logs.lines import Value
 from agent.model.entries import DENIED, NOT_FOUND
-from agent.overload import BusyError
+from agent.overload import OverloadError
 from agent.secrets.credentials import can_be_sent, digest
 from gossip.errors import GossipError
 from gossip.system.tasks import Tasks, shield
@@ -151,7 +151,7 @@ class TokenResolver:
 
         Raises:
             AclError: the token is unknown, or cannot be checked.
-            BusyError: too many tokens are being looked up.
+            OverloadError: too many tokens are being looked up.
         """
         master = self._config().acl_agent_master_token
         if local and master and compare_digest(digest(token), digest(master)):
@@ -194,7 +194,7 @@ class TokenResolver:
         if cached is None or cached.expires_at <= now:
             if key not in self._lookups:
                 if key not in self._known and len(self._lookups) >= MAX_LOOKUPS:
-                    raise BusyError("too many tokens are being looked up")
+                    raise OverloadError("too many tokens are being looked up")
                 self._lookups[key] = self._tasks.spawn(self._refresh(token, key)), now
             lookup, began = self._lookups[key]
             if patience is None and self._failure and key in self._known:

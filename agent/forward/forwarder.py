@@ -36,7 +36,7 @@ from agent.forward.messages import (
     encode_request,
 )
 from agent.forward.pending import Holder, PendingRequests, SupersededError
-from agent.forward.post_errors import PostError, RefusedError, UnreachedError
+from agent.forward.post_errors import PostError, PostRefusedError, UnreachedError
 from agent.forward.trust import may_send_token, sealing_key, without_token
 from agent.logs.lines import Value
 from agent.model.entries import DENIED, NOT_FOUND
@@ -231,7 +231,7 @@ class Forwarder:
             wait: the seconds that a blocking query waits at the server.
 
         Raises:
-            BusyError: no descriptor is left for a blocking query.
+            OverloadError: no descriptor is left for a blocking query.
             GossipError: no server is known, or none answered in time. The text is Consul's.
         """
         if hops >= (MAX_HOPS if leader else MAX_HOPS - 1):
@@ -379,7 +379,7 @@ class Forwarder:
                 raise _FailedError(f"{UNREACHED}{where}: {error}", processed=False) from None
             except (PostError, WireError) as error:
                 # Refusals are not sealed and could be forged, so a pool with a key distrusts them.
-                refused = isinstance(error, RefusedError) and key is None
+                refused = isinstance(error, PostRefusedError) and key is None
                 raise _FailedError(f"{ACROSS}{where}: {error}", processed=not refused) from None
             if isinstance(received, Answer):
                 return received

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import aiohttp
 
-from agent.forward.post_errors import PostError, RefusedError, UnreachedError
+from agent.forward.post_errors import PostError, PostRefusedError, UnreachedError
 from agent.net.posting import TcpPool, new_session, post
 from agent.net.tcp_options import drop_unsent_at_close, notice_dead_peer
 from agent.net.unreachable import why_unreachable
@@ -152,7 +152,7 @@ class Poster:
             async with request as response:
                 if response.status != 200:
                     text = (await response.content.read(MAX_REFUSAL)).decode("utf-8", "replace")
-                    raise RefusedError(f"refused with status {response.status}: {text}")
+                    raise PostRefusedError(f"refused with status {response.status}: {text}")
                 return await _body(response.content)
         except (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError) as error:
             raise UnreachedError(_reason(error, tls)) from None

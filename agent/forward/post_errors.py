@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-__all__ = ["PostError", "RefusedError", "UnreachedError"]
+__all__ = ["PostError", "PostRefusedError", "UnreachedError"]
 
 
 class PostError(Exception):
@@ -13,5 +13,5 @@ class UnreachedError(PostError):
     """There is no connection, so nothing was sent."""
 
 
-class RefusedError(PostError):
+class PostRefusedError(PostError):
     """The peer, which may not be authenticated, refused the request without processing it."""

@@ -23,7 +23,7 @@ from agent.http.guard import Caller
 from agent.http.listener import ACCEPTED, Listener, local_ip, remote_ip
 from agent.http.sending import BASE_HEADERS, TEXT, send_lines
 from agent.net.listeners import listen_unix, remove_socket, serve
-from agent.overload import BusyError
+from agent.overload import OverloadError
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
@@ -170,7 +170,7 @@ class HttpServer(Listener):
             try:
                 with self.gate.blocking_slot():
                     return await send_lines(request, headers, lines)
-            except BusyError as error:
+            except OverloadError as error:
                 return self._respond(429, str(error).encode(), {"Retry-After": "1"} | cors)
 
 

@@ -48,7 +48,7 @@ from agent.http.reading import CACHED_PATHS, JITTER, confirm_read, store_of, wit
 from agent.http.revocation import until_revoked
 from agent.http.routing import Router, Target
 from agent.model.definitions import DefinitionError
-from agent.overload import BusyError
+from agent.overload import OverloadError
 from agent.secrets.credentials import can_be_sent
 from gossip.errors import GossipError
 from gossip.system.tasks import shield
@@ -420,7 +420,7 @@ def _error_answer(error: HttpError | GossipError, call: Call) -> Answer:
             return Answer(400, text)
         case AclError():
             return Answer(403, text)
-        case BusyError():
+        case OverloadError():
             return Answer(429, text, {"Retry-After": "1"})
         case _:
             return Answer(500, text)

@@ -32,7 +32,7 @@ from typing import TYPE_CHECKING, cast
 
 from agent.http.crowds import Backlog
 from agent.http.watchers import Watchers
-from agent.overload import BusyError
+from agent.overload import OverloadError
 from gossip.swim.runtime.connection_limits import REPORT_INTERVAL, Bounds, Places, network_of
 from gossip.wire.address import plain_ip
 
@@ -160,13 +160,13 @@ class Gate:
         """Reserve a blocking query slot for the current task, and make its connection a watcher.
 
         Raises:
-            BusyError: a limit is reached. The connection closes after the answer.
+            OverloadError: a limit is reached. The connection closes after the answer.
         """
         task = asyncio.current_task()
         connection = self.serving.get(task)
         try:
             self._admit_watch(connection)
-        except BusyError as error:
+        except OverloadError as error:
             self._refused_watches += 1
             if connection is not None:
                 connection.turned_away = True
@@ -183,11 +183,11 @@ class Gate:
 
     def _admit_watch(self, connection: Connection | None) -> None:
         if len(self._blocked) >= self.limits.blocking:
-            raise BusyError(f"Too many blocking queries: a port holds {self.limits.blocking}")
+            raise OverloadError(f"Too many blocking queries: a port holds {self.limits.blocking}")
         if connection is None or connection.transport not in self._by_transport:
             return
         if connection.turned_away:
-            raise BusyError("This connection is closing: send the request again")
+            raise OverloadError("This connection is closing: send the request again")
         if connection not in self.watchers:
             most = self.limits.watchers_per_client
             self.watchers.add(connection, self.limits.per_client if most is None else most)

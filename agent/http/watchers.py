@@ -7,7 +7,7 @@ from math import inf
 from typing import TYPE_CHECKING, Protocol
 
 from agent.http.crowds import FULL_COLLECTIONS
-from agent.overload import BusyError
+from agent.overload import OverloadError
 
 if TYPE_CHECKING:
     from agent.process.file_limit import SpareFiles
@@ -38,13 +38,13 @@ class Watchers:
         return watcher in self._by_client.get(watcher.client, ())
 
     def add(self, watcher: Watcher, per_client: int) -> None:
-        """Admit a watcher, or raise `BusyError`. `per_client` is 0 for no limit."""
+        """Admit a watcher, or raise `OverloadError`. `per_client` is 0 for no limit."""
         others = self._by_client.get(watcher.client, set())
         if watcher.client is not None and 0 < per_client <= len(others):
             now, resting = asyncio.get_running_loop().time(), self._files.resting
             idle = next((one for one in others if resting.get(one.evict, inf) <= now), None)
             if idle is None:
-                raise BusyError(
+                raise OverloadError(
                     f"Too many blocking queries: one client address may hold {per_client}."
                     " Raise limits.http_max_conns_per_client"
                 )

@@ -21,7 +21,7 @@ import time
 from math import inf
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from agent.overload import BusyError
+from agent.overload import OverloadError
 from agent.pools.phrases import members_that, some_names
 from agent.version import REVISION
 from gossip.errors import GossipError
@@ -122,11 +122,11 @@ class Agreement:
         return len(current.differ) if (current := self.current) else 0
 
     async def compare(self) -> Comparison:
-        """Return a fresh comparison. Raise `BusyError` if no query can be sent."""
+        """Return a fresh comparison. Raise `OverloadError` if no query can be sent."""
         if self._recent(MIN_INTERVAL) is None:
             await shield(self._start())
         if self._last is None:
-            raise BusyError("the members cannot be asked at the moment")
+            raise OverloadError("the members cannot be asked at the moment")
         return self._last
 
     def refresh(self) -> None:

@@ -22,7 +22,7 @@ import time
 from typing import TYPE_CHECKING, Any
 
 from agent.logs.lines import quiet_loop
-from agent.overload import BusyError
+from agent.overload import OverloadError
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -118,13 +118,13 @@ class SpareFiles:
         """Take a descriptor for a blocking query, if necessary from a resting connection.
 
         Raises:
-            BusyError: only the reserve is left.
+            OverloadError: only the reserve is left.
         """
         now = asyncio.get_running_loop().time()
         while self.free <= self.reserve:
             close, allowed_at = next(iter(self.resting.items()), (None, now))
             if close is None or now < allowed_at:
-                raise BusyError(
+                raise OverloadError(
                     f"Too many blocking queries: the limit of {self._limit} open files leaves"
                     f" {self._for_watches} connections for them. Raise the agent's limit"
                     " (ulimit -n, or LimitNOFILE in systemd) and restart it"

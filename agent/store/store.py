@@ -18,7 +18,7 @@ from agent.model.entries import (
     SuspendedError,
     TokenEntry,
 )
-from agent.overload import BusyError
+from agent.overload import OverloadError
 from agent.store.disk_health import HANGING, DiskHealth
 from agent.store.embedded import EmbeddedEngine
 from agent.store.engine import Committed, Engine, NoLeaderError, Pending
@@ -147,7 +147,7 @@ class Store:
 
         Raises:
             StoreError: the write was rejected, or the storage failed; nothing was changed.
-            BusyError: too many writes are queued.
+            OverloadError: too many writes are queued.
             GossipError: the store is suspended, or the engine is unreachable.
         """
         if self._suspended and self._open:
@@ -235,7 +235,7 @@ class Store:
             raise StoreError("the catalog is closed")
         if len(self._queue) >= MAX_WAITING:
             self.refused += 1
-            raise BusyError("too many writes wait for the disk")
+            raise OverloadError("too many writes wait for the disk")
         pending = Pending(write, asyncio.get_running_loop().create_future(), term)
         self._queue.append(pending)
         self._regroup.arrive()

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, TypeVar
 from agent.http.error_responses import HttpError
 from agent.http.filters.matching import ItemFilter, TimeUpError
 from agent.http.filters.syntax import FilterError
-from agent.overload import BusyError
+from agent.overload import OverloadError
 from agent.process.workers import worker
 
 if TYPE_CHECKING:
@@ -50,7 +50,7 @@ class Pacer:
 
         Raises:
             HttpError: 400.
-            BusyError: too many costly filters wait.
+            OverloadError: too many costly filters wait.
         """
         try:
             made = ItemFilter(text, record)
@@ -75,7 +75,7 @@ class Pacer:
 
         Raises:
             HttpError: 400, matching takes too long.
-            BusyError: too many costly filters wait.
+            OverloadError: too many costly filters wait.
         """
         run = asyncio.get_running_loop().run_in_executor
         if not matches.is_costly:
@@ -91,7 +91,7 @@ class Pacer:
     @contextmanager
     def _place_in_queue(self) -> Iterator[None]:
         if self._waiting >= MAX_WAITING:
-            raise BusyError(f"Too many costly filters: {MAX_WAITING} are waiting")
+            raise OverloadError(f"Too many costly filters: {MAX_WAITING} are waiting")
         self._waiting += 1
         try:
             yield

@@ -14,7 +14,7 @@ from agent.forward.forwarder import NO_SERVERS
 from agent.model.definitions import service_entry
 from agent.model.entries import DiskError, NameTakenError, Registration, StoreError
 from agent.model.registrations import check_of, deregistration_data, node_of, registration_data
-from agent.overload import BusyError
+from agent.overload import OverloadError
 from agent.secrets.credentials import can_be_sent
 from gossip.errors import GossipError
 
@@ -29,11 +29,11 @@ if TYPE_CHECKING:
 
 __all__ = [
     "CatalogOfNode",
+    "CatalogRefusedError",
     "ForwardedCatalog",
     "LeadersCatalog",
     "NobodyError",
     "NodeState",
-    "RefusedError",
     "StoredCatalog",
 ]
 
@@ -49,7 +49,7 @@ class NobodyError(GossipError):
     """No compatible server is known, as at startup or among genuine Serf or Consul agents."""
 
 
-class RefusedError(GossipError):
+class CatalogRefusedError(GossipError):
     """The catalog rejected a request. `passing` means that a retry may succeed."""
 
     def __init__(self, text: str, *, passing: bool) -> None:
@@ -73,7 +73,7 @@ class CatalogOfNode(Protocol):
         """Return the node's entries.
 
         Raises:
-            RefusedError: the agent's token was rejected.
+            CatalogRefusedError: the agent's token was rejected.
             GossipError: the catalog is unreachable; `NobodyError` if no server is known.
         """
 
@@ -84,7 +84,7 @@ class CatalogOfNode(Protocol):
         node with `acl_agent_token`.
 
         Raises:
-            RefusedError: the catalog rejected this write.
+            CatalogRefusedError: the catalog rejected this write.
             GossipError: the catalog is unreachable.
         """
 
@@ -112,11 +112,11 @@ class StoredCatalog:
                 await self._store.register(write)
             else:
                 await self._store.deregister(write)
-        except BusyError:
+        except OverloadError:
             raise  # not specific to this write
         except StoreError as error:
             passing = isinstance(error, DiskError | NameTakenError)
-            raise RefusedError(str(error), passing=passing) from None
+            raise CatalogRefusedError(str(error), passing=passing) from None
 
 
 class ForwardedCatalog:
@@ -149,22 +149,28 @@ class ForwardedCatalog:
             path, data = "/v1/catalog/deregister", deregistration_data(write)
         body = json.dumps(data, ensure_ascii=False).encode("utf-8", "replace")
         if len(body) > MAX_BODY:
-            raise RefusedError(f"{len(body)} bytes exceed the limit of {MAX_BODY}", passing=False)
+            raise CatalogRefusedError(
+                f"{len(body)} bytes exceed the limit of {MAX_BODY}", passing=False
+            )
         if not can_be_sent(token):  # reject it here, or it would block all other writes
-            raise RefusedError("the token is too long or has invalid characters", passing=False)
+            raise CatalogRefusedError(
+                "the token is too long or has invalid characters", passing=False
+            )
         if not token and isinstance(write, Registration) and (write.service or write.checks):
             token = self._config().acl_token
         answer = await self._request("PUT", path, body, token)
         if answer.status == 429:
-            raise BusyError(_text(answer))
+            raise OverloadError(_text(answer))
         if answer.status != 200:
             # A token may be created, or given its rules, after the agent has started.
-            raise RefusedError(_text(answer), passing=answer.status >= 500 or answer.status == 403)
+            raise CatalogRefusedError(
+                _text(answer), passing=answer.status >= 500 or answer.status == 403
+            )
 
     async def _get(self, path: str) -> bytes:
         answer = await self._request("GET", path)
         if answer.status == 403:
-            raise RefusedError(_text(answer), passing=True)
+            raise CatalogRefusedError(_text(answer), passing=True)
         if answer.status != 200:
             raise GossipError(_text(answer))
         return answer.body

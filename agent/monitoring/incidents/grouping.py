@@ -52,7 +52,7 @@ from gossip.swim.evidence import State
 if TYPE_CHECKING:
     from agent.monitoring.incidents.entry import Entry
     from agent.monitoring.incidents.open_entries import OpenEntries
-    from agent.monitoring.incidents.roll_call import RollCall
+    from agent.monitoring.incidents.roll_call import PingRollCall
     from agent.monitoring.incidents.schedule import Schedule
     from agent.pools.pool import Pool
     from gossip.swim.evidence import Change
@@ -103,7 +103,7 @@ class Grouping:
         self,
         pool: Pool,
         entries: OpenEntries,
-        roll_call: RollCall,
+        roll_call: PingRollCall,
         lan: Grouping | None,
         now: float,
     ) -> None:

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from gossip.swim.evidence import Change
     from gossip.system.tasks import Tasks
 
-__all__ = ["MAX_FAILED", "TIMEOUT", "Roll", "RollCall"]
+__all__ = ["MAX_FAILED", "TIMEOUT", "PingRollCall", "Roll"]
 
 TIMEOUT = 2.0
 """Seconds for one ping. A failure settles for longer, so a roll call does not delay its incident."""
@@ -56,7 +56,7 @@ class Roll(NamedTuple):
     silent: frozenset[str]
 
 
-class RollCall:
+class PingRollCall:
     """Runs one roll call at a time in `tasks`, and then calls `on_done`."""
 
     def __init__(self, cluster: Cluster, tasks: Tasks, on_done: Callable[[], None]) -> None:

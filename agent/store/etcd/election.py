@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from agent.clock import now
 from agent.logs.lines import Value
-from agent.store.etcd.client import EtcdClient, EtcdError, Json, RefusedError, encode, span
+from agent.store.etcd.client import EtcdClient, EtcdError, EtcdRefusedError, Json, encode, span
 from agent.store.etcd.records import MARKERS
 from agent.store.etcd.snapshot import Item
 from agent.store.etcd.transaction import put
@@ -100,7 +100,7 @@ class Election:
                     await self._renew()
                     await self._stand(own(), may_lead())
                     is_refused = False
-            except RefusedError as error:
+            except EtcdRefusedError as error:
                 if not is_refused:
                     log.warning("etcd keeps this server from the election error=%s", Value(error))
                 is_refused = True

@@ -10,7 +10,7 @@ from agent.http.access import OPEN
 from agent.http.api.routes import ROUTES
 from agent.http.endpoint import Methods, Reply, Route
 from agent.http.routing import Router
-from agent.overload import BusyError
+from agent.overload import OverloadError
 from tests.support.agents import parse_answer, raw_exchange, running
 
 SITE = "http://localhost:3000"
@@ -48,7 +48,7 @@ async def test_only_the_routes_of_events_and_members_pass_a_preflight():
 
 async def test_a_listed_site_can_read_answers_streams_and_errors(monkeypatch):
     def busy():
-        raise BusyError("too many")
+        raise OverloadError("too many")
 
     async with running(http_config=LISTED | {"block_endpoints": ("/v1/agent/overview",)}) as agent:
         answers = [

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from agent.decode import Body
-from agent.local.anti_entropy.catalogs import NobodyError, NodeState, RefusedError
+from agent.local.anti_entropy.catalogs import CatalogRefusedError, NobodyError, NodeState
 from agent.local.anti_entropy.schedule import GRACE, PATIENCE, RETRY_INTERVAL, Syncer, scale
 from agent.local.changes import Kind
 from agent.local.state import LocalState
@@ -26,7 +26,7 @@ from agent.model.entries import (
     ServiceEntry,
     Status,
 )
-from agent.overload import BusyError
+from agent.overload import OverloadError
 from gossip.errors import GossipError
 from tests.support import internals
 from tests.support.agents import agent_config
@@ -51,7 +51,7 @@ class FakeCatalog:
         self.writes: list[tuple[float, CatalogWrite, str]] = []
         self.reads: list[float] = []
         self.broken: GossipError | None = None
-        self.refuses: dict[str, RefusedError] = {}
+        self.refuses: dict[str, CatalogRefusedError] = {}
         self.seconds = 0.0  # duration of each write
 
     async def read(self) -> NodeState:
@@ -479,7 +479,7 @@ async def test_without_an_interval_output_does_not_wait() -> None:
 @virtual
 async def test_a_rejected_entry_blocks_nothing_and_is_retried_by_each_full_sync() -> None:
     rig = Rig()
-    rig.catalog.refuses["bad"] = RefusedError("Permission denied", passing=False)
+    rig.catalog.refuses["bad"] = CatalogRefusedError("Permission denied", passing=False)
     async with running(rig) as catalog:
         await rig.service("bad")
         await rig.service("good")
@@ -501,7 +501,7 @@ async def test_a_rejected_entry_blocks_nothing_and_is_retried_by_each_full_sync(
 @virtual
 async def test_a_temporary_rejection_is_retried_sooner() -> None:
     rig = Rig()
-    rig.catalog.refuses["web"] = RefusedError("disk full", passing=True)
+    rig.catalog.refuses["web"] = CatalogRefusedError("disk full", passing=True)
     async with running(rig) as catalog:
         await rig.service("web")
         await moment()
@@ -517,7 +517,7 @@ async def test_entries_of_another_node_with_our_name_are_left_alone() -> None:
     rig.catalog.node = other
     theirs = ServiceEntry(node="ONE", id="db", service="db")
     rig.catalog.services["db"] = theirs
-    rig.catalog.refuses["node"] = RefusedError("reserved", passing=True)
+    rig.catalog.refuses["node"] = CatalogRefusedError("reserved", passing=True)
     await rig.service("web")
     async with running(rig) as catalog:
         await asyncio.sleep(600)
@@ -541,7 +541,7 @@ async def test_an_agent_with_a_new_id_waits_a_moment_for_the_leader_to_hear_of_i
     rig = Rig()
     rig.node = replace(NODE, id="aaaaaaaa-0000-0000-0000-00000000000b")
     rig.catalog.node = replace(NODE, id="aaaaaaaa-0000-0000-0000-00000000000a")
-    rig.catalog.refuses["node"] = RefusedError("reserved", passing=True)
+    rig.catalog.refuses["node"] = CatalogRefusedError("reserved", passing=True)
     await rig.service("web")
     async with running(rig) as catalog:
         await asyncio.sleep(1)
@@ -570,7 +570,7 @@ def test_a_name_conflict_is_logged_once_with_advice(caplog: pytest.LogCaptureFix
         rig = Rig()
         rig.node = replace(NODE, id="aaaaaaaa-0000-0000-0000-00000000000b")
         rig.catalog.node = replace(NODE, node="ONE", id="aaaaaaaa-0000-0000-0000-00000000000a")
-        rig.catalog.refuses["node"] = RefusedError("reserved", passing=True)
+        rig.catalog.refuses["node"] = CatalogRefusedError("reserved", passing=True)
         async with running(rig):
             await asyncio.sleep(600)
 
@@ -585,7 +585,7 @@ def test_a_name_conflict_is_logged_once_with_advice(caplog: pytest.LogCaptureFix
 @virtual
 async def test_changes_wait_while_the_catalog_is_out_of_reach() -> None:
     async with running(rig := Rig()) as catalog:
-        catalog.broken = BusyError("too many")
+        catalog.broken = OverloadError("too many")
         for name in "abc":
             await rig.service(name)
             await asyncio.sleep(1)
@@ -715,7 +715,7 @@ async def test_wait_synced_returns_when_the_syncer_has_stopped() -> None:
 async def test_a_refusal_is_listed_until_the_catalog_accepts_the_entry() -> None:
     rig = Rig()
     async with running(rig) as catalog:
-        catalog.refuses["web"] = RefusedError("Permission denied", passing=True)
+        catalog.refuses["web"] = CatalogRefusedError("Permission denied", passing=True)
         await rig.service("web")
         await rig.service("db")
         await asyncio.sleep(10 * RETRY_INTERVAL)
@@ -730,7 +730,7 @@ async def test_a_refusal_is_listed_until_the_catalog_accepts_the_entry() -> None
 async def test_a_refusal_ends_when_its_entry_no_longer_differs() -> None:
     rig = Rig()
     async with running(rig) as catalog:
-        catalog.refuses["web"] = RefusedError("Permission denied", passing=True)
+        catalog.refuses["web"] = CatalogRefusedError("Permission denied", passing=True)
         await rig.service("web")
         await moment()
         catalog.services["web"] = rig.local.services["web"].entry
@@ -745,7 +745,7 @@ async def test_a_refused_read_is_a_refusal_and_an_outage_is_none() -> None:
     async with running(rig) as catalog:
         assert rig.sync.refusals() == []
 
-        catalog.broken = RefusedError("ACL not found", passing=True)
+        catalog.broken = CatalogRefusedError("ACL not found", passing=True)
         await asyncio.sleep(2 * RETRY_INTERVAL)
         assert rig.sync.refusals() == [("node", "", "ACL not found")]
 

@@ -22,7 +22,7 @@ from agent.model.entries import (
     Status,
     StoreError,
 )
-from agent.overload import BusyError
+from agent.overload import OverloadError
 from agent.store import store as store_module
 from agent.store.store import Store
 from agent.store.watch import ANY_STATE, NODES, SERVICES, Topic
@@ -262,7 +262,7 @@ async def test_abandoned_writes_complete_and_excess_writes_are_refused(
         for task in tasks[:5]:
             task.cancel()
         results = await asyncio.gather(*tasks, return_exceptions=True)
-        assert [type(one) for one in results[10:]] == [BusyError] * 2
+        assert [type(one) for one in results[10:]] == [OverloadError] * 2
         assert store.refused == 2
         await store.register(ALL)
         assert len(store.catalog.nodes()) == 11
@@ -498,7 +498,7 @@ async def test_a_hung_disk_blocks_no_reader_and_pending_writes_are_bounded(
         assert [node.node for node in store.catalog.nodes()] == ["web-1"]
         release.set()
         results = await asyncio.gather(first, *others, return_exceptions=True)
-        assert [type(one) for one in results] == [int] * 4 + [BusyError] * 2
+        assert [type(one) for one in results] == [int] * 4 + [OverloadError] * 2
         assert store.stats()["refused_writes"] == 2
 
 

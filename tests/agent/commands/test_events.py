@@ -142,6 +142,15 @@ def test_without_a_connection_to_the_other_datacenter_the_agent_fired_nothing(fa
     assert "a repeat with -id=" in err
 
 
+def test_a_reserved_name_is_refused_without_doubt(fake, gossip):
+    refusal = "Names of Serf events cannot begin with 'consul:'"
+    fake.answer("/v1/event/fire/consul%3Ax", Answer(500, refusal.encode()))
+    code, _, err = gossip("event", "-serf", "consul:x")
+    assert code == 1
+    assert refusal in err
+    assert "may have been fired" not in err
+
+
 def test_without_a_connection_nothing_was_fired(gossip, tmp_path):
     assert "nothing was fired" in gossip("event", f"-http-addr=unix://{tmp_path}/no", "x").err
 

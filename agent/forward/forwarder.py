@@ -79,6 +79,7 @@ AVOID = 30.0
 REMEMBERED = 256
 """Maximum number of servers whose challenge or last failure is remembered."""
 
+# Released commands match these three texts, and `UNREACHED`.
 NO_PATH = "No path to datacenter"
 NO_SERVERS = "No known Consul servers"
 NO_LEADER = "No cluster leader"

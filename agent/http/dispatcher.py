@@ -196,6 +196,7 @@ class Dispatcher:
         self, route: Route, call: Call, caller: Caller | None, name: str
     ) -> Answer:
         """Refuse a write that would ignore a selector's second value. Answer a read as Consul does."""
+        # Released commands match "- Given twice".
         problem = f'"{name}" - Given twice with different values'
         if route.writes:
             raise HttpError(400, f"Invalid query parameter: {problem}")

@@ -24,6 +24,7 @@ class NoLeaderError(GossipError):
     """The engine is unreachable or has no quorum; nothing was changed."""
 
     def __init__(self) -> None:
+        # Released commands match this text.
         super().__init__("No cluster leader")
 
 
@@ -31,6 +32,7 @@ class UncertainError(GossipError):
     """A write was sent, but its outcome could not be learned in time."""
 
     def __init__(self) -> None:
+        # Released commands match "No cluster leader".
         super().__init__("No cluster leader: the write may or may not have been applied")
 
 

@@ -217,7 +217,7 @@ def brief_cause(change: Change, *, successor: str = "") -> str:
 
 
 def stray_ping(change: Change, *, wan: bool) -> Story:
-    """Explain a failure, or the return from one, whose `sent_from` is set.
+    """Explain the failure of a member whose pings came from another address than it announces.
 
     A NAT also changes the address of a member that announces the right one, so the firewall is named too.
     """

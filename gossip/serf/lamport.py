@@ -39,7 +39,7 @@ class LamportClock:
         return True
 
     def settle(self) -> None:
-        """Stop skipping ahead, now that the pool has reported the times in use."""
+        """Stop avoiding times that we may have used before a restart: a peer's clock now covers them."""
         self._floor = 0
 
     @property

@@ -65,7 +65,7 @@ class Names:
             copy.write(self._own_entries + entries.encode())
 
     def close(self) -> None:
-        """Uncover the machine's files, so that the next run does not inherit these nodes."""
+        """Unmount our copies of files such as ``/etc/hosts``, so that the next run lacks these names."""
         while self._covered:
             with contextlib.suppress(OSError):  # replacing the machine's file has ended the mount
                 unmount(self._covered.pop())

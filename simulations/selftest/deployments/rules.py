@@ -152,7 +152,7 @@ def _is_undisturbed(history: History, command: Command) -> bool:
 
 
 def _meets_pause(history: History, command: Command, start: float) -> bool:
-    """Whether its agent or a selected member was paused since `start`. Others are no excuse."""
+    """Whether the command's agent, or a member that it selects, was paused between `start` and its end."""
     selector = command.deployment.flags.to
     for name in history.paused(start, command.ended_at):
         states = history.during(name, start, command.ended_at)

@@ -166,7 +166,6 @@ async def test_datacenters_are_ours_first_and_the_others_by_name() -> None:
         assert shown["known_datacenters"] == "3"
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_a_datacenter_whose_servers_left_is_forgotten_and_a_failed_one_is_not() -> None:
     async with two_datacenters() as (a, b):
@@ -182,6 +181,14 @@ async def test_a_datacenter_whose_servers_left_is_forgotten_and_a_failed_one_is_
 
 
 # Join
+
+
+@pytest.mark.virtual_time
+async def test_the_member_lists_of_both_pools_differ_at_the_same_index() -> None:
+    async with server("a") as a:
+        assert await statuses(a) == {"a": 1}
+        assert await statuses(a, "?wan=1") == {"a.dc1": 1}
+        assert await statuses(a) == {"a": 1}
 
 
 @pytest.mark.slow
@@ -416,7 +423,6 @@ async def failed_server() -> AsyncIterator[TestAgent]:
         yield a
 
 
-@pytest.mark.slow
 @pytest.mark.virtual_time
 async def test_force_leave_acts_on_the_lan_pool_and_then_on_the_wan_pool(
     caplog: pytest.LogCaptureFixture,

@@ -32,7 +32,7 @@ class Part:
         quick: further arguments for a trial run. They shorten it, and change no size.
         together: run all systems at once, each in its own network. Only for pools that mostly wait,
             or that run in virtual time.
-        separate: its table names its own conditions, so it may be measured on another machine.
+        separate: it may be measured on another machine. Its table then names its own conditions.
         patience: multiplies `WITHIN`.
     """
 

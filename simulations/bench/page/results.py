@@ -56,6 +56,11 @@ class Results:
             },
         }
 
+    def own_conditions(self, part: str) -> dict[str, Any]:
+        """Return the conditions of a part if they differ from those of the page, or else nothing."""
+        own: dict[str, Any] = self.parts[part].get("conditions", {})
+        return {} if own.items() <= self.conditions.items() else own
+
     def samples(self, part: str, key: str, system: str) -> list[float]:
         """Return the samples, with infinity for a timeout. Empty if there are none."""
         values = self.parts.get(part, {}).get("samples", {}).get(key, {}).get(system, [])

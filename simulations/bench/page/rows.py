@@ -56,7 +56,9 @@ _GOSSIP, _API = ("node", "agent", "serf"), ("agent", "consul")
 _MEMORY = Row("resident memory, MiB", "idle", "idle.rss")
 _CPU = Row("CPU, ms per minute", "idle", "idle.cpu", 1000)
 SPREAD = Row("an event reaches all of 30 members, ms", "spread", "spread.all")
-_DETECT = Row("all of up to 20 members announce a killed process, s", "detect", "detect.all")
+_DETECT = Row("a killed process is known to all (up to 20 members), s", "detect", "detect.all")
+_POWER = Row("a machine without power is known to all (up to 20 members), s", "power", "power.all")
+_BURST = Row("a burst of 1,000 events: delivered, %", "burst", "burst.delivered", above=True)
 PER_CPU = tuple(
     Row(label, part, f"{case}.core", above=True)
     for label, part, case in (
@@ -89,7 +91,7 @@ _NEWS = (
     Row("packets per event and member among 12", "lone", "lone.packets"),
 )
 _OUTAGES = (
-    Row("all of up to 20 members announce a machine without power, s", "power", "power.all"),
+    _POWER,
     Row("healed partitions that caused a false failure, %", "cut", "cut.cuts"),
     Row("false failures, summed over all members and partitions", "cut", "cut.false"),
 )
@@ -102,16 +104,13 @@ _SILENCE = tuple(
         (f"{size:,} members: tolerated silence, s", "tolerated"),
     )
 )
-_BURST = (
-    Row("a burst of 1,000 events: delivered, %", "burst", "burst.delivered", above=True),
-    Row("the last of these deliveries, s", "burst", "burst.last"),
-)
 _STRESS = (
     Row("10 % loss: p99 of delivery, ms", "loss", "loss10.p99"),
     Row("10 % loss: deliveries missing", "loss", "loss10.lost"),
     Row("30 % loss: p99 of delivery, ms", "loss", "loss.p99"),
     Row("30 % loss: deliveries missing", "loss", "loss.lost"),
-    *_BURST,
+    _BURST,
+    Row("the last of these deliveries, s", "burst", "burst.last"),
     Row(
         "a member was down for 2,000 events: missing 5 s after its restart",
         "return",
@@ -174,8 +173,9 @@ _PLANS = tuple(
 )
 _HEADLINES = (
     SPREAD,
-    *_BURST,
+    _BURST,
     _DETECT,
+    replace(_POWER, without=("node",)),
     replace(_MEMORY, label="resident memory of an idle member, MiB"),
     replace(_CPU, label="CPU of an idle member, ms per minute"),
 )

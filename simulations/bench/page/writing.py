@@ -62,7 +62,7 @@ def updated(page: str, results: Results) -> str:
 
 
 def _conditions(results: Results) -> str:
-    parts = [part for part in results.parts.values() if "conditions" not in part]
+    parts = [part for name, part in results.parts.items() if not results.own_conditions(name)]
     return (
         "Release {release} on {python} with {loop}'s event loop, beside Serf {serf} and Consul"
         " {consul}, with etcd {etcd}.\nThe machine has {cores} cores ({cpu})."
@@ -93,12 +93,12 @@ def _table(table: Table, results: Results) -> str:
     if table.ratio:
         head.append("ratio")
     text = "\n".join(markdown_table(head, lines))
-    part = results.parts[table.rows[0].part]
-    if own := part.get("conditions"):
+    part = table.rows[0].part
+    if own := results.own_conditions(part):
         text += (
             "\n\nThis table: release {release} on {python} with {loop}'s event loop, on {cores} cores"
             " ({cpu}).\nMeasured on {date}{how}."
-        ).format(**own, date=part["date"], how=_TRIAL if own["quick"] else "")
+        ).format(**own, date=results.parts[part]["date"], how=_TRIAL if own["quick"] else "")
     return text
 
 

@@ -128,7 +128,9 @@ def test_parts_from_different_machines_are_not_mixed(run, stored, capsys):
 def test_a_separate_part_names_its_own_machine(run, stored, tmp_path, monkeypatch):
     monkeypatch.setattr(Part, "measure", lambda *_, **__: stored.parts["rollout"]["samples"])
     monkeypatch.setattr("simulations.reports.plots.draw", lambda *_: None)
-    shared = updated(MARKED.format("conditions"), stored)
+    assert "This table" not in updated(MARKED.format("rollout"), stored)
+    others = {name: part for name, part in stored.parts.items() if name != "rollout"}
+    shared = updated(MARKED.format("conditions"), Results(stored.conditions, others))
     stored.conditions["cpu"] = "another"
 
     assert run("rollout", "") == 0

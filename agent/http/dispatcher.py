@@ -69,6 +69,7 @@ FORWARD_TIMEOUT = 10.0
 
 _USES_STORE = (Forwards.LEADER, Forwards.ACL)
 
+# Released commands match "Permission denied".
 IN_THE_CLEAR = "Permission denied: this request must be sealed with the gossip key"
 WARNING = "X-Gossip-Warning"
 IGNORED_DC = '"dc" - Ignored by this endpoint, which serves only the datacenter of this agent'

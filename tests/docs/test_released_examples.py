@@ -12,7 +12,7 @@ import sys
 
 import pytest
 
-from tests.support.pages import ROOT, blocks, section
+from tests.support.pages import ROOT, blocks
 from tests.support.prerequisites import missing, require_program
 
 pytestmark = pytest.mark.system
@@ -117,10 +117,11 @@ def run_pytest(checkout, *arguments):
     return done.stdout
 
 
-def test_the_last_release_is_the_one_that_the_manual_lists_last():
-    commits = re.findall(r"`([0-9a-f]{7,})`", section("reference/compatibility", "Releases"))
+def test_the_last_release_is_the_newest_with_a_commit_in_the_changelog():
+    changelog = (ROOT / "CHANGELOG.md").read_text()
+    commits = re.findall(r"Released on \S+, commit `([0-9a-f]{7,})`", changelog)
 
-    assert commits[-1] == LAST_RELEASE
+    assert commits[0] == LAST_RELEASE
 
 
 def test_each_released_example_has_a_test(checkout):

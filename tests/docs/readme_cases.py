@@ -1,5 +1,6 @@
 """Types the commands of the README at the demo, and compares their output with the page."""
 
+import shlex
 import sys
 from pathlib import Path
 
@@ -19,13 +20,17 @@ async def test_every_command(tmp_path, monkeypatch):
     work_in(tmp_path, monkeypatch)
     (tmp_path / ".venv").mkdir()
     (tmp_path / ".venv/bin").symlink_to(Path(sys.executable).parent)
-    make, events, *after_the_kill = [step[1:] for step in STEP.findall(page("README"))]
+    steps = [step[1:] for step in STEP.findall(page("README"))]
+    make, events, (sixth_agent, _), join, *after_the_kill = steps
     assert make[0].startswith("make run")
     assert "Type `kill node5`" in page("README")
 
     async with another_agent_exported(monkeypatch), on_a_terminal(DEMO, tmp_path) as first:
         await first.shows("Or type a fault here")
         await take_step(*events)
-        await first.type("kill node5", "killed node5")
-        for commands, shown in after_the_kill:
-            await take_step(commands, shown)
+        async with on_a_terminal(shlex.split(sixth_agent), tmp_path) as third:
+            await third.shows("gossip-agent running!")
+            await take_step(*join)
+            await first.type("kill node5", "killed node5")
+            for commands, shown in after_the_kill:
+                await take_step(commands, shown)

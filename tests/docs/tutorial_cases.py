@@ -29,8 +29,10 @@ pytestmark = pytest.mark.timeout(200)
 
 JOIN = "Join two agents"
 START = "Start five agents"
-ON_THE_AGENTS = ("Fire an event", "Roll out a version", "Break a member")
+ON_THE_AGENTS = ("Fire an event", "Break a member")
+FORCE_LEAVE = "Force it to leave"
 SPLIT = "Split the pool"
+ROLL_OUT = "Roll out a version"
 FAULTS = "Run a cluster under faults"
 ANSWERS = {
     "kill node5": "killed node5",
@@ -58,7 +60,7 @@ async def take_steps(title, first):
 
 
 async def test_no_section_with_commands_is_left_out():
-    titles = (JOIN, START, *ON_THE_AGENTS, SPLIT, FAULTS)
+    titles = (JOIN, START, *ON_THE_AGENTS, FORCE_LEAVE, SPLIT, ROLL_OUT, FAULTS)
     covered = "".join(section("guide/tutorial", title) for title in titles)
 
     assert STEP.findall(covered) == STEP.findall(page("guide/tutorial"))
@@ -83,9 +85,12 @@ async def test_the_parts_on_five_agents(tmp_path, monkeypatch):
         for title in ON_THE_AGENTS:
             await take_steps(title, first)
         await eventually(lambda: shows(printed(), notified), within=60, what=printed)
+        await take_steps(FORCE_LEAVE, first)
         await take_steps(SPLIT, first)
         await first.shows("event postcard")
         assert printed().index("healed") < printed().index("event postcard")
+        await take_step("gossip members", "alive\n" * 5)
+        await take_steps(ROLL_OUT, first)
 
 
 async def test_the_part_on_faults():

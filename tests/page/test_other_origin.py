@@ -1,4 +1,4 @@
-"""The page of the events guide, served from another origin than the agent's."""
+"""The example page of the manual, served from another origin than the agent's."""
 
 import re
 
@@ -13,7 +13,7 @@ from tests.support.pages import blocks, section
 
 pytestmark = [pytest.mark.system, pytest.mark.asyncio(loop_scope="module")]
 
-GUIDE = section("guide/events", "Fire from a web page")
+GUIDE = section("reference/http-api", "Fire from a web page")
 READ = """async url => {
     try {
         const response = await fetch(url, {headers: {"X-Consul-Token": ""}});

@@ -81,6 +81,16 @@ if fire deploy 405 || fire deploy?serf 477; then exit 1; fi
 echo
 """
 
+THREE_NODES = """\
+gossip agent -node=node1 -bind=10.0.0.1 -data-dir=/var/lib/gossip -tag=app=web
+# on 10.0.0.2
+gossip agent -node=node2 -bind=10.0.0.2 -data-dir=/var/lib/gossip -tag=app=web -join=10.0.0.1
+# on 10.0.0.3
+gossip agent -node=node3 -bind=10.0.0.3 -data-dir=/var/lib/gossip -tag=app=web -join=10.0.0.1
+# on 10.0.0.1
+before_long 60 at_least 3 127.0.0.1:8500
+"""
+
 WEB_SERVERS = """\
 echo 'read v; if [ $v$SERF_SELF_NAME = v3web-2 -a ! -e repaired ]; then echo migration failed >&2; exit 3; fi' >deploy-web
 gossip agent -node=web-1 -bind=10.0.0.1 -data-dir=/var/lib/gossip -tag=app=web -event-handler='latest:deploy=sh deploy-web'
@@ -112,6 +122,32 @@ def reading_the_feed() -> str:
         + "gossip event greeting again\n"
         + expect(r"(?s)\A(?!.*aGk=).*YWdhaW4=", second.replace("CURSOR", "'$cursor'"))
     )
+
+
+def waiting_for_an_event() -> str:
+    """The guide's blocking query, which must time out at first, and then return a later event."""
+    first, second = events_guide("Wait for the next event")[0].splitlines()
+    blocking = second.replace("INDEX", "'$index'")
+    return (
+        f"index=$({first} | grep -i ^X-Consul-Index | tr -dc 0-9)\n"
+        + f"{blocking} >woken & waiting=$!\n"
+        + expect("timed out", f"! {blocking} --max-time 1")
+        + "gossip event greeting later\nwait $waiting\n"
+        + expect("aGk=.*bGF0ZXI=", "cat woken")
+    )
+
+
+def filtering() -> str:
+    """The guide's filters. An event for all follows, so that each list is complete when read."""
+    lists = {1: "flush restock restart reload", 2: "flush reload", 3: "reload"}
+    script = "".join(events_guide("Filters")) + "gossip event last\n"
+    for number, names in lists.items():
+        script += (
+            f"# on 10.0.0.{number}\n"
+            "before_long 60 shows last 'curl http://127.0.0.1:8500/v1/event/list'\n"
+        )
+        script += expect(f"^Name {names} last", "gossip events | awk '{print $3}' | xargs")
+    return script
 
 
 def deploying() -> str:
@@ -149,8 +185,9 @@ HOW_TOS = [
             "gossip events -name": "(?s)greeting +hi.*greeting +again",
             "gossip events -time": r"(?s)\A(?!.*backup).*restart.*reload",
         },
-        after="gossip events -time\n" + reading_the_feed(),
+        after="gossip events -time\n" + reading_the_feed() + waiting_for_an_event(),
     ),
+    HowTo("", "The guide to filters", script=filtering(), before=THREE_NODES),
     HowTo(
         "",
         "The guide to handlers",

@@ -66,14 +66,14 @@ def _examples(examples: Iterable[tuple[str, str]]) -> Iterator[str]:
 
 
 def _more_subcommands(command: Command) -> Iterator[str]:
-    """Name the subcommands that few users need, in one line for each heading."""
-    lines = []
+    """List the subcommands that few users need under their headings, each with its summary."""
     for heading, examples in command.more_examples.items():
-        names = (line.removeprefix(f"gossip {command.name} ").split()[0] for line, _ in examples)
-        lines.append(wrap(f"{heading}: {', '.join(names)}", "  "))
-    if lines:
-        yield "Other subcommands"
-        yield "\n".join(lines)
+        summaries = {
+            line.removeprefix(f"gossip {command.name} ").split()[0]: text for line, text in examples
+        }
+        width = max(map(len, summaries))
+        yield heading
+        yield "\n".join(f"  {name:{width}}  {text}" for name, text in summaries.items())
 
 
 def _own_flags(command: Command) -> Iterator[str]:

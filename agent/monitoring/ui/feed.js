@@ -21,6 +21,7 @@ const ONLY_IN_TIMELINE = { ...NO_EVENTS, done: "none listed; see the timeline" }
 function detailOf({ Before, After, Planned, Accusers }) {
   if (After === "alive") return RETURNS[Before] ?? "is back";
   if (After === "failed" && Planned) return "announced a restart";
+  if (After === "leaving" || After === "left") return false; // its accusers belong to the failure
   return Accusers.length > 0 && `did not answer ${some(Accusers)}`;
 }
 

@@ -130,7 +130,7 @@ def waiting_for_an_event() -> str:
     blocking = second.replace("INDEX", "'$index'")
     return (
         f"index=$({first} | grep -i ^X-Consul-Index | tr -dc 0-9)\n"
-        + f"{blocking} >woken & waiting=$!\n"
+        f"{blocking} >woken & waiting=$!\n"
         + expect("timed out", f"! {blocking} --max-time 1")
         + "gossip event greeting later\nwait $waiting\n"
         + expect("aGk=.*bGF0ZXI=", "cat woken")

@@ -185,6 +185,16 @@ def test_a_documented_name_in_a_foreign_report_is_no_proof(tmp_path):
     assert content(tmp_path) == before
 
 
+def test_the_report_of_a_first_failure_goes_even_if_a_script_has_taken_the_json(tmp_path):
+    first = tmp_path / "first-failure"
+    first.mkdir()
+    (unpack("cluster", first) / "report.json").unlink()
+
+    discard_first(tmp_path)
+
+    assert [*first.glob("report.*"), *first.glob("*.png")] == []
+
+
 def test_a_picture_that_the_user_added_to_our_report_stays(tmp_path):
     make(unpack("cluster", tmp_path), "mine.png")
     with (tmp_path / "report.md").open("a") as report:

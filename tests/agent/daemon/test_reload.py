@@ -420,3 +420,22 @@ async def test_wan_seeds_wait_for_the_restart_that_makes_a_client_a_server() -> 
 
         assert {"server", "retry_join_wan"} <= set(restart)
         assert (one.agent.config.retry_join_wan, one.agent.config.log_level) == ((), "DEBUG")
+
+
+async def test_a_reload_warns_of_a_short_reconnect_timeout(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    async with running() as one:
+        await reload(one, reconnect_timeout=9 * HOURS)
+        assert "is reaped too" not in caplog.text
+        await reload(one, reconnect_timeout=1 * HOURS)
+        assert "is reaped too" in caplog.text
+
+
+async def test_a_reload_joins_through_a_new_command(caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level("INFO")
+    async with running("a") as a, running("b") as b:
+        assert await reload(a, start_join=(f"exec=echo {b.gossip}",)) == []
+
+        await eventually(lambda: "joined through new addresses nodes=1" in caplog.text)
+        assert a.agent.cluster.member("b")

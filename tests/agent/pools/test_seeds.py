@@ -226,3 +226,15 @@ async def test_a_newcomer_that_is_joined_while_it_starts_still_skips_old_events(
             await eventually(lambda: bool(new.agent.events.recent("later")))
 
             assert not new.agent.events.recent("old")
+
+
+@pytest.mark.virtual_time
+async def test_an_address_of_start_join_is_joined_again_when_a_new_member_has_it() -> None:
+    async with AsyncExitStack() as stack:
+        async with running("a") as a:
+            port = a.agent.cluster.local_address[1]
+            b = await stack.enter_async_context(running("b", start_join=(a.gossip,)))
+            await b.agent.join_configured()
+            await a.agent.leave()
+        async with running("another", ports=Ports(http=0, serf_lan=port)):
+            await eventually(lambda: b.agent.cluster.member("another"), within=60)

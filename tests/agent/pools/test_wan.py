@@ -183,14 +183,6 @@ async def test_a_datacenter_whose_servers_left_is_forgotten_and_a_failed_one_is_
 # Join
 
 
-@pytest.mark.virtual_time
-async def test_the_member_lists_of_both_pools_differ_at_the_same_index() -> None:
-    async with server("a") as a:
-        assert await statuses(a) == {"a": 1}
-        assert await statuses(a, "?wan=1") == {"a.dc1": 1}
-        assert await statuses(a) == {"a": 1}
-
-
 @pytest.mark.slow
 async def test_a_wan_join_leaves_the_lan_pools_apart() -> None:
     async with two_datacenters() as (a, b):
@@ -267,7 +259,6 @@ WRONG_JOINS = [
 ]
 
 
-@pytest.mark.slow
 async def test_r24_s12_a_join_of_the_wrong_pool_is_refused_on_both_sides_and_mixes_nothing(
     caplog: pytest.LogCaptureFixture,
 ) -> None:

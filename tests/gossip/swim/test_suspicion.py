@@ -261,3 +261,14 @@ def test_h8_after_a_stall_a_suspect_is_warned_again() -> None:
 
     assert rig.warned == [("ann", 103.5), ("ann", 104.5)]
     assert rig.dead == [("ann", 105.0)]
+
+
+def test_a_suspicion_is_extended_only_once() -> None:
+    rig = Rig()
+    rig.suspicions.begin("ann", "me", 3, 0.0)
+
+    assert rig.suspicions.extend("ann", 7.0, 3.0)
+    assert not rig.suspicions.extend("ann", 10.0, 6.0)
+    rig.run(20)
+
+    assert rig.dead == [("ann", 7.0)]

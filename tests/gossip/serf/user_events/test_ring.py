@@ -6,6 +6,7 @@ import pytest
 
 from gossip.serf.user_events.ring import MAX_BUFFERED_EVENTS, EventRing, Verdict
 from gossip.wire.serf import UserEvent
+from gossip.wire.user_event import Stamp, stamped
 from tests.support import internals
 
 NEW, DUPLICATE, TOO_OLD = Verdict.NEW, Verdict.DUPLICATE, Verdict.TOO_OLD
@@ -101,3 +102,11 @@ def test_s13_events_of_one_time_are_bounded_and_newer_times_make_room() -> None:
     assert verdicts[-5:] == [Verdict.OVER_LIMIT] * 5
     assert later == [NEW]
     assert internals.buffered_events(ring) == 1
+
+
+def test_a_copy_that_serf_has_passed_on_does_not_erase_the_stamp() -> None:
+    ring = EventRing(8)
+    original = stamped(3, "deploy", b"", True, Stamp(b"12345678", 1, 0.0, "ann"))
+
+    assert offer(ring, original, event(3)) == [NEW, DUPLICATE]
+    assert [kept.seq for _, kept in ring.stamped()] == [1]

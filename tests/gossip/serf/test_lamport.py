@@ -41,3 +41,7 @@ def test_r43_times_that_would_wrap_are_refused_however_near(seen: int) -> None:
 
     assert not clock.witness(seen)
     assert clock.time == HIGHEST_TIME
+
+
+def test_the_highest_time_itself_is_accepted() -> None:
+    assert LamportClock(HIGHEST_TIME).witness(HIGHEST_TIME)

@@ -1,6 +1,5 @@
 """Types the commands of the README at the demo, and compares their output with the page."""
 
-import shlex
 import sys
 from pathlib import Path
 
@@ -18,6 +17,7 @@ DEMO = ["gossip", "simulate", "agents", "--interactive", "--keep", ".run"]
 
 async def test_every_command(tmp_path, monkeypatch):
     work_in(tmp_path, monkeypatch)
+    monkeypatch.setenv("TMPDIR", str(tmp_path))
     (tmp_path / ".venv").mkdir()
     (tmp_path / ".venv/bin").symlink_to(Path(sys.executable).parent)
     steps = [step[1:] for step in STEP.findall(page("README"))]
@@ -28,7 +28,7 @@ async def test_every_command(tmp_path, monkeypatch):
     async with another_agent_exported(monkeypatch), on_a_terminal(DEMO, tmp_path) as first:
         await first.shows("Or type a fault here")
         await take_step(*events)
-        async with on_a_terminal(shlex.split(sixth_agent), tmp_path) as third:
+        async with on_a_terminal(["sh", "-c", f"exec {sixth_agent}"], tmp_path) as third:
             await third.shows("gossip-agent running!")
             await take_step(*join)
             await first.type("kill node5", "killed node5")

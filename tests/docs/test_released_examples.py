@@ -17,7 +17,7 @@ from tests.support.prerequisites import missing, require_program
 
 pytestmark = pytest.mark.system
 
-LAST_RELEASE = "0b730347"
+LAST_RELEASE = "db90e923"
 
 PACKAGES = ("agent", "gossip", "simulations")
 LIBRARY = "tests/docs/test_library_examples.py::test_"

@@ -8,7 +8,8 @@ The path of a request, for `PUT /v1/kv/a` at a client agent:
    blocking queries, and `agent/http/crowds.py` spreads their work over iterations of the event loop.
    For HTTPS, `agent/http/https_port.py` adds TLS behind the gate, and `agent/http/handshakes.py`
    paces the handshakes. `agent/net/tls.py` makes every TLS context, for servers and clients.
-   `agent/http/app.py` passes the request to `agent/http/dispatcher.py`.
+   `agent/http/protocol.py` parses, and `agent/http/app.py` passes the request to
+   `agent/http/dispatcher.py`.
 2. The dispatcher finds the route (`agent/http/routing.py`) and checks the host name and the caller
    (`agent/http/guard.py`).
 3. This route needs the leader, so `agent/forward/forwarder.py` sends the request there. The

@@ -94,6 +94,7 @@ class HastyClient:
             try:
                 return step()
             except ssl.SSLWantReadError:
+                self.sock.sendall(self._to_send.read())
                 if data := await self._receive_raw():
                     self._received.write(data)
                 else:

@@ -351,6 +351,30 @@ def test_the_stateful_set_answers_under_its_names(space):
             until(partial(succeeds, space, command))
 
 
+RESETTING_CLIENT = """
+import socket, struct, sys
+for number in range(50):
+    with socket.create_connection((sys.argv[1], 8500)) as client:
+        client.sendall(b"PUT /v1/event/fire/x HTTP/1.1\\r\\nHost: localhost\\r\\n\\r\\n")
+        client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+"""
+
+
+def test_another_pod_cannot_write_by_resetting_its_connection(space):
+    space.add_volumes(3)
+    space.shell(WITH_A_SERVER)
+    one_pool(space, 3)
+    address = space.address("gossip-1")
+    space.shell("kubectl exec gossip-1 -- python -c 'import uvloop'")
+
+    space.shell(f"kubectl exec -i gossip-2 -- python - {address} <<'END'{RESETTING_CLIENT}END")
+
+    assert "this machine only" in space.curl("gossip-2", f"-X PUT {address}:8500/v1/event/fire/x")
+    space.curl("gossip-1", "--fail -X PUT 127.0.0.1:8500/v1/event/fire/own")
+    listed = until(lambda: space.get("gossip-1", "/v1/event/list"))
+    assert [event["Name"] for event in listed] == ["own"]
+
+
 def scale_stateful_set(space, size):
     space.shell(f"kubectl scale sts/gossip --replicas={size}")
     one_pool(space, size)

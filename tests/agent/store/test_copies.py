@@ -278,6 +278,6 @@ async def test_a_deleted_catalog_is_reported_without_promising_a_copy(
     for name in sorted(files(tmp_path), reverse=True):  # the copy last, or it is made again
         (tmp_path / name).unlink()
 
-    said = "writes will be lost at the next start; there is no copy"
+    said = "the next start will not find it; there is no copy"
     await eventually(lambda: said in caplog.text, within=20, what="the error")
     assert "the last copy is kept" not in caplog.text

@@ -1,0 +1,84 @@
+"""No write is confirmed and then lost because the catalog's file was moved, deleted or replaced."""
+
+import shutil
+import sqlite3
+
+import pytest
+
+from agent.store.catalog_file import CatalogFile
+from gossip.errors import ConfigError
+from tests.support.agents import eventually, running
+from tests.support.forwarding import SERVER
+
+pytestmark = pytest.mark.slow
+
+
+def rename(data, other):
+    data.rename(other)
+    return other
+
+
+def rename_and_link(data, other):
+    data.symlink_to(rename(data, other))
+    return data
+
+
+def copy_delete_and_link(data, other):
+    shutil.copytree(data, other)
+    shutil.rmtree(data)
+    data.symlink_to(other)
+    return data
+
+
+def replace_the_file(data, other):
+    (file,) = data.rglob("catalog.db")
+    shutil.copy(file, other)
+    other.replace(file)
+    return data
+
+
+def delete(data, _other):
+    shutil.rmtree(data)
+
+
+def server(data):
+    return running("one", bootstrap=True, data_dir=str(data), **SERVER)
+
+
+@pytest.mark.parametrize(
+    ("change", "status"),
+    [
+        (rename, 200),
+        (rename_and_link, 200),
+        (copy_delete_and_link, 500),
+        (replace_the_file, 500),
+        pytest.param(delete, 500, marks=pytest.mark.quick),
+    ],
+)
+async def test_a_write_is_kept_or_refused(tmp_path, change, status):
+    (data := tmp_path / "data").mkdir(0o700)
+    async with server(data) as one:
+        await eventually(lambda: one.store.engine.copies.copied is not None)
+        await eventually(lambda: one.store.catalog.instances("consul"))
+        assert (await one.put("/v1/kv/before")).status == 200
+        kept_in = change(data, tmp_path / "other")
+
+        answer = await one.put("/v1/kv/after")
+
+        assert answer.status == status
+        assert ("deleted or replaced" in answer.text) == (status == 500)
+        assert (await one.get("/v1/kv/before")).status == 200
+    if kept_in is not None:
+        async with server(kept_in) as again:
+            keys = (await again.get("/v1/kv/?keys")).json
+        assert keys == (["after", "before"] if status == 200 else ["before"])
+
+
+def test_a_catalog_without_room_for_its_index_names_the_full_disk(tmp_path):
+    error = sqlite3.OperationalError("disk I/O error")
+    error.sqlite_errorcode = sqlite3.SQLITE_IOERR_SHMSIZE
+    with (
+        pytest.raises(ConfigError, match="disk I/O error; the disk may be full"),
+        CatalogFile(tmp_path / "catalog.db").reading(),
+    ):
+        raise error

@@ -10,6 +10,7 @@ from agent.monitoring.incidents.tracker import Tracker
 from agent.monitoring.links import Links
 from agent.monitoring.metrics.measurements import Measurements
 from agent.monitoring.server_maintenance import ServerMaintenance
+from gossip.system.stops import run_steps
 from gossip.system.tasks import Tasks
 
 if TYPE_CHECKING:
@@ -172,8 +173,10 @@ class Monitor:
 
     async def close(self) -> None:
         """Stop the background work, and store the history. Idempotent."""
-        if self._notifier is not None:
-            self.incidents.refresh()  # the next start reports no incident that has ended by now
-            await self._notifier.close()
-        await self._tasks.cancel()
-        await self.incidents.close()
+        await run_steps(
+            # The next start must report no incident that has ended by now.
+            self.incidents.refresh if self._notifier else None,
+            self._notifier.close if self._notifier else None,
+            self._tasks.cancel,
+            self.incidents.close,
+        )

@@ -8,7 +8,7 @@ import socket
 from typing import TYPE_CHECKING
 
 from gossip.system.machine import machine_of
-from gossip.system.sockets import ACCEPTS
+from gossip.system.sockets import ACCEPTS, closed_on_error
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -60,11 +60,12 @@ async def serve(
 ) -> asyncio.Server:
     """Accept the connections of a listening socket, TCP or Unix; each gets a new protocol."""
     loop = asyncio.get_running_loop()
-    if sock.family == socket.AF_UNIX:
-        server = await loop.create_unix_server(protocol, sock=sock, backlog=ACCEPTS)
-    else:
-        server = await loop.create_server(protocol, sock=sock, backlog=ACCEPTS)
-    sock.listen(BACKLOG)
+    with closed_on_error(sock):
+        if sock.family == socket.AF_UNIX:
+            server = await loop.create_unix_server(protocol, sock=sock, backlog=ACCEPTS)
+        else:
+            server = await loop.create_server(protocol, sock=sock, backlog=ACCEPTS)
+        sock.listen(BACKLOG)
     return server
 
 

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 from gossip.driver.event_log_file import EventLogWriter
 from gossip.events import EventsMissed, UserEvent
+from gossip.system.stops import run_steps
 
 if TYPE_CHECKING:
     from collections import Counter
@@ -94,12 +95,16 @@ class Publisher:
 
     async def close(self) -> None:
         """Write and publish the rest at once, and end the feed."""
-        if self.writer is not None:
-            await self.writer.close()
+        await run_steps(
+            self.writer.close if self.writer else None,
+            self._publish_rest,
+            self._feed.close,
+        )
+
+    def _publish_rest(self) -> None:
         if self._next is not None:
             self._next.cancel()
         self._publish(len(self._backlog))
-        self._feed.close()
 
     def _release(self, extent: Extent) -> None:
         self._feed.release(extent)

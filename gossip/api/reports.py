@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from gossip.errors import AskError, AskUnsupportedError, NoHandlerError
 from gossip.system.records import from_data, to_data
+from gossip.system.stops import run_steps
 from gossip.wire.ask import FOR_REPORTS
 from gossip.wire.report import Question, Report
 
@@ -103,8 +104,7 @@ class Reports:
 
     async def close(self) -> None:
         """End all questions and channels."""
-        await self._asking.close()
-        await self._answering.close()
+        await run_steps(self._asking.close, self._answering.close)
 
     async def ask(self, member: str, question: Question) -> Report | NoReport:
         """Return the report of a member, which may be this one."""

@@ -25,7 +25,6 @@ from gossip.errors import ConfigError
 from gossip.serf.event_log.entries import size_of
 from gossip.serf.event_log.stored import NewerFormatError, StoredLog
 from gossip.system.locked_file import InUseError, LockedFile
-from gossip.system.tasks import shield
 
 if TYPE_CHECKING:
     from collections import Counter
@@ -111,12 +110,7 @@ class EventLogWriter:
         Raises:
             ConfigError: another node uses the file.
         """
-        reading = asyncio.ensure_future(asyncio.to_thread(self._load))
-        try:
-            is_usable = await shield(reading, ConfigError)
-        except asyncio.CancelledError:
-            reading.add_done_callback(lambda _: self._file.close())
-            raise
+        is_usable = await self._file.load(self._load)
         if is_usable:
             self._worker = self._machine.worker("event log")
             self._released = self._writing = self._entries.extent

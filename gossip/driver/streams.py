@@ -11,7 +11,7 @@ import socket
 from typing import TYPE_CHECKING
 
 from gossip.system.dialing import FilteredError, PortClosedError
-from gossip.system.sockets import ACCEPTS, BACKLOG, stop_listening
+from gossip.system.sockets import ACCEPTS, BACKLOG, closed_on_error, stop_listening
 from gossip.system.tasks import Tasks
 from gossip.wire.ask import FOR_REPORTS
 
@@ -77,16 +77,13 @@ class Streams:
         """
         sock = machine.bind(socket.SOCK_STREAM, bind, port)
         self._machine = machine
-        try:
+        with closed_on_error(sock):
             # Of two processes that bind at once, one fails only here. uvloop would hide that error.
             sock.listen(BACKLOG)
             self._server = await asyncio.start_server(
                 self._on_connection, sock=sock, backlog=ACCEPTS
             )
             sock.listen(BACKLOG)
-        except BaseException:
-            sock.close()
-            raise
         return int(sock.getsockname()[1])
 
     async def stop_listening(self) -> None:

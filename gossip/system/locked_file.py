@@ -2,24 +2,29 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import fcntl
 import logging
 import os
-from typing import TYPE_CHECKING
+from concurrent.futures import Future
+from typing import TYPE_CHECKING, TypeVar
 
 from gossip.errors import ConfigError
 from gossip.system.files import create_private, make_private_folder, sync_folder, try_to_sync_folder
 from gossip.system.forks import NOT_IN_MULTIPROCESSING
 from gossip.system.ownership import problem_with, problem_with_file
+from gossip.system.stops import run_to_end
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Callable, Iterable
     from pathlib import Path
 
 __all__ = ["InUseError", "LockedFile"]
 
 logger = logging.getLogger(__name__)
+
+_T = TypeVar("_T")
 
 _OPEN = os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_APPEND
 _LOCK_ATTEMPTS = 8
@@ -31,7 +36,7 @@ class InUseError(ConfigError):
 
 
 class LockedFile:
-    """A file that is locked while open. All methods block on the disk.
+    """A file that is locked while open. All methods but `load` block on the disk.
 
     A missing folder is created with mode 0700. `what` names the file in messages. With `max_size`,
     only that many bytes are read, from the end.
@@ -52,6 +57,31 @@ class LockedFile:
     def descriptors(self) -> list[int]:
         """Return the descriptor with which a child would keep the lock."""
         return [self._file]
+
+    async def load(self, read: Callable[[], _T]) -> _T:
+        """Run `read`, which opens this file, in a thread. An error or a cancellation leaves no lock.
+
+        An executor that cannot start a thread raises, but keeps the job and may run it much later.
+        """
+        job: Future[None] = Future()
+
+        def read_unless_given_up() -> _T:
+            if not job.set_running_or_notify_cancel():
+                raise ConfigError(f"{self._what} {self._path} is no longer wanted")
+            try:
+                return read()
+            finally:
+                job.set_result(None)
+
+        try:
+            return await asyncio.to_thread(read_unless_given_up)
+        except (Exception, asyncio.CancelledError):
+            if job.done():
+                self.close()
+            elif not job.cancel():
+                job.add_done_callback(lambda _: self.close())
+                await run_to_end(lambda: asyncio.wrap_future(job))
+            raise
 
     def open(self) -> bytes:
         """Open and lock the file, and return its contents."""

@@ -21,7 +21,7 @@ from gossip.arguments import checked_payload
 from gossip.driver.channel import IDLE_TIMEOUT, MAX_CHANNELS, Channel
 from gossip.errors import WireError
 from gossip.events import QueryReceived
-from gossip.system.tasks import Tasks
+from gossip.system.tasks import Tasks, is_spared
 from gossip.system.waiters import Waiters
 from gossip.wire.ask import IS_CLOSING, IS_EXPIRED, AskAnswer, AskRequest, AskState
 from gossip.wire.limits import ASK_PAYLOAD_MAX
@@ -161,7 +161,7 @@ class Answering:
         own = CURRENT_RUN.get()  # a handler may close its own cluster
 
         def have_ended() -> bool:
-            return all(accepted.run is own for accepted in self._accepted.values())
+            return all(one.run is own or is_spared(task) for task, one in self._accepted.items())
 
         await self._progress.until(None, have_ended, self._drain_until - self._clock())
         for task, accepted in self._accepted.items():

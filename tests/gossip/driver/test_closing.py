@@ -1,0 +1,236 @@
+"""Closes that are cancelled, overlap, or come at the end of the program."""
+
+import asyncio
+import subprocess
+import sys
+import threading
+
+import anyio
+import pytest
+
+from gossip import Cluster, Config, GossipError, MemberStatus, SyncCluster
+from gossip.system.stops import CANCELLED_WAIT
+from tests.support.agents import eventually
+from tests.support.driver import address
+
+virtual = pytest.mark.virtual_time
+
+
+def member(name="app", folder=None, port=0, **options):
+    if folder is not None:
+        options |= {"snapshot": folder / "snapshot", "event_log": folder / "log"}
+    return Cluster(Config.local(name, bind="127.0.0.1", port=port), **options)
+
+
+def now():
+    return asyncio.get_running_loop().time()
+
+
+async def with_running_handler(cluster, cleanup=0.0):
+    """Start a member whose handler runs for good. Return an event that its cancellation sets."""
+    began, cancelled = asyncio.Event(), asyncio.Event()
+
+    async def handle(_event):
+        began.set()
+        try:
+            await asyncio.Event().wait()
+        finally:
+            cancelled.set()
+            await asyncio.sleep(cleanup)
+
+    cluster.on_event("job", handle)
+    await cluster.start()
+    await cluster.fire("job")
+    await began.wait()
+    return cancelled
+
+
+@virtual
+@pytest.mark.parametrize("leaves", [False, True])
+async def test_a_cancelled_close_cancels_the_handlers_at_once(leaves):
+    async with member("seed") as seed:
+        cluster = member(seeds=[address(seed)] if leaves else None)
+        cancelled = await with_running_handler(cluster)
+        began = now()
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(cluster.close(), 0.1)
+        assert now() - began == pytest.approx(0.1, abs=0.01)
+        assert cancelled.is_set()
+        assert cluster.closed.done()
+
+
+@virtual
+async def test_slower_steps_finish_after_a_cancelled_close(tmp_path):
+    await with_running_handler(cluster := member(folder=tmp_path), cleanup=3)
+    began = now()
+    with pytest.raises(TimeoutError):
+        await asyncio.wait_for(cluster.close(), 0.1)
+    assert now() - began == pytest.approx(0.1 + CANCELLED_WAIT, abs=0.01)
+    assert not cluster.closed.done()
+
+    await cluster.closed
+
+    assert now() - began == pytest.approx(3.1, abs=0.01)
+    async with member(folder=tmp_path):
+        pass
+
+
+@pytest.mark.slow
+@virtual
+async def test_a_scope_of_anyio_ends_in_virtual_time_although_a_step_needs_time():
+    await with_running_handler(cluster := member(), cleanup=3)
+    with anyio.move_on_after(0.1):
+        await cluster.close()
+    await cluster.closed
+
+
+async def test_a_member_restarts_at_once_after_a_scope_of_anyio(tmp_path, ports, monkeypatch):
+    monkeypatch.setattr("gossip.system.stops.CANCELLED_WAIT", 60)  # for a busy machine
+    monkeypatch.setattr("gossip.system.stops.MAX_CANCELS", 10**9)
+    port = ports.take()
+    for _ in range(2):
+        with anyio.CancelScope() as scope:
+            async with member(folder=tmp_path, port=port) as cluster:
+                scope.cancel()
+                await asyncio.Event().wait()
+        assert cluster.closed.done()
+
+
+@virtual
+@pytest.mark.sampled
+@pytest.mark.parametrize("turns", range(2, 50, 2))
+async def test_a_second_close_returns_only_once_the_files_are_free(tmp_path, turns):
+    await (cluster := member(folder=tmp_path)).start()
+    first = asyncio.ensure_future(cluster.close())
+    for _ in range(turns):
+        await asyncio.sleep(0)
+
+    await cluster.close()
+
+    async with member(folder=tmp_path):
+        await first
+
+
+async def test_a_second_close_waits_for_the_writes_of_the_first(tmp_path):
+    await (cluster := member(folder=tmp_path)).start()
+    first = asyncio.ensure_future(cluster.close())
+    await asyncio.sleep(0)
+    await cluster.close()
+    async with member(folder=tmp_path):
+        await first
+
+
+@virtual
+@pytest.mark.parametrize("beside_main", [False, True])
+@pytest.mark.parametrize("kinds", ["e", "c", "ee", "ec", "cc"])
+async def test_handlers_that_close_their_cluster_wait_for_no_close(tmp_path, kinds, beside_main):
+    """Each letter is the handler of an event or of a call."""
+    cluster, go, began, ended = member(folder=tmp_path), asyncio.Event(), [], []
+
+    async def handle(_argument):
+        began.append(True)
+        await go.wait()
+        await cluster.close()
+        ended.append(now())
+
+    for number, kind in enumerate(kinds):
+        (cluster.on_event if kind == "e" else cluster.on_query)(f"job{number}", handle)
+    async with member("seed") as seed:
+        await cluster.start()
+        await cluster.join([address(seed)])
+        waits = [
+            asyncio.ensure_future(
+                seed.fire(f"job{n}") if kind == "e" else seed.ask("app", f"job{n}")
+            )
+            for n, kind in enumerate(kinds)
+        ]
+        await eventually(lambda: len(began) == len(kinds))
+        if beside_main:
+            waits.append(asyncio.ensure_future(cluster.close()))
+        await asyncio.sleep(0.1)
+        start = now()
+        go.set()
+        await asyncio.gather(*waits, cluster.closed, return_exceptions=True)
+        await eventually(lambda: len(ended) == len(kinds))
+    assert max(ended) - start < 1
+
+
+@pytest.mark.slow
+def test_a_plain_handler_that_closes_its_cluster_does_not_wait_for_itself(monkeypatch):
+    monkeypatch.setattr("gossip.api.handlers.runner.GRACE", 600)
+    cluster, closed = SyncCluster(Config.local("app", bind="127.0.0.1", port=0)), threading.Event()
+
+    def handle(_event):
+        cluster.close()
+        closed.set()
+
+    cluster.on_event("job", handle)
+    cluster.start()
+    cluster.fire("job")
+    assert closed.wait(30)
+
+
+async def test_a_handler_goes_on_after_its_own_close_before_closed_wakes_anybody(tmp_path):
+    cluster, order = member(folder=tmp_path), []
+
+    async def handle(_event):
+        await cluster.close()
+        order.append("handler")
+
+    cluster.on_event("stop", handle)
+    await cluster.start()
+    await cluster.fire("stop")
+    await cluster.closed
+    assert order == ["handler"]
+
+
+@virtual
+@pytest.mark.parametrize("closes", [False, True])
+async def test_only_a_close_ends_a_waiting_force_leave(closes):
+    async with member("seed") as seed, member(seeds=[address(seed)]) as cluster:
+        seed.closed.cancel()  # as a cancelled task does that awaits it without a shield
+        waiting = asyncio.ensure_future(seed.force_leave(cluster.config.name))
+        await asyncio.sleep(0)
+        if not closes:
+            await waiting
+            return
+        began = now()
+        await seed.close()
+        with pytest.raises(GossipError, match="closed"):
+            await waiting
+        assert now() - began < 0.1
+
+
+PROGRAM = """
+import asyncio, sys, uvloop
+from gossip import Cluster, Config
+
+async def serve(ready):
+    async with Cluster(Config.local("app", bind="127.0.0.1", port=0), seeds=[sys.argv[1]]):
+        ready.set()
+        await asyncio.Event().wait()
+
+async def never_close(ready):
+    await Cluster(Config.local("other", bind="127.0.0.1", port=0)).start()
+    ready.set()
+
+async def main(work):
+    task = asyncio.create_task(work(ready := asyncio.Event()))
+    await ready.wait()
+
+run = uvloop.run if sys.argv[2] == "uvloop" else asyncio.run
+run(main(serve))
+run(main(never_close))
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
+def test_a_member_that_leaves_at_the_end_of_asyncio_run_is_listed_as_left(loop):
+    with SyncCluster(Config.local("seed", bind="127.0.0.1", port=0)) as seed:
+        command = [sys.executable, "-c", PROGRAM, address(seed), loop]
+        done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=True)
+        assert done.stderr == ""
+        ends = {MemberStatus.LEFT, MemberStatus.FAILED}
+        asyncio.run(eventually(lambda: seed.member("app").status in ends, within=30))
+        assert seed.member("app").status is MemberStatus.LEFT

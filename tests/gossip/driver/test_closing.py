@@ -9,6 +9,7 @@ import anyio
 import pytest
 
 from gossip import Cluster, Config, GossipError, MemberStatus, SyncCluster
+from gossip.system.locked_file import LockedFile
 from gossip.system.stops import CANCELLED_WAIT
 from tests.support.agents import eventually
 from tests.support.driver import address
@@ -96,28 +97,30 @@ async def test_a_member_restarts_at_once_after_a_scope_of_anyio(tmp_path, ports,
         assert cluster.closed.done()
 
 
-@virtual
-@pytest.mark.sampled
-@pytest.mark.parametrize("turns", range(2, 50, 2))
-async def test_a_second_close_returns_only_once_the_files_are_free(tmp_path, turns):
+@pytest.mark.parametrize("file", ["snapshot", "event log"])
+async def test_a_second_close_returns_only_once_the_files_are_free(tmp_path, monkeypatch, file):
+    is_closing, may_close, really = threading.Event(), threading.Event(), LockedFile.close
+
+    def close_slowly(locked):
+        if threading.current_thread().name == file:
+            is_closing.set()
+            may_close.wait(60)
+        really(locked)
+
     await (cluster := member(folder=tmp_path)).start()
+    monkeypatch.setattr(LockedFile, "close", close_slowly)
     first = asyncio.ensure_future(cluster.close())
-    for _ in range(turns):
-        await asyncio.sleep(0)
+    await eventually(is_closing.is_set)
 
-    await cluster.close()
+    second = asyncio.ensure_future(cluster.close())
+    await asyncio.wait([second], timeout=0.05)
+    has_returned = second.done() or cluster.closed.done()
+    may_close.set()
 
+    await second
     async with member(folder=tmp_path):
         await first
-
-
-async def test_a_second_close_waits_for_the_writes_of_the_first(tmp_path):
-    await (cluster := member(folder=tmp_path)).start()
-    first = asyncio.ensure_future(cluster.close())
-    await asyncio.sleep(0)
-    await cluster.close()
-    async with member(folder=tmp_path):
-        await first
+    assert not has_returned
 
 
 @virtual

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import TypeAlias
 
@@ -28,7 +28,9 @@ Step: TypeAlias = Callable[[], object] | None
 CANCELLED_WAIT = 0.5
 """Seconds that a cancelled caller of `run_to_end` still waits for the steps."""
 MAX_CANCELS = 20_000
-"""Further cancellations that end this wait too; see `_wait_despite_cancels`."""
+"""Further cancellations that end this wait too; see `_Stop.wait_despite_cancels`."""
+MAX_ATTEMPTS = 3
+"""Runs of a list whose task is cancelled each time."""
 
 _RUNNING: set[asyncio.Task[None]] = set()  # the loop has only weak references to its tasks
 
@@ -77,58 +79,68 @@ async def run_to_end(
         then: called after the last step. If the caller still waits, that is in its turn of the loop,
             so that it goes on before the tasks that `then` wakes.
     """
-    has_begun = False
-
-    async def run() -> None:
-        nonlocal has_begun
-        has_begun = True
-        await run_steps(*steps)
-
-    def begin() -> asyncio.Task[None]:
-        task = start_task(run())
-        _RUNNING.add(task)
-        task.add_done_callback(_RUNNING.discard)
-        return task
-
     with sparing(set()):
-        task = begin()
+        stop = _Stop(steps)
         try:
-            if not is_cancelled:
-                await asyncio.wait([task])
+            while not is_cancelled and not stop.has_ended():
+                await asyncio.wait([stop.task])
         except asyncio.CancelledError:
             is_cancelled = True
             raise
         finally:
             if is_cancelled:
                 on_cancel()
-                await _wait_despite_cancels(task)
-                if task.cancelled() and not has_begun:  # the end of `asyncio.run` cancels all tasks
-                    task = begin()
-                    await _wait_despite_cancels(task)
-                task.add_done_callback(_log_failure)
-            if task.done():
+                await stop.wait_despite_cancels()
+                stop.task.add_done_callback(_log_failure)
+            if stop.task.done():
                 then()
             else:
-                task.add_done_callback(lambda _: then())
+                stop.task.add_done_callback(lambda _: then())
     if not is_cancelled:
-        task.result()
+        stop.task.result()
 
 
-async def _wait_despite_cancels(task: asyncio.Task[None]) -> None:
-    """Wait up to `CANCELLED_WAIT`, even in a cancelled scope of anyio.
+class _Stop:
+    """The task that runs a list of steps.
 
-    Such a scope cancels its tasks at every turn of the loop, and the loop never sleeps until they have
-    left it. That spin is anyio's own, so a future that refuses the cancellation would not end it. But
-    virtual time advances only while the loop sleeps. There the deadline would never come, and only
-    counting the cancellations ends the wait.
+    A program that cancels all tasks hits this one too, maybe before its first step. The list is then
+    run again. A file's writer that was interrupted does not repeat its last write, and its thread
+    frees the file a moment later.
     """
-    clock = asyncio.get_running_loop().time
-    deadline = clock() + CANCELLED_WAIT
-    for _ in range(MAX_CANCELS):
-        if task.done() or clock() >= deadline:
-            return
-        with suppress(asyncio.CancelledError):
-            await asyncio.wait([task], timeout=deadline - clock())
+
+    def __init__(self, steps: Sequence[Step]) -> None:
+        self._steps = steps
+        self._attempts = 0
+        self.task = self._begin()
+
+    def has_ended(self) -> bool:
+        """Whether the steps have run. If their task was cancelled, this begins another."""
+        if self.task.cancelled() and self._attempts < MAX_ATTEMPTS:
+            self.task = self._begin()
+        return self.task.done()
+
+    async def wait_despite_cancels(self) -> None:
+        """Wait up to `CANCELLED_WAIT`, even in a cancelled scope of anyio.
+
+        Such a scope cancels its tasks at every turn, and the loop never sleeps until they have left
+        it. That spin is anyio's own, so a future that refuses the cancellation would not end it.
+        But virtual time advances only while the loop sleeps. There the deadline would never come,
+        and only counting the cancellations ends the wait.
+        """
+        clock = asyncio.get_running_loop().time
+        deadline = clock() + CANCELLED_WAIT
+        for _ in range(MAX_CANCELS):
+            if self.has_ended() or clock() >= deadline:
+                return
+            with suppress(asyncio.CancelledError):
+                await asyncio.wait([self.task], timeout=deadline - clock())
+
+    def _begin(self) -> asyncio.Task[None]:
+        self._attempts += 1
+        task = start_task(run_steps(*self._steps))
+        _RUNNING.add(task)
+        task.add_done_callback(_RUNNING.discard)
+        return task
 
 
 def _log_failure(task: asyncio.Task[None]) -> None:

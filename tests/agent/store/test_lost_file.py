@@ -37,6 +37,11 @@ def replace_the_file(data, other):
     return data
 
 
+def rename_and_copy_back(data, other):
+    shutil.copytree(rename(data, other), data)
+    return data
+
+
 def delete(data, _other):
     shutil.rmtree(data)
 
@@ -52,6 +57,7 @@ def server(data):
         (rename_and_link, 200),
         (copy_delete_and_link, 500),
         (replace_the_file, 500),
+        (rename_and_copy_back, 500),
         pytest.param(delete, 500, marks=pytest.mark.quick),
     ],
 )

@@ -61,6 +61,18 @@ async def test_a_cancelled_close_cancels_the_handlers_at_once(leaves):
 
 
 @virtual
+async def test_a_member_whose_close_is_cancelled_at_once_is_listed_as_left():
+    async with member("seed") as seed:
+        await (cluster := member(seeds=[address(seed)])).start()
+        await asyncio.sleep(1)
+        with anyio.CancelScope() as scope:
+            scope.cancel()
+            await cluster.close()
+        await asyncio.sleep(0.01)
+        assert seed.member("app").status is MemberStatus.LEFT
+
+
+@virtual
 async def test_slower_steps_finish_after_a_cancelled_close(tmp_path):
     await with_running_handler(cluster := member(folder=tmp_path), cleanup=3)
     began = now()
@@ -173,18 +185,37 @@ def test_a_plain_handler_that_closes_its_cluster_does_not_wait_for_itself(monkey
     assert closed.wait(30)
 
 
-async def test_a_handler_goes_on_after_its_own_close_before_closed_wakes_anybody(tmp_path):
-    cluster, order = member(folder=tmp_path), []
+@pytest.mark.slow
+def test_a_handler_that_closes_in_a_further_thread_keeps_its_time():
+    cluster, is_closing = SyncCluster(Config.local("app", bind="127.0.0.1", port=0)), []
+    finished = threading.Event()
 
     async def handle(_event):
-        await cluster.close()
-        order.append("handler")
+        is_closing.append(asyncio.ensure_future(asyncio.to_thread(cluster.close)))
+        await asyncio.wait(is_closing, timeout=0.2)
+        finished.set()
 
-    cluster.on_event("stop", handle)
+    cluster.on_event("job", handle)
+    with cluster:
+        cluster.fire("job")
+        assert finished.wait(30)
+
+
+@pytest.mark.parametrize("names", ["a", "ab"])
+async def test_handlers_go_on_after_their_own_close_before_closed_wakes_anybody(tmp_path, names):
+    cluster, all_run, ended = member(folder=tmp_path), asyncio.Barrier(len(names)), []
+
+    async def handle(event):
+        await all_run.wait()
+        await cluster.close()
+        ended.append(event.name)
+
+    for name in names:
+        cluster.on_event(name, handle)
     await cluster.start()
-    await cluster.fire("stop")
+    await asyncio.gather(*map(cluster.fire, names))
     await cluster.closed
-    assert order == ["handler"]
+    assert sorted(ended) == list(names)
 
 
 @virtual

@@ -91,8 +91,11 @@ async def test_a_step_that_raises_skips_no_other(tmp_path, ports, monkeypatch):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("turns", range(1, 25, 2))
-async def test_a_close_finishes_if_all_tasks_are_cancelled_meanwhile(tmp_path, ports, turns):
-    """As at the end of `asyncio.run`, which also hits the task of the steps."""
+@pytest.mark.parametrize("spares_close", [False, True])
+async def test_a_close_finishes_if_all_tasks_are_cancelled_meanwhile(
+    tmp_path, ports, turns, spares_close
+):
+    """As at the end of `asyncio.run`, or in a signal handler that spares the main task."""
     subject = Member(tmp_path, ports.take())
     before = asyncio.all_tasks()
     await (cluster := subject.make()).start()
@@ -101,9 +104,12 @@ async def test_a_close_finishes_if_all_tasks_are_cancelled_meanwhile(tmp_path, p
         await asyncio.sleep(0)
 
     for task in (tasks := asyncio.all_tasks() - before):
-        task.cancel()
+        if not (spares_close and task is closing):
+            task.cancel()
     await asyncio.gather(closing, *tasks, return_exceptions=True)
 
+    if spares_close:
+        closing.result()
     await subject.assert_ended(cluster, at_once=False)
     await eventually(lambda: restarts(subject))
 

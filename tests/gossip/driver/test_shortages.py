@@ -6,6 +6,7 @@ import logging
 import os
 import socket
 import threading
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager
 
 import pytest
@@ -28,6 +29,15 @@ def without_threads():
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(threading.Thread, "start", refuse)
         yield
+
+
+class InlineExecutor(ThreadPoolExecutor):
+    """Stands for the one thread that a start needs."""
+
+    def submit(self, job):
+        future = Future()
+        future.set_result(job())
+        return future
 
 
 @pytest.fixture(autouse=True)
@@ -62,6 +72,22 @@ async def test_a_plain_handler_without_a_thread_is_tried_again(tmp_path, caplog)
         await eventually(lambda: len(ran) == 2)
     assert (ran, missed) == ([b"1", b"2"], [])
     assert "event handler failed" not in caplog.text
+
+
+async def test_events_that_wait_through_a_first_life_without_threads_run_after_it(tmp_path):
+    ran = []
+
+    def with_handler():
+        cluster = member(tmp_path)
+        cluster.on_event("job", lambda event: ran.append(event.payload))
+        return cluster
+
+    with without_threads():
+        asyncio.get_running_loop().set_default_executor(InlineExecutor())
+        async with with_handler() as cluster:
+            await cluster.fire("job", b"1")
+    async with with_handler():
+        assert await eventually(lambda: ran) == [b"1"]
 
 
 async def test_a_cursor_that_finds_no_descriptor_reports_a_loss_after_the_restart(

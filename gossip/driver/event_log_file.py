@@ -103,6 +103,7 @@ class EventLogWriter:
         self._hurried = 0  # entries appended
         self._was_shared = self._is_gathering = False
         self._is_late = self._is_logged = self._closing = False
+        self._freed: asyncio.Future[OSError | None] | None = None  # after a cancelled `close`
 
     async def open(self) -> bool:
         """Load the file. Return False if it must be left alone; the log is then in memory only.
@@ -183,6 +184,8 @@ class EventLogWriter:
     async def close(self) -> None:
         """Write the rest and close the file, waiting at most `CLOSE_TIMEOUT` for the disk."""
         if self._closing:
+            if self._freed is not None:
+                await asyncio.wait([self._freed], timeout=CLOSE_TIMEOUT)
             return
         self._closing = True
         try:
@@ -195,6 +198,9 @@ class EventLogWriter:
                 await self._idle.wait()
         except TimeoutError:
             logger.warning("timed out writing the event log; recent events may repeat")
+        except asyncio.CancelledError:
+            self._freed = self._worker.begin(self._file.close)
+            raise
         finally:  # also after cancellation or a timeout
             self._worker.end(self._file.close)
             self._release_until(self._entries.extent)

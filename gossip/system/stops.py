@@ -104,8 +104,7 @@ class _Stop:
     """The task that runs a list of steps.
 
     A program that cancels all tasks hits this one too, maybe before its first step. The list is then
-    run again. A file's writer that was interrupted does not repeat its last write, and its thread
-    frees the file a moment later.
+    run again. A file's writer that was interrupted frees its file, but skips its last writes.
     """
 
     def __init__(self, steps: Sequence[Step]) -> None:

@@ -109,8 +109,11 @@ async def test_a_member_restarts_at_once_after_a_scope_of_anyio(tmp_path, ports,
         assert cluster.closed.done()
 
 
+@pytest.mark.parametrize("cancels_steps", [False, True])
 @pytest.mark.parametrize("file", ["snapshot", "event log"])
-async def test_a_second_close_returns_only_once_the_files_are_free(tmp_path, monkeypatch, file):
+async def test_a_second_close_returns_only_once_the_files_are_free(
+    tmp_path, monkeypatch, file, cancels_steps
+):
     is_closing, may_close, really = threading.Event(), threading.Event(), LockedFile.close
 
     def close_slowly(locked):
@@ -123,6 +126,9 @@ async def test_a_second_close_returns_only_once_the_files_are_free(tmp_path, mon
     monkeypatch.setattr(LockedFile, "close", close_slowly)
     first = asyncio.ensure_future(cluster.close())
     await eventually(is_closing.is_set)
+    if cancels_steps:
+        for task in asyncio.all_tasks() - {first, asyncio.current_task()}:
+            task.cancel()
 
     second = asyncio.ensure_future(cluster.close())
     await asyncio.wait([second], timeout=0.05)

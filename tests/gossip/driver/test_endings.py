@@ -9,7 +9,6 @@ from itertools import count
 import pytest
 
 from gossip import Cluster, Config, GossipError
-from tests.support.agents import eventually
 from tests.support.endings import Matrix, Subject
 
 KEY = b"k" * 16
@@ -111,13 +110,8 @@ async def test_a_close_finishes_if_all_tasks_are_cancelled_meanwhile(
     if spares_close:
         closing.result()
     await subject.assert_ended(cluster, at_once=False)
-    await eventually(lambda: restarts(subject))
-
-
-async def restarts(subject):
-    with suppress(GossipError):
-        async with subject.make():
-            return True
+    async with subject.make():
+        pass
 
 
 class OneThreadPerJob(ThreadPoolExecutor):

@@ -22,3 +22,8 @@ def test_l8_seed_339_pruned_live_member_returns() -> None:
 def test_s8_seed_580_a_poisoned_clock_and_a_crash_sixteen_milliseconds_later() -> None:
     """The checker must allow a crash to lose a clock jump that was not yet written."""
     assert run_seed(580, 15).violations == []
+
+
+def test_l4_seed_186_no_event_is_due_from_a_serf_node_that_is_a_whole_buffer_behind() -> None:
+    """Only its next push/pull levels its clock. Until then, the others drop its events by Serf's rule."""
+    assert run_seed(186, 5).violations == []

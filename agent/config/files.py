@@ -102,7 +102,7 @@ def _parse_hcl(text: str) -> tuple[dict[str, Any], list[str]]:
     from agent.config.hcl import HclError, parse_hcl  # noqa: PLC0415 - only where a file needs it
 
     try:
-        return parse_hcl(text)
+        return parse_hcl(text, exponents=True)
     except HclError as error:
         raise DocumentError(f"not HCL: {error}") from None
 

@@ -17,8 +17,13 @@ _END_OF_TEXT = Token(Kind.END, "")
 _END_OF_BLOCK = Token(Kind.SIGN, "}")
 
 
-def parse_hcl(text: str) -> tuple[dict[str, Any], list[str]]:
+def parse_hcl(text: str, *, exponents: bool = False) -> tuple[dict[str, Any], list[str]]:
     r"""Parse text that has ``\n`` line endings and no byte-order mark.
+
+    Args:
+        text: settings or ACL rules.
+        exponents: accept a whole number such as ``1e3``. ACL rules must not: a stored token whose
+            rules are refused would gain rights by an upgrade.
 
     Returns:
         The values, and the duplicate keys other than blocks. The last duplicate wins.
@@ -26,15 +31,15 @@ def parse_hcl(text: str) -> tuple[dict[str, Any], list[str]]:
     Raises:
         HclError: it is not HCL.
     """
-    reader = _Reader(text)
+    reader = _Reader(Lexer(text, exponents=exponents))
     return reader.body(_END_OF_TEXT), reader.duplicates
 
 
 class _Reader:
     """A recursive descent parser that looks one token ahead."""
 
-    def __init__(self, text: str) -> None:
-        self._lexer = Lexer(text)
+    def __init__(self, lexer: Lexer) -> None:
+        self._lexer = lexer
         self._token = self._lexer.read()
         self._depth = 0
         self.duplicates: list[str] = []

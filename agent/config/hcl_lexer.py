@@ -30,6 +30,8 @@ _TOKEN = re.compile(
 )
 """A whole token, or the opening of a comment, string or heredoc."""
 _OCTAL = re.compile(r"-?0\d+")
+_EXPONENT = re.compile(r"[eE][-+]?\d{1,2}(?![\w.-])")
+"""Two digits suffice for any setting, and cannot make a fraction underflow to 0."""
 _UNIT = re.compile(r"(?:ms|[smhd])(?:\d+(?:ms|[smh]))*\d*\b(?![ \t]*[={])")
 """The rest of a duration after its first number."""
 _HEREDOC_MARKER = re.compile(r"(?P<dedent>-?)(?P<marker>\S+)\r?\n")
@@ -80,8 +82,9 @@ class Token:
 class Lexer:
     """Reads the tokens of one text in order."""
 
-    def __init__(self, text: str) -> None:
+    def __init__(self, text: str, *, exponents: bool) -> None:
         self._text = text
+        self._exponents = exponents
         self._start = 0  # of the latest token
         self._position = 0  # of the first unread character
 
@@ -138,7 +141,7 @@ class Lexer:
         if _UNIT.match(self._text, self._position):
             raise self.error('a duration that needs quotes, like "10s",')
         if self._text.startswith(("e", "E"), self._position):
-            raise self.error("a number with an exponent")
+            return self._with_exponent(digits)
         if "." in digits:
             return float(digits)
         if "x" in digits.lower():
@@ -147,6 +150,18 @@ class Lexer:
             return int(digits)
         except ValueError:
             raise self.error("a number that is too long") from None
+
+    def _with_exponent(self, digits: str) -> int:
+        if not self._exponents:
+            raise self.error("a number with an exponent")
+        exponent = _EXPONENT.match(self._text, self._position)
+        if not exponent:
+            raise self.error("an exponent that is malformed or too large")
+        number = float(digits + exponent[0])
+        if not number.is_integer():
+            raise self.error("an exponent that gives no whole number")
+        self._position = exponent.end()
+        return int(number)
 
     def _string(self) -> str:
         end = self._closing_quote()

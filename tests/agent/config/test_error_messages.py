@@ -56,3 +56,30 @@ def test_services_may_be_repeated() -> None:
     config = parse([DATA, '-hcl=service { name = "a" } service { name = "b" }'])
 
     assert len(config.services) == 2
+
+
+def unknown_keys(count: int) -> str:
+    return "".join(f"log_level{number} = 1\n" for number in range(count))
+
+
+@pytest.mark.parametrize(
+    ("count", "rest"),
+    [(50, ()), (51, ("and 1 more error",)), (300, ("and 250 more errors",))],
+)
+def test_errors_beyond_the_limit_are_counted(
+    monkeypatch: pytest.MonkeyPatch, count: int, rest: tuple[str, ...]
+) -> None:
+    searches: list[str] = []
+    monkeypatch.setattr(
+        "agent.config.layers.suggest", lambda key, *_, **__: searches.append(key) or ""
+    )
+
+    errors = errors_of(unknown_keys(count))
+
+    assert errors[49] == "flag -hcl: unknown key log_level49 (value 1)"
+    assert errors[50:] == rest
+    assert len(searches) == 50
+
+
+def test_duplicates_beyond_the_limit_are_counted() -> None:
+    assert errors_of("server = false\n" * 100)[50:] == ("and 49 more errors",)

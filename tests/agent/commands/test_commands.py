@@ -99,6 +99,43 @@ def test_force_leave_of_an_unknown_name_fails_with_a_suggestion(
     assert changes == [f"/v1/agent/force-leave/{name}"], "other members may know the name"
 
 
+@pytest.mark.parametrize("flags", [(), ("-wan",)])
+@pytest.mark.parametrize(
+    ("address", "owners"),
+    [
+        ("10.0.0.5", '"new" (alive), "old"'),
+        ("10.0.0.5:8301", '"old"'),
+        ("FD00::5", '"six"'),
+        ("[fd00::5]:8301", '"six"'),
+    ],
+)
+def test_force_leave_of_an_address_names_its_members(
+    fake: FakeAgent, gossip: Any, flags: tuple[str, ...], address: str, owners: str
+) -> None:
+    members = [
+        member("old") | {"Addr": "10.0.0.5", "Port": 8301, "Status": 4},
+        member("new") | {"Addr": "10.0.0.5", "Port": 9301, "Status": 1},
+        member("six") | {"Addr": "fd00::5", "Port": 8301, "Status": 4},
+        member("other") | {"Addr": "10.0.0.50", "Port": 8301, "Status": 4},
+    ]
+    fake.answer("/v1/agent/members", Answer.of(members))
+
+    result = gossip("force-leave", *flags, address)
+
+    error = f'there is no node "{address}"; give the name of the member at that address: {owners}'
+    assert result == (1, "", f"{error}\n")
+    assert sum(request.method != "GET" for request in fake.requests) == 1, "no member is removed"
+
+
+def test_force_leave_of_an_address_escapes_the_name(fake: FakeAgent, gossip: Any) -> None:
+    fake.members = [member("a\x1b[2Jb") | {"Addr": "10.0.0.5"}]
+
+    _, _, err = gossip("force-leave", "10.0.0.5")
+
+    assert "[2Jb" in err
+    assert "\x1b" not in err
+
+
 def test_force_leave_takes_a_node_that_only_the_catalog_knows(fake: FakeAgent, gossip: Any) -> None:
     fake.members = [member("web7")]
     fake.answer("/v1/catalog/nodes", Answer.of([{"Node": "Old"}]))

@@ -94,6 +94,14 @@ def test_agents_rejects_out_of_range_options(
     assert said in capsys.readouterr().err
 
 
+def test_run_without_a_plan_names_the_included_plans(capsys: pytest.CaptureFixture[str]) -> None:
+    with pytest.raises(SystemExit) as stopped:
+        main(["run"])
+
+    assert stopped.value.code == 2
+    assert "partition-and-heal" in capsys.readouterr().err.splitlines()[-1]
+
+
 def test_progress_moves_while_no_run_ends(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -106,9 +106,24 @@ class Comparison:
         runs = {f"simulator, seed {seed}": one for seed, one in enumerate(self.virtual, 1)}
         found = []
         for label, record in {"processes": self.real, **runs}.items():
-            unmet = [case.message for case in cases_of(self.plan, record) if case.failed]
-            found += [f"{label}: {problem}" for problem in (*record.problems, *unmet)]
+            found += [f"{label}: {problem}" for problem in self._problems_of(record)]
         return found
+
+    def grouped_problems(self) -> list[str]:
+        """Return `problems` for a reader: one entry for a problem that several seeds share."""
+        seeds_of: dict[str, list[str]] = {}
+        for seed, record in enumerate(self.virtual, 1):
+            for problem in dict.fromkeys(self._problems_of(record)):
+                seeds_of.setdefault(problem, []).append(str(seed))
+        found = [f"processes: {problem}" for problem in self._problems_of(self.real)]
+        for problem, seeds in seeds_of.items():
+            noun = "seed" if len(seeds) == 1 else "seeds"
+            found.append(f"simulator, {noun} {', '.join(seeds)}: {problem}")
+        return found
+
+    def _problems_of(self, record: Record) -> list[str]:
+        unmet = [case.message for case in cases_of(self.plan, record) if case.failed]
+        return [*record.problems, *unmet]
 
     def reasons(self) -> list[str]:
         """Describe the measured overheads that affect only the real figures."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 from typing import TYPE_CHECKING
 
 import pytest
@@ -321,6 +322,44 @@ def test_problems_on_either_side_fail_the_comparison(
         commands, "compare_with_virtual", lambda *_: Comparison(Plan(), three(), [calm])
     )
     assert main(["compare", "--out", str(tmp_path)]) == 0
+
+
+def test_a_problem_of_several_seeds_is_shown_once() -> None:
+    real, *virtual = (three() for _ in range(5))
+    for record in (real, virtual[0], virtual[1], virtual[3]):
+        record.problems.append("events are missing")
+    comparison = Comparison(Plan(), real, virtual)
+
+    shown = ["processes: events are missing", "simulator, seeds 1, 2, 4: events are missing"]
+    lines = [line for line in comparison_lines(comparison) if "are missing" in line]
+    assert lines == [f"PROBLEM: {problem}" for problem in shown]
+    assert f"* did not work: {shown[1]}" in comparison_document(comparison, "the command").lines
+    assert len(comparison.to_dict()["problems"]) == 4
+
+
+def test_the_progress_of_a_comparison_counts_no_failures(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    def compare(_plan, _seeds, _on_progress, _save, done):
+        done(1)
+        raise NotReachedError("stopped here")
+
+    monkeypatch.setattr(commands, "compare_with_virtual", compare)
+    seconds = itertools.count(step=11)
+    monkeypatch.setattr("simulations.commands.terminal.time.monotonic", lambda: next(seconds))
+
+    main(["compare", "--seeds=2", "--out", str(tmp_path)])
+
+    assert "1/2 runs, 11 s" in capsys.readouterr().err
+
+
+def test_the_live_table_counts_one_step_in_the_singular(tmp_path: Path) -> None:
+    (tmp_path / "one.toml").write_text('[[steps]]\nat = 1\ndo = "heal"\n')
+    lines: list[str] = []
+
+    live_table(Plan.load(tmp_path / "one.toml"), lines.append)
+
+    assert "then 1 step in " in lines[0]
 
 
 @pytest.mark.slow

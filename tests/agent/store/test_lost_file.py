@@ -1,11 +1,14 @@
 """No write is confirmed and then lost because the catalog's file was moved, deleted or replaced."""
 
+import gc
 import shutil
 import sqlite3
+from pathlib import Path
 
 import pytest
 
 from agent.store.catalog_file import CatalogFile
+from agent.store.sqlite import Database
 from gossip.errors import ConfigError
 from tests.support.agents import eventually, running
 from tests.support.forwarding import SERVER
@@ -88,3 +91,12 @@ def test_a_catalog_without_room_for_its_index_names_the_full_disk(tmp_path):
         CatalogFile(tmp_path / "catalog.db").reading(),
     ):
         raise error
+
+
+@pytest.mark.quick
+def test_a_catalog_that_a_stuck_store_has_left_open_is_collected_in_silence(tmp_path):
+    """Any warning but SQLite's own fails the test."""
+    descriptors = len(list(Path("/dev/fd").iterdir()))
+    Database(tmp_path / "catalog.db").open()
+    gc.collect()
+    assert len(list(Path("/dev/fd").iterdir())) <= descriptors

@@ -15,6 +15,7 @@ from simulations.commands import cluster
 from simulations.plans.plan import Plan
 from simulations.reports import plots
 from simulations.reports.page import html
+from simulations.reports.text import first_few
 from tests.simulations.cluster.test_chaos import saved
 from tests.simulations.cluster.test_verdicts import recorded
 
@@ -41,6 +42,22 @@ def test_the_page_links_to_files_and_logs(tmp_path):
 
     assert re.findall('href="(.*?)"', page) == ["./lost.txt", "./a%20%28%231%5D.log"]
     assert "1970-01-02T00:00:00.000Z" in page
+
+
+@pytest.mark.parametrize(
+    ("make", "order"), [(recorded, ["Figures", "Files"]), (with_workload, ["Files", "Our agents"])]
+)
+def test_logs_come_last_unless_the_report_is_about_programs(tmp_path, make, order):
+    record = make()
+    record.logs[A, "app"] = tmp_path / "app.log"
+
+    lines = record_document(Plan.parse(PLAN), record, "again").lines
+
+    assert [line[3:] for line in lines if line.startswith("## ")][-2:] == order
+
+
+def test_a_single_other_name_is_not_counted():
+    assert (first_few("abc", 2), first_few("abcd", 2)) == ("a, b, c", "a, b and 2 more")
 
 
 @pytest.mark.parametrize("target", ["https://example.com", "//example.com", "javascript:x", "/x"])

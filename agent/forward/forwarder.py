@@ -68,6 +68,7 @@ __all__ = [
 ]
 
 log = logging.getLogger(__name__)
+K = TypeVar("K")
 T = TypeVar("T")
 
 ATTEMPTS = 3
@@ -76,8 +77,10 @@ CHALLENGED = 2
 """Maximum number of retries with a new challenge, per server."""
 AVOID = 30.0
 """Seconds for which a server that failed is asked last."""
+FOREIGN_WARNING_INTERVAL = 600.0
+"""Seconds between warnings about a datacenter of Consul's servers, which a web UI keeps asking."""
 REMEMBERED = 256
-"""Maximum number of servers whose challenge or last failure is remembered."""
+"""Maximum number of remembered challenges, failures and warnings, of each."""
 
 # Released commands match these three texts, and `UNREACHED`.
 NO_PATH = "No path to datacenter"
@@ -164,6 +167,7 @@ class Forwarder:
         self._tls = tls
         self._challenges: dict[Address, str] = {}
         self._failed_at: dict[Address, float] = {}
+        self._warned_at: dict[str, float] = {}
 
     @cached_property
     def _poster(self) -> Poster:
@@ -292,9 +296,7 @@ class Forwarder:
         known = [s for s in self.servers.of(datacenter) if not self._is_ourselves(s)]
         ours = [server for server in known if server.ours]
         if known and not ours:
-            log.warning(
-                "the servers of the datacenter do not speak our protocol dc=%s", Value(datacenter)
-            )
+            self._warn_of_foreign(datacenter)
         ours = [server for server in ours if not self.servers.hides_data(server)]
         first = leader_of(ours)
         if only:
@@ -307,6 +309,14 @@ class Forwarder:
             return failed, leader and server is not first
 
         return sorted(ours, key=rank)[:ATTEMPTS]
+
+    def _warn_of_foreign(self, datacenter: str) -> None:
+        now = asyncio.get_running_loop().time()
+        if now - self._warned_at.get(datacenter, -inf) >= FOREIGN_WARNING_INTERVAL:
+            _remember(self._warned_at, datacenter, now)
+            log.warning(
+                "the servers of the datacenter do not speak our protocol dc=%s", Value(datacenter)
+            )
 
     def _is_ourselves(self, server: Server) -> bool:
         return server.dc == self.servers.datacenter and server.name == self._own_name
@@ -331,7 +341,7 @@ class Forwarder:
                 return None
             except _FailedError as error:
                 self.stats["failed_attempts"] += 1
-                _remember(self._failed_at, server, asyncio.get_running_loop().time())
+                _remember(self._failed_at, server.address, asyncio.get_running_loop().time())
                 log.warning("no answer server=%s error=%s", Value(server.name), Value(error))
                 if not left or (error.processed and not delivery.repeatable):
                     kind = UnansweredError if error.processed else NotSentError
@@ -384,7 +394,7 @@ class Forwarder:
                 raise _FailedError(f"{ACROSS}{where}: {error}", processed=not refused) from None
             if isinstance(received, Answer):
                 return received
-            _remember(self._challenges, server, received.value)
+            _remember(self._challenges, server.address, received.value)
         raise _FailedError(f"{ACROSS}{where}: too many challenges", processed=False)
 
 
@@ -418,8 +428,8 @@ def _with_error_prefix(answer: Answer) -> Answer:
     return answer
 
 
-def _remember(table: dict[Address, T], server: Server, value: T) -> None:
-    table.pop(server.address, None)
-    table[server.address] = value
+def _remember(table: dict[K, T], key: K, value: T) -> None:
+    table.pop(key, None)
+    table[key] = value
     if len(table) > REMEMBERED:
         del table[next(iter(table))]

@@ -5,14 +5,17 @@ from __future__ import annotations
 import asyncio
 import socket
 from contextlib import AsyncExitStack, asynccontextmanager
+from types import SimpleNamespace
 from typing import TYPE_CHECKING
+from unittest.mock import patch
 
 import pytest
 
 from agent.config.schema import Ports
-from agent.forward.forwarder import ATTEMPTS
+from agent.forward.forwarder import ATTEMPTS, Forwarder
 from agent.http.endpoint import Call, Methods, Reply
 from agent.http.forward_listener import ForwardListener
+from agent.pools.servers import Server
 from gossip.errors import GossipError
 from tests.support import internals
 from tests.support.agents import TestAgent, eventually, running
@@ -130,6 +133,19 @@ async def test_genuine_consul_servers_are_never_asked(caplog: pytest.LogCaptureF
         answer = await web.put("/v1/event/fire/x?dc=dc2")
         assert answer.text == "No known Consul servers"
         assert "do not speak our protocol" in caplog.text
+
+
+async def test_consul_servers_cause_one_warning_in_ten_minutes(caplog) -> None:
+    consul = Server("consul-1", "dc2", ("127.0.0.1", 8300), ours=False, bootstrap=True)
+    servers = SimpleNamespace(datacenter="dc1", of=lambda _dc: [consul], on_change=[])
+    forwarder = Forwarder(servers, "one", None, is_server=True)
+    loop, counts = asyncio.get_running_loop(), []
+    start = loop.time()
+    for seconds, dc in ((0, "dc2"), (30, "dc2"), (599, "dc2"), (599, "dc3"), (601, "dc2")):
+        with patch.object(loop, "time", return_value=start + seconds), pytest.raises(GossipError):
+            await forwarder.request(dc, "GET", f"/v1/catalog/nodes?dc={dc}")
+        counts.append(caplog.text.count("do not speak our protocol"))
+    assert counts == [1, 1, 1, 2, 3]
 
 
 @pytest.mark.slow

@@ -66,7 +66,7 @@ def test_the_page_is_short():
 @pytest.mark.timeout(LIMIT + 20)
 async def test_two_sites_are_joined_cut_repaired_and_retired(tmp_path):
     key, set_up, fire, job, fire_in_cut, top, catch_up, retire = blocks("sh", PAGE)
-    fired, half_fired, lost = blocks("text", PAGE)
+    _, fired, half_fired, lost = blocks("text", PAGE)
     (rotate,) = blocks("sh", section("guide/operate", "Change the key"))
     story = f"""
 {key}{set_up}

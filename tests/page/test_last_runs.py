@@ -237,6 +237,21 @@ async def test_only_an_event_that_selects_a_failed_member_is_incomplete(page):
         await shows(page, "#runs-gist .failed", "Incomplete: 1 down.")
 
 
+async def test_a_plain_event_without_handlers_is_not_incomplete(page):
+    async with running("east-2", pool=CALM) as agent:
+        others = Invented(agent)
+        others.join("east-1")
+        others.fail("east-1")
+        assert (await agent.put("/v1/event/fire/hi")).status == 200
+        await page.goto(url_of(agent))
+        await shows(page, "#runs-gist", "No runs. No member that answers has a handler")
+        await counts(page, "#runs-gist .failed", 0)
+
+        assert (await agent.put("/v1/event/fire/hi?retain")).status == 200
+        await page.reload()
+        await shows(page, "#runs-gist .failed", "Incomplete: 1 down.")
+
+
 async def test_each_payload_of_one_id_has_its_own_card(page):
     run = {"State": "handled", "Right": True, "ID": ROLLOUT, "LTime": 9, "At": ago(60)}
     members = {"web-1": run | {"Payload": "djE="}, "web-2": run | {"Payload": "djI="}}

@@ -54,6 +54,28 @@ async def test_no_name_note_or_verdict_is_cut_off_at_any_width(page):
             assert not await page.evaluate(OVERFLOWS), width
 
 
+async def test_the_longest_ipv4_address_is_shown_with_its_port(page):
+    async with staged(2) as pool:
+        pool.rows["web-1"] |= {"Addr": "200.200.200.200", "Port": 60000}
+        await page.goto(pool.url)
+        await shows(page, row("web-1"), "200.200.200.200:60000")
+        for width in (577, 960, 961, 1000, 1920):
+            await page.set_viewport_size({"width": width, "height": 1200})
+            overflows = "cell => cell.scrollWidth > cell.clientWidth"
+            assert not await page.locator(f"{row('web-1')} td:nth-child(3)").evaluate(overflows)
+            assert not await page.evaluate(OVERFLOWS), width
+
+
+async def test_a_failed_member_has_no_report_because_it_is_never_asked(page):
+    async with staged(3) as pool:
+        pool.change("web-1", "failed")
+        await page.goto(f"{pool.url}?member=web-1")
+        await expect(page.locator("#forget")).to_be_visible()
+        await expect(page.locator("#member-report")).to_be_hidden()
+        pool.change("web-1", "alive")
+        await expect(page.locator("#member-report")).to_be_visible()
+
+
 async def test_servers_are_marked_and_the_leader_only_while_it_is_alive(page):
     async with staged(1) as pool:
         pool.add("east-1", **SERVER_TAGS)

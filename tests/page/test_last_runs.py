@@ -238,7 +238,8 @@ async def test_only_an_event_that_selects_a_failed_member_is_incomplete(page):
 
 
 async def test_a_plain_event_without_handlers_is_not_incomplete(page):
-    async with running("east-2", pool=CALM) as agent:
+    async with running("east-2", pool=CALM) as agent, running("east-3", pool=CALM) as other:
+        await join(agent, other)
         others = Invented(agent)
         others.join("east-1")
         others.fail("east-1")

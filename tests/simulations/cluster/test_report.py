@@ -45,10 +45,11 @@ def test_the_page_links_to_files_and_logs(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("make", "order"), [(recorded, ["Figures", "Files"]), (with_workload, ["Files", "Our agents"])]
+    ("programs", "order"), [(0, ["Figures", "Files"]), (1, ["Files", "Our agents"])]
 )
-def test_logs_come_last_unless_the_report_is_about_programs(tmp_path, make, order):
-    record = make()
+def test_logs_come_last_unless_the_report_is_about_programs(tmp_path, programs, order):
+    record = recorded()
+    del record.runs[programs:]
     record.logs[A, "app"] = tmp_path / "app.log"
 
     lines = record_document(Plan.parse(PLAN), record, "again").lines

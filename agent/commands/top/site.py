@@ -33,6 +33,8 @@ OLD = 30.0
 """Seconds after which an answer is shown with its time."""
 MAX_PROBLEM = 120
 """Characters of a refusal that are shown."""
+MAX_NAME = 32
+"""Characters of a node's name that are shown, so that one name does not fill the line."""
 SERF = "serfHealth"
 TONES = ("failed", "suspect", "leaving", "left", "alive")
 """The colours of a line, the worst first. They are named after the member states that have them."""
@@ -198,7 +200,7 @@ def _counted(count: int, noun: str) -> str:
 
 def _some(nodes: list[str]) -> str:
     """Name the first few nodes, and count the others. A single other one is named too."""
-    names = list(dict.fromkeys(nodes))
+    names = [shorten(name, MAX_NAME) for name in dict.fromkeys(nodes)]
     if len(names) <= MAX_NAMES + 1:
         return ", ".join(names)
     return f"{', '.join(names[:MAX_NAMES])} and {len(names) - MAX_NAMES:,} more"

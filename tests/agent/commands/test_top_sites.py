@@ -73,19 +73,45 @@ def fail(model, name, node):
 
 async def test_twenty_datacenters_fit_with_the_worst_first_and_names_as_text():
     model = await model_with(
-        *(Datacenter(f"dc{n:02}", "alive") for n in range(19)), Datacenter("west", "lost")
+        *(Datacenter(f"dc{n:02}", "alive") for n in range(19)),
+        Datacenter("north", "alive", suspected=True),
+        Datacenter("west", "lost"),
     )
-    for name in ("dc07", "dc08", "dc09"):
-        fail(model, name, "\x1b]0;title\x07")
+    for number in range(2, 9):
+        fail(model, f"dc{number:02}", "\x1b]0;title\x07")
     lines = [line.text for line in screen(model, 80, 24)]
-    start = lines.index("Other datacenters:".ljust(80))
-    assert [line.rstrip() for line in lines[start + 1 : start + 5]] == [
+    start = next(n for n, line in enumerate(lines) if line.startswith("Other datacenters: west"))
+    assert [line.rstrip() for line in lines[start + 1 : start + 9]] == [
         "✕ west: lost",
-        r"✕ dc07: 1 node failed: \x1b]0;title\x07",
-        r"✕ dc08: 1 node failed: \x1b]0;title\x07",
-        "  and 17 more, with failures in dc09",
+        *(rf"✕ dc0{n}: 1 node failed: \x1b]0;title\x07" for n in range(2, 8)),
+        "  and 14 more, with trouble in dc08, north",
     ]
     assert list(map(width_of, lines)) == [80] * 24
+
+
+@pytest.mark.parametrize("height", range(20, 31))
+async def test_other_datacenters_leave_room_for_members_and_keys(height):
+    model = await model_with(*(Datacenter(f"dc{n}", "alive") for n in range(9)))
+    (row,) = model.rows.values()
+    model.rows = {f"web-{n}": row | {"Name": f"web-{n}"} for n in range(50)}
+    critical = {
+        "Node": "one",
+        "Name": "disk",
+        "ServiceName": "",
+        "Maintenance": False,
+        "Output": "",
+    }
+    model.overview |= {"Checks": [critical] * 3, "Warnings": ["word " * 20]}
+
+    def members(lines):
+        """Count the lines of the table and of the news below it."""
+        heading = next(n for n, line in enumerate(lines) if "Status" in line.text)
+        return len(lines[heading + 1 : -2])
+
+    shown = screen(model, 80, height)
+    model.overview["Datacenters"] = []
+    assert "q quit" in shown[-1].text
+    assert members(shown) >= min(members(screen(model, 80, height)) - 3, height // 3)
 
 
 async def test_the_guide_shows_the_line_as_top_prints_it():

@@ -51,9 +51,11 @@ class Registrant(NamedTuple):
         return urlencode({"from": self.address, "token": self.token}, safe=":@")
 
     def at_present(self, digests: Container[str]) -> Registrant:
-        """Drop the token's rights unless its secret is one of those in force.
+        """Return this registrant, with its token renamed to `REVOKED` if that secret is no longer valid.
 
-        Otherwise the holder of a leaked secret would keep them after its replacement.
+        `digests` are those of the secrets now in force. A registrant without a token is returned
+        unchanged. Without this step, a check that was registered with a leaked secret would keep
+        the token's rights after the secret was replaced.
         """
         if self.token and self.secret_digest not in digests:
             return self._replace(token=REVOKED)
@@ -61,7 +63,15 @@ class Registrant(NamedTuple):
 
     @classmethod
     def parse(cls, text: str, secret_digest: str = "") -> Registrant | None:
-        """Read `text`. Return None if it names no limit."""
+        """Decode a registrant from the value of `HEADER`, or from a check's file.
+
+        Return None if the text has neither an address nor a token's name, and so restricts no
+        rights. Unknown keys, and anything after `MAX_TEXT` characters, are ignored.
+
+        Args:
+            text: a query string as the property `text` writes it, such as ``from=10.0.0.5&token=ci``.
+            secret_digest: copied into the result. Only a check's file has it; the header never does.
+        """
         if not text:
             return None
         fields = dict(parse_qsl(text[:MAX_TEXT]))

@@ -100,7 +100,10 @@ def _offer_of_run(plan: Plan) -> str:
 
 
 def beyond_own_sockets(plan: Plan) -> str:
-    """Name what own sockets cannot apply, of a plan that `needs_machines`. Empty if they will do.
+    """Return the part of a plan that the agents' own sockets cannot simulate, or "" if none.
+
+    Call it only for a plan that `needs_machines`. The text, such as "steps[3]: disk_full", begins
+    the message that refuses the plan on a system without namespaces.
 
     ``network = "isolated"`` is accepted: only programs and commands could tell the difference, and
     every plan that ``[chaos]`` draws with faults of the network has that key.
@@ -122,7 +125,14 @@ def beyond_own_sockets(plan: Plan) -> str:
 
 
 def _is_refused_beside_cuts(step: Step) -> bool:
-    """Whether the refusal names the cut that this step spoils, instead of the step alone."""
+    """Return True if own sockets are refused for this step's whole plan, not for the step alone.
+
+    These are the steps that use a command or a program, and ``plaintext``. A command or program
+    needs no namespaces by itself, but it does beside a fault of the network, because own sockets
+    cut only the traffic between our agents. So `beyond_own_sockets` skips these steps when it looks
+    for a step to blame, and names the combination afterwards: "steps[2]: cut in a plan with
+    programs or commands".
+    """
     return bool(step.command or step.nodes_from or step.program) or step.do == "plaintext"
 
 

@@ -20,7 +20,14 @@ NO_ANSWER = "-healthy got no answer when it asked again"
 
 
 class Doubts:
-    """The doubts about the members that have passed the gate. `note` prints each new one."""
+    """Collects a rollout's warnings, chiefly about what ``-healthy`` could not verify.
+
+    A doubt is a reason to trust a success less: for example, a member passed the health gate
+    without a check, or on an old result. It does not fail the rollout. Each new doubt is printed at
+    once through `note`. Those that still hold at the end are in the JSON result, and `qualify`
+    appends the first `MAX_REPEATED` to the "Done" line, so that they are not lost in earlier
+    output.
+    """
 
     def __init__(self, note: Callable[[str], None]) -> None:
         self._note = note
@@ -34,7 +41,16 @@ class Doubts:
         self._note(f"Warning: {doubt}.")
 
     def see(self, name: str, observed: ObservedState) -> None:
-        """Replace the doubts about a member, since a later look may find the check that it lacked."""
+        """Record what ``-healthy`` could not verify at a member that has passed the health gate.
+
+        A member has up to two doubts. The first is a gap in the observation: a check gave no new
+        result, the member did not answer, or the agent reported a `blind_spot`. It is printed if it
+        differs from the last observation's. The second is that the member may have passed on an old
+        result, which is printed once per member.
+
+        These replace the member's earlier doubts, because a later observation may find a check or a
+        result that was missing.
+        """
         blind_spot = observed.blind_spot if answers(observed) else NO_ANSWER
         if observed.stale:
             blind_spot = f"{observed.stale} gave no new result when -healthy asked again"

@@ -44,7 +44,16 @@ class Holdups:
     def see(
         self, turns: Mapping[str, Turn], observations: Mapping[str, ObservedState], now: float
     ) -> None:
-        """Name what keeps these members from passing the gate. Their turns are up to date."""
+        """Print a "Waiting for" line for the members that a check keeps from passing ``-healthy``.
+
+        The batch calls this after each poll, so that the user learns why it waits. `_cause` chooses
+        the text for each observed member, and `name` omits repeats and limits the rate.
+
+        Args:
+            turns: by member name. `Turn.see` must already have been given `observations`.
+            observations: what the poll returned, by member name.
+            now: the time on the rollout's clock, in seconds.
+        """
         causes = {
             name: self._cause(name, turns[name], observed, now)
             for name, observed in observations.items()
@@ -52,7 +61,12 @@ class Holdups:
         self.name(causes, now)
 
     def name(self, causes: Mapping[str, str], now: float) -> None:
-        """Print the new causes, by member. One that has to wait is printed only if it comes again."""
+        """Print one "Waiting for" line per cause, with the members for which that cause is new.
+
+        `causes` maps member names to texts, and empty texts are skipped. After `PROMPT_LINES`
+        lines, at most one is printed per `LINE_INTERVAL`. A line that this limit suppresses is not
+        queued: it appears only if a later call passes the cause again.
+        """
         members: dict[str, list[str]] = {}
         for name, cause in causes.items():
             if cause and cause not in self._named.get(name, ()):
@@ -67,7 +81,16 @@ class Holdups:
                 self._named.setdefault(name, set()).add(cause)
 
     def _cause(self, name: str, turn: Turn, observed: ObservedState, now: float) -> str:
-        """Return a text without a running count, or nothing if the member only needs time."""
+        """Return why a member has not passed ``-healthy``, or "" if there is nothing to report.
+
+        Only a member in the state `unhealthy` has a cause. It is one of these:
+
+        * The member is not healthy now. This is withheld for its first `START_DELAY` in that state.
+        * It lacks only a check's result from the end of the period, and has for `RESULT_DELAY`.
+        * A check that no line has named was critical between two polls, which restarted the period.
+
+        The text has no running count of seconds, because `name` recognizes a repeat by its text.
+        """
         if not turn.awaits_check:
             self._awaited_since.pop(name, None)
         if turn.receipt["State"] != UNHEALTHY:

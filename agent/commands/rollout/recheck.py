@@ -102,7 +102,12 @@ class Recheck:
     def _look(
         self, names: list[str], max_age: float, *, accepts_stale: bool = False
     ) -> Waiting[list[str]]:
-        """Update the turns of some members. Return those that seem well, but by an old result."""
+        """Poll members that have passed the health gate, and update their turns and the report.
+
+        The members rerun each check whose result is more than `max_age` seconds old. Return those
+        that seem healthy but still lack such a new result, so that the caller can poll them again.
+        With `accepts_stale`, they get a warning instead, and the returned list is empty.
+        """
         self._remote.deadline = self._clock.now + batch_seconds(self._options)
         observations = yield from self._remote.look(names, max_age=max_age)
         stale = []
@@ -126,6 +131,10 @@ class Recheck:
         return [name for name in names if self._passed[name].is_open]
 
     def _is_overdue(self, name: str, noticed_at: float) -> bool:
-        """A member that recovers before the deadline still gets the full ``-healthy`` period."""
+        """Return True if a member that was found unhealthy at `noticed_at` has run out of time.
+
+        It gets as long as a batch does. If its checks are no longer critical, it also gets the
+        ``-healthy`` period, so that a recovery just before the deadline can still count.
+        """
         grace = self._options.healthy if name in self._recovering else 0.0
         return self._clock.now >= noticed_at + batch_seconds(self._options) + grace

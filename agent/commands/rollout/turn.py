@@ -102,7 +102,15 @@ class Turn:
             self.is_earlier = False
 
     def _with_memory(self, observed: ObservedState, now: float) -> ObservedState:
-        """Add what earlier looks have shown."""
+        """Return `observed`, corrected by what earlier polls of this member have shown.
+
+        * The first outcome of the handler replaces the present receipt, since a member of an earlier
+          release forgets it at a restart.
+        * `healthy_for` is at most the time for which this command has seen the member alive and healthy.
+        * Silence is ignored if the member has an outcome and was absent before its turn too, or if it
+          has a receipt but no outcome yet.
+        * `recovered` is cleared once the member reports a whole ``-healthy`` period without a failure.
+        """
         # Only the member knows of a break between two looks, and only we that it was unreachable.
         well_for = 0.0 if self._well_since is None else now - self._well_since
         # One that gave no report before its turn either may only have its TCP port blocked.

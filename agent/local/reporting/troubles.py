@@ -68,7 +68,12 @@ class Trouble:
             self.reported_for += seconds
 
     def awaits_incident(self, delay: float) -> bool:
-        """Whether it has lasted for the delay, and its incident may not have opened yet."""
+        """Return True if this failure deserves an incident that may not have opened yet.
+
+        Without an incident ID, that is so once the check has been critical for `delay` seconds.
+        With one, it is so for `TIME_TO_OPEN`, unless the ID was restored from before this start.
+        `Troubles.update` keeps a reaped check for that long, so that its failure is still reported.
+        """
         if not self.key:
             return self.critical_for >= delay
         return not self.is_restored and self.reported_for < TIME_TO_OPEN
@@ -135,7 +140,14 @@ class Troubles:
             self.incomplete.add(new)
 
     def time_to_change(self, delay: float) -> float:
-        """Return the seconds until a trouble has lasted or recovered, if no reading changes."""
+        """Return the seconds until the next tracked check reaches `delay`, if no reading changes.
+
+        A critical check reaches it when its critical time adds up to `delay`, and has then lasted
+        long enough to be reported. A good check reaches it when it has been good for `delay`, and
+        has then recovered. The result is infinite if no check is counting towards either. The
+        reporter sleeps no longer than this, because no change of a check's status would wake it at
+        that moment.
+        """
         seconds = inf
         for trouble in self.by_check.values():
             if trouble.reading is Reading.GOOD:

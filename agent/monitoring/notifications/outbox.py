@@ -209,7 +209,12 @@ class Outbox(ABC):
                 await self._wake.wait()
 
     async def _back_off(self, seconds: float) -> None:
-        """Wait, but only until this agent is no longer cut off. The receiver may then be in reach."""
+        """Sleep for `seconds` before a retry, or until this agent's own isolation ends.
+
+        The sign of that is a newly queued end of an incident in which this agent could not reach
+        other members. The same network fault may have made the post fail, so a retry is worthwhile
+        at once.
+        """
         began_at = time.monotonic()
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds):
@@ -238,7 +243,13 @@ class Outbox(ABC):
         return due
 
     async def _verify(self, messages: list[Waiting]) -> None:
-        """Put off each `open` whose members answer again. Its end will soon replace it."""
+        """Postpone by `RECHECK` each `open` whose incident seems to be over already.
+
+        `Tracker.seems_over` decides that, usually by pinging the members. The pool can be slow to
+        notice a repair, and the incident's end will then replace the waiting `open`, which spares
+        the receiver an outdated alarm. A message is no longer postponed once it has seemed over for
+        `MAX_DOUBT`. Only the first `MAX_VERIFIED` of `messages` are checked.
+        """
 
         async def verify(message: Waiting) -> None:
             if not await self._tracker.seems_over(message.incident):

@@ -40,7 +40,16 @@ def _posted_key(incident_id: str) -> bytes:
 
 
 class Rounds:
-    """Reads and advances the positions that an election keeps."""
+    """Counts how often each incident ID has been opened and resolved at one webhook receiver.
+
+    An ID can recur, so "a `resolved` was delivered" may be about an earlier incident. A round is
+    one use of the ID, up to the delivery of its `resolved`. `WebhookOutbox` asks this class which
+    round is open and which have ended, so that it neither repeats another agent's message nor drops
+    a new one as a repeat.
+
+    The class has no state of its own. It keeps its counters in `SenderElection.numbers`, and the
+    election exchanges the positions (see the module's docstring) with other agents.
+    """
 
     def __init__(self, election: SenderElection) -> None:
         self._election = election
@@ -55,16 +64,25 @@ class Rounds:
         return ended + 1 if is_open else None
 
     def note_delivery(self, incident_id: str, *, is_open: bool) -> None:
-        """Count a message that this agent has posted. Call it before its date is noted."""
+        """Advance the ID's position for an `open` or a `resolved` that this agent has posted.
+
+        For an `open`, also record its round for `is_over`. Call this before `SenderElection.note`
+        records the delivery's time. A recorded time implies a position too, so the first `resolved`
+        would otherwise end two rounds.
+        """
         position = 2 * self.ended(incident_id) + (1 if is_open else 2)
         self._election.note_number(position_key(incident_id), position)
         if open_round := self.open_round(incident_id):
             self._election.note_number(_posted_key(incident_id), open_round)
 
     def is_over(self, incident_id: str, number: int) -> bool:
-        """Tell whether the numbers alone prove that a round needs no further end.
+        """Return True if the counters prove that the `resolved` of round `number` was delivered.
 
-        An agent that posts while it is cut off may open a round that the others have long ended.
+        That is so once at least `number` rounds have ended, with one exception. If `number` is the
+        last round whose `open` this agent posted, and no round is open now, the result is False.
+        The agent may have posted while it was cut off, under a number that the others had long
+        ended, so the receiver may still show that alarm. The caller then decides by the delivery
+        times.
         """
         is_ours = self._election.numbers.get(_posted_key(incident_id)) == number
         if is_ours and not self.open_round(incident_id):

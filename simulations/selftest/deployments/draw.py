@@ -126,7 +126,11 @@ def _insert_days(rng: Random, steps: list[Step]) -> None:
 
 
 def _retry_round(rng: Random, size: int) -> _Steps:
-    """Retry at machines that are younger than the event, which another may have followed."""
+    """Yield a round that retries a retained deployment at two machines that joined after it.
+
+    Before each machine joins, a newer deployment may be retained, or the first may be forgotten.
+    `size` is the number of machines so far, from which the new ones get their names.
+    """
     selectors = "", "", "web", "^m"
     first = people.Deploy("retried", rng.choice(selectors), retain=True)
     yield from (machines.Calm(), first, people.AwaitCommands())
@@ -175,7 +179,13 @@ class _Author:
             yield from self._miss_rotation()
 
     def write_rollouts(self, number: int) -> _Steps:
-        """The troubles take turns from story to story, so that a few seeds have them all."""
+        """Yield the steps of a story of `ROLLOUTS` rollouts, each with a fault from `TROUBLES`.
+
+        Each rollout deploys a new version with random flags, and a `Calm` step separates it from
+        the next. Its fault is not random: `number`, which is half the seed, is the first rollout's
+        index into `TROUBLES`, and each later one moves on by `_STRIDE`. So a few consecutive odd
+        seeds cover all faults. On average, one rollout in four gets a second, random fault.
+        """
         rng = self._rng
         troubles = list(TROUBLES.values())
         for index in range(ROLLOUTS):

@@ -54,7 +54,12 @@ def judge_rollout(history: History, rollout: Deployment, *, is_listed: bool) -> 
 
 
 def _reckless_batches(history: History, command: Command) -> Iterator[str]:
-    """A resume may go past earlier failures, so only the command's own turns count."""
+    """Yield a D3 violation for each batch that a command began despite too many failed turns.
+
+    A turn has failed if `_faults` lists its member when the batch begins, and the limit is
+    ``-max-failures``. Only members to which this command sent the event count, because a resumed
+    rollout may go past the failures of earlier commands.
+    """
     rollout = command.deployment
     for at in sorted(set(command.sent_at.values())):
         earlier = {name for name, sent_at in command.sent_at.items() if sent_at < at}
@@ -66,7 +71,11 @@ def _reckless_batches(history: History, command: Command) -> Iterator[str]:
 
 
 def _turns(history: History, rollout: Deployment, at: float) -> Iterator[Run]:
-    """Yield the runs that a command had to watch, and that still count at some time."""
+    """Yield the handler runs of a rollout by which its commands are judged at the time `at`.
+
+    A run counts if a command of the rollout sent its member the event before `at`, the run is the
+    latest that has begun on that machine by then, and the machine is not retired.
+    """
     commands = history.commands_of(rollout)
     for run in history.runs_of(rollout):
         name = run.machine.name
@@ -177,7 +186,13 @@ def _is_seen_away(history: History, command: Command, name: str) -> bool:
 
 
 def _left_behind(history: History, rollout: Deployment) -> Iterator[str]:
-    """A rollout that has stopped leaves no event for the members that were away or dead."""
+    """Yield a D13 violation for each absent member that ran a stopped rollout on its return.
+
+    A rollout that stops must leave no event for the members that were away or dead, or they would
+    install a version that was stopped. It counts as stopped if it never addressed some selected
+    member that was running, or if no run had succeeded when its last command ended. Nothing is
+    judged if `History.is_cut` holds for that time.
+    """
     commands = history.commands_of(rollout)
     start = history.horizon(rollout.began_at)
     end = commands[-1].ended_at

@@ -112,7 +112,12 @@ def _named_checks(message: Message, name: str) -> set[str]:
 
 
 def _called_unhealthy(message: Message) -> list[str]:
-    """Return the members in the text of an ``open``. It omits some of many, and the recovered."""
+    """Return the members that the text of an ``open`` message says are unhealthy now.
+
+    These are the names before the word "unhealthy", as in "m1 and m2 are unhealthy". They can be
+    fewer than `Message.members`: the text shortens a long list, and leaves out or names later the
+    members that have recovered. The rules about what the text claims therefore use this list.
+    """
     return _MEMBER.findall(message.text.partition(" unhealthy")[0])
 
 
@@ -155,7 +160,13 @@ def _deadlines(truth: Truth, case: Case) -> Iterator[float]:
 
 
 def _has_missed_its_group(truth: Truth, case: Case, at: float) -> bool:
-    """A known limit: the ``open`` of a group may lack a member that was away just then."""
+    """Return True if a known limit excuses that no open incident names this failure at `at`.
+
+    The ``open`` of a group can lack a member that was out of touch when it was sent. The excuse
+    needs an incident that is open at `at`, and three facts: the member was out of touch in the
+    `NEWS_TIME` before its ``open``, the failure may have been reportable by then, and a message
+    that ends an incident with that ID names the member.
+    """
     return any(
         truth.was_apart([case.member], Span(one.at - NEWS_TIME, one.at))
         and truth.may_be_reported(case, one.at)
@@ -201,7 +212,12 @@ def _unheld(truth: Truth) -> Iterator[str]:
 
 
 def _groups(truth: Truth) -> Iterator[list[Case]]:
-    """Yield the applications that died together and for long enough, in a whole pool."""
+    """Yield each group of application failures that a single ``open`` message must name together.
+
+    A group has the cases of one `Pattern.DEATH` failure on at least two members. The failure must
+    last for the report delay plus `TELLING_TIME`, and all agents must be running and in touch for
+    that time. Members that are in maintenance during it are left out.
+    """
     for failure in dict.fromkeys(case.failure for case in truth.course.cases):
         cases = [case for case in truth.course.cases if case.failure == failure]
         start = min(case.down[0].start for case in cases)
@@ -226,7 +242,11 @@ def _scattered(truth: Truth) -> Iterator[str]:
 
 
 def _repeated(truth: Truth) -> Iterator[str]:
-    """Only during a cut may two agents tell of one application."""
+    """Yield a violation for each ``open`` that duplicates one whose incident is still open.
+
+    Two messages are duplicates if they have the same ID, or name the same check of the same member.
+    That is allowed only if a network cut kept their senders from agreeing.
+    """
     for one in _opens(truth):
         for other in _open_at(truth, one.at):
             is_same = one.id == other.id or any(
@@ -269,7 +289,12 @@ def _falsely_resolved(truth: Truth) -> Iterator[str]:
 
 
 def _falsely_closed(truth: Truth) -> Iterator[str]:
-    """An incident closes only if a member has gone, or has recovered out of the sender's sight."""
+    """Yield a violation for each incident that ended as "closed", not "resolved", without a reason.
+
+    There are two valid reasons. One of its members has left, or was removed or reaped. Or a member
+    has recovered, and it or the sender was out of touch at some earlier time, so that the sender
+    may have missed the recovery.
+    """
     for one in _ends(truth):
         if one.ending == Ending.RETURNED:
             continue

@@ -125,7 +125,13 @@ class Truth:
     # Their applications
 
     def may_be_reported(self, case: Case, at: float) -> bool:
-        """Whether an application may have been critical for the delay, outside of maintenance."""
+        """Return True if an agent could rightly have reported this application's failure by `at`.
+
+        That needs critical time that adds up to the report delay, outside maintenance and pauses. A
+        healthy stretch longer than the delay resets the sum. The estimate errs on the high side: it
+        allows for the check's interval, and for a pause that the agent did not notice. `due_spans`
+        is the counterpart that errs on the low side.
+        """
         pauses = self._suffered(case.member, Kind.PAUSE)
         excused = self.maintenance(case.member) + pauses
         seconds = 0.0
@@ -144,7 +150,13 @@ class Truth:
         return False
 
     def due_spans(self, case: Case) -> Iterator[Span]:
-        """Yield from when to when an application had surely lasted, and its agent could say so."""
+        """Yield the time spans in which this application's failure was certainly due to be reported.
+
+        Each lies in a stretch in which the member was not `silenced`. It begins when the down time
+        in that stretch adds up to the report delay, less one check interval per outage, and ends
+        with the stretch or with the last outage. A healthy time that the agent may have taken for a
+        recovery resets the sum.
+        """
         whole = Span(case.down[0].start, case.down[-1].end)
         for stretch in _without(whole, self.silenced(case.member)):
             seconds = 0.0
@@ -159,7 +171,12 @@ class Truth:
                     break
 
     def may_have_recovered(self, case: Case, since: float, at: float) -> bool:
-        """Whether an application was up for the delay, at some time between two others."""
+        """Return True if an agent could rightly have seen this application recover from `since` to `at`.
+
+        That needs a stretch, ending no earlier than `since`, in which the application was up for
+        the report delay less one check interval. An outage that the check may have missed does not
+        interrupt the stretch, but does not count as time up either.
+        """
         # A check can miss what is shorter than its interval, and all that happens while it does not run.
         seen = (part for one in case.down for part in _without(one, self.blind(case.member)))
         down = [one for one in seen if one.end - one.start > CHECK_INTERVAL]

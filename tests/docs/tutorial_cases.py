@@ -17,7 +17,6 @@ from tests.docs.steps import (
     prepare_terminal,
     shows,
     take_step,
-    take_steps_in_one_shell,
     type_in,
     work_in,
 )
@@ -27,13 +26,12 @@ from tests.support.terminal import on_a_terminal
 
 pytestmark = pytest.mark.timeout(200)
 
-JOIN = "Join two agents"
 START = "Start five agents"
 ON_THE_AGENTS = ("Fire an event", "Break a member")
 FORCE_LEAVE = "Force it to leave"
 SPLIT = "Split the pool"
-ROLL_OUT = "Roll out a version"
 FAULTS = "Run a cluster under faults"
+NOTIFIED = "notification: Open in dc1: node5 failed"
 ANSWERS = {
     "kill node5": "killed node5",
     "restart node5": "node5 alive",
@@ -59,21 +57,32 @@ async def take_steps(title, first):
             await first.type(line, ANSWERS[line])
 
 
+async def roll_out_two_versions():
+    """Check what the guide to deployments says of the tutorial's agents."""
+    assert "`v2-bad` fails on node3" in page("guide/deploy")
+    assert "`.run/node3/version`" in page("guide/deploy")
+    await take_step(
+        "gossip event -where=app=web -batch=2 deploy v2-bad  # exits with 2",
+        "batch 1 of 3  node1, node2 handled\n"
+        "batch 2 of 3  node3 failed, exit 3: this version does not start; node4 handled\n"
+        "Stopped: 3 handled, 1 failed, 1 not started.",
+    )
+    await take_step(
+        "gossip event -where=app=web -batch=2 deploy v2\ncat .run/node3/version",
+        "Done: 5 handled.\nv2",
+    )
+
+
 async def test_no_section_with_commands_is_left_out():
-    titles = (JOIN, START, *ON_THE_AGENTS, FORCE_LEAVE, SPLIT, ROLL_OUT, FAULTS)
+    titles = (START, *ON_THE_AGENTS, FORCE_LEAVE, SPLIT, FAULTS)
     covered = "".join(section("guide/tutorial", title) for title in titles)
 
     assert STEP.findall(covered) == STEP.findall(page("guide/tutorial"))
 
 
-async def test_the_part_on_two_agents():
-    await take_steps_in_one_shell(section("guide/tutorial", JOIN))
-
-
 async def test_the_parts_on_five_agents(tmp_path, monkeypatch):
     command, in_the_second = blocks("sh", section("guide/tutorial", START))
     (listed,) = blocks("text", section("guide/tutorial", START))
-    notified = blocks("text", section("guide/tutorial", "Break a member"))[-1]
     start = shlex.split(command)
 
     async with on_a_terminal(start, tmp_path) as first:
@@ -84,13 +93,13 @@ async def test_the_parts_on_five_agents(tmp_path, monkeypatch):
         await prepare_terminal(in_the_second, monkeypatch)
         for title in ON_THE_AGENTS:
             await take_steps(title, first)
-        await eventually(lambda: shows(printed(), notified), within=60, what=printed)
+        await eventually(lambda: shows(printed(), NOTIFIED), within=60, what=printed)
         await take_steps(FORCE_LEAVE, first)
         await take_steps(SPLIT, first)
         await first.shows("event postcard")
         assert printed().index("healed") < printed().index("event postcard")
         await take_step("gossip members", "alive\n" * 5)
-        await take_steps(ROLL_OUT, first)
+        await roll_out_two_versions()
 
 
 async def test_the_part_on_faults():

@@ -46,9 +46,9 @@ IN_THE_GUIDE = (
 )
 """The figures of the guide's sweep of our own protocol. The terminal shows all but the last."""
 
-LOST = section("guide/simulations", "How soon is a lost datacenter noticed?")
+LOST = section("reference/sweeps", "How soon is a lost datacenter noticed?")
 OF_THE_LOST = ("wan_kill_all_s", "packets_per_member_s", "bytes_per_member_s")
-"""The figures that the terminal shows for the guide's sweep of the WAN pool."""
+"""The figures that the terminal shows for the manual's sweep of the WAN pool."""
 
 
 def command_of(plan):
@@ -175,7 +175,7 @@ def _sweep(command, folder):
 
 
 def take_lost_datacenter():
-    """Run the guide's sweep of the WAN pool, keep its plot, and return its figures."""
+    """Run the manual's sweep of the WAN pool, keep its plot, and return its figures."""
     virtual, _confirming = commands("gossip simulate sweep", LOST)
     with tempfile.TemporaryDirectory() as folder:
         document = _sweep(virtual[2:], folder)

@@ -1,6 +1,6 @@
-"""The fleet guide's nightly job and certificate, at an agent that `init -root-only` has set up.
+"""The manual's nightly job and certificate, at an agent that `init -root-only` has set up.
 
-The file and the heartbeat are the guide's. To see the alarms, only the two durations are shortened.
+The file and the heartbeat are the page's. To see the alarms, only the two durations are shortened.
 """
 
 import shlex
@@ -11,7 +11,7 @@ from tests.support.howto import LIMIT, follow, receiver
 from tests.support.pages import blocks, section
 from tests.support.prerequisites import require_program
 
-SECTION = section("guide/fleet", "Watch a nightly job and a certificate")
+SECTION = section("reference/systemd", "Watch a nightly job and a certificate")
 (CHECKS,) = blocks("hcl", SECTION)
 (HEARTBEAT,) = blocks("sh", SECTION)
 

@@ -20,7 +20,9 @@ from tests.support.pages import page
 if TYPE_CHECKING:
     from pathlib import Path
 
-PAGE = page("guide/simulations") + page("reference/plans") + page("reference/programs")
+PAGE = "".join(
+    map(page, ("guide/simulations", "reference/plans", "reference/programs", "reference/sweeps"))
+)
 COMMANDS = internals.subcommands(command_line())
 
 

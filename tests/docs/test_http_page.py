@@ -48,7 +48,7 @@ def shown(heading: str) -> Any:
 
 
 def test_the_numbers_of_status_are_those_of_the_library() -> None:
-    rows = re.findall(r"(?m)^\| (\d) \| (\w+) \|", example("List members"))
+    rows = re.findall(r"\b(\d) for\s(\w+)", example("List members"))
 
     assert {int(number): name for number, name in rows} == {
         status.value: status.name.lower() for status in MemberStatus if status.value

@@ -27,7 +27,12 @@ DEPLOY, FIRE = blocks("sh", section(GUIDE, "An agent beside your application"))
 (RETAIN,) = blocks("sh", section(GUIDE, "What a new pod gets"))
 (WITH_A_SERVER,) = blocks("sh", section(GUIDE, "With a server"))
 ROTATE, DELETE_OLD_VOLUME = blocks("sh", section(GUIDE, "Change the key"))
-ROTATE_WITH_A_SERVER, REPLACE_VOLUME = blocks("sh", section("reference/agents", "Containers"))
+ROTATE_WITH_A_SERVER = (  # with the changes that the guide names
+    ROTATE.replace("deploy/web -c agent", "gossip-0")
+    .replace("web-gossip", "gossip-key")
+    .replace("--from-file=chat-url", "")
+)
+(REPLACE_VOLUME,) = blocks("sh", section("reference/agents", "Containers"))
 
 ALIVE, LEFT = 1, 3
 CURL_CANNOT_CONNECT = "7"

@@ -125,7 +125,7 @@ def beyond_own_sockets(plan: Plan) -> str:
 
 
 def _is_refused_beside_cuts(step: Step) -> bool:
-    """Return True if own sockets are refused for this step's whole plan, not for the step alone.
+    """Return True if the step needs namespaces only in a plan that also has a network fault.
 
     These are the steps that use a command or a program, and ``plaintext``. A command or program
     needs no namespaces by itself, but it does beside a fault of the network, because own sockets

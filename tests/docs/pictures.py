@@ -45,7 +45,7 @@ def take_timeline():
 
 
 def take_lost_writes():
-    """The writes that Redis Sentinel loses. The guide to simulations quotes this run's result."""
+    """The writes that Redis Sentinel loses. The reference on programs quotes this run's result."""
     plan = DOCS / "examples" / "redis" / "plan.toml"
     with tempfile.TemporaryDirectory() as folder:
         command = [sys.executable, "-m", "simulations", "cluster", plan, "--out", folder]

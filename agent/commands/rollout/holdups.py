@@ -88,6 +88,7 @@ class Holdups:
         * The member is not healthy now. This is withheld for its first `START_DELAY` in that state.
         * It lacks only a check's result from the end of the period, and has for `RESULT_DELAY`.
         * A check that no line has named was critical between two polls, which restarted the period.
+          This too is withheld if it happened within `START_DELAY`.
 
         The text has no running count of seconds, because `name` recognizes a repeat by its text.
         """

@@ -2,6 +2,7 @@
 
 import runpy
 import socket
+from dataclasses import dataclass
 from unittest.mock import patch
 
 import pytest
@@ -24,9 +25,11 @@ def test_a_replacement_after_the_import_is_used(kind):
         def __new__(cls, *_arguments):
             raise RuntimeError("blocked")
 
-    def blocked(*_arguments):
-        raise RuntimeError("blocked")
+    @dataclass
+    class Unhashable:
+        def __call__(self, *_arguments):
+            raise RuntimeError("blocked")
 
-    for replacement in (Blocked, blocked):
+    for replacement in (Blocked, Unhashable()):
         with patch("socket.socket", replacement), pytest.raises(RuntimeError, match="blocked"):
             sockets.bound_socket(kind, "127.0.0.1", 0).close()

@@ -242,7 +242,9 @@ async def test_make_run_is_interactive_only_on_a_terminal(tmp_path, ending, flag
         f"make -s -C {shlex.quote(os.fspath(ROOT))} run RUNS= PYTHON=echo {ending}; echo finished"
     )
 
-    async with on_a_terminal(["sh", "-c", line], tmp_path, {"MAKEFLAGS": ""}) as terminal:
+    outer_make = {"MAKEFLAGS": "", "EXIT": ""}  # it exports the variables of its command line
+
+    async with on_a_terminal(["sh", "-c", line], tmp_path, outer_make) as terminal:
         printed = await terminal.shows("finished")
 
     assert printed.partition("--keep .run")[2].split() == [*flags, "finished"]

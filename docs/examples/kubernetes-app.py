@@ -38,7 +38,8 @@ def fire(name: str, payload: str) -> None:
 
 def show(kind: str, event: dict[str, Any]) -> None:
     """Print an event. Your application would act on it."""
-    print(kind, event["Name"], base64.b64decode(event["Payload"] or "").decode(errors="replace"))
+    payload = base64.b64decode(event["Payload"] or "").decode(errors="replace")
+    sys.stdout.write(f"{kind} {event['Name']} {payload}\n")  # one write, which `stop` cannot split
 
 
 def stop(*_: object) -> None:

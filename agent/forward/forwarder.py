@@ -80,7 +80,7 @@ AVOID = 30.0
 FOREIGN_WARNING_INTERVAL = 600.0
 """Seconds between warnings about a datacenter of Consul's servers, which a web UI keeps asking."""
 REMEMBERED = 256
-"""Maximum number of remembered challenges, failures and warnings, of each."""
+"""Maximum entries in each of the tables of challenges, failures and warnings."""
 
 # Released commands match these three texts, and `UNREACHED`.
 NO_PATH = "No path to datacenter"

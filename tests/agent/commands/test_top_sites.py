@@ -71,6 +71,7 @@ def fail(model, name, node):
     model.receive("site", (model.sites[name], "critical", Answer.of([check(node)], 100, at)))
 
 
+@pytest.mark.slow
 async def test_twenty_datacenters_fit_with_the_worst_first_and_names_as_text():
     model = await model_with(
         *(Datacenter(f"dc{n:02}", "alive") for n in range(19)),

@@ -315,7 +315,7 @@ class RealFaults:
         for name in step.names():
             host = self._pool.hosts.get(name)
             if host is None:
-                self._record.began(name, self._observer.now)
+                self._record.began(name, self._observer.now, number)
                 joined.append(await self._pool.start(name, self._connect_new))
             elif not host.running:
                 await self._restart(host, step, number)
@@ -344,7 +344,7 @@ class RealFaults:
     async def _do_leave(self, step: Step, number: int) -> list[Host]:
         hosts = self._chosen(step, number, running=True)
         for host in hosts:
-            self._record.ended(host.name, self._observer.now, "leave")
+            self._record.ended(host.name, self._observer.now, "leave", number)
         await asyncio.gather(*(self._pool.leave(host, step.timeout) for host in hosts))
         return hosts
 
@@ -369,7 +369,7 @@ class RealFaults:
         if step.kills_machine:
             self._network.bury(host.name for host in hosts)
         for host in hosts:
-            self._record.ended(host.name, self._observer.now, "kill")
+            self._record.ended(host.name, self._observer.now, "kill", number)
         await asyncio.gather(*(self._kill(host, step, number) for host in hosts))
         return hosts
 
@@ -395,9 +395,9 @@ class RealFaults:
 
     async def _restart(self, host: Host, step: Step, number: int) -> None:
         if host.running:
-            self._record.ended(host.name, self._observer.now, "restart")
+            self._record.ended(host.name, self._observer.now, "restart", number)
         at = self._observer.now
-        self._record.began(host.name, at)
+        self._record.began(host.name, at, number)
         self._active.note_running([host.name])
 
         def connect(name: str) -> None:
@@ -416,9 +416,7 @@ class RealFaults:
 
     async def _do_pause(self, step: Step, number: int) -> list[Host]:
         hosts = self._chosen(step, number, running=True)
-        now = self._observer.now
         for host in hosts:
-            self._record.paused(host.name, now, now + step.seconds)
             host.agent.process.signal(signal.SIGSTOP)  # all at once, as `pause` waits for each
         await asyncio.gather(*(self._pause(host, step) for host in hosts))
         return hosts

@@ -66,7 +66,7 @@ class Traffic:
 
     def _is_undisturbed(self, host: Host) -> bool:
         lives = self._record.lives.get(host.name, ())
-        was_paused = any(name == host.name for _, _, name in self._record.pauses)
+        was_paused = bool(self._record.pauses_of(host.name))
         return not was_paused and all(not life.began and life.ended is None for life in lives)
 
 

@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING
 
 from simulations.cluster.results.acceptances import acceptances
 from simulations.cluster.results.reach import listed
-from simulations.cluster.results.record import WITHIN_STEP
 from simulations.local.agent import ALIVE
 
 if TYPE_CHECKING:
@@ -76,9 +75,8 @@ def _done_at(record: Record, deed: Deed) -> float:
         turn
         for name in deed.whom
         for life in record.lives.get(name, ())
-        # A start that soon follows a kill belongs to another step.
-        for turn in (life.ended, None if deed.what == "kill" else life.began)
-        if turn is not None and deed.at <= turn <= deed.at + WITHIN_STEP
+        for turn, step in ((life.began, life.began_by), (life.ended, life.ended_by))
+        if turn is not None and step is not None and step == deed.step
     ]
     return max([deed.until, *turns])
 

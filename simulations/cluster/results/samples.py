@@ -235,11 +235,10 @@ def _traffic(record: Record) -> dict[str, float]:
     Before the first step, the gossip of the joins still echoes. A killed agent takes its counters
     with it, and a paused one cannot report them.
     """
-    paused = {name for _, _, name in record.pauses}
     readings: list[tuple[Sent, Sent]] = []
     for name, before in record.sent.before.items():
         after = record.sent.after.get(name)
-        if after is None or after.at <= before.at or name in paused:
+        if after is None or after.at <= before.at or record.pauses_of(name):
             continue
         ended = record.lives[name][0].ended
         if ended is None or ended > after.at:

@@ -67,7 +67,6 @@ def test_old_news_that_reaches_a_new_node_is_no_false_alarm():
 def test_old_news_during_a_pause_is_not_blamed_on_the_pause():
     record = restarted_together()
     record.did(18.2, 20.0, "pause", [C])
-    record.paused(C, 18.2, 20.0)
     record.saw(B, C, FAILED, 18.4)
 
     assert measure(record)["paused_called_failed"] == 0
@@ -149,7 +148,7 @@ def test_each_pool_has_its_own_old_news():
 
 def test_the_members_are_named_in_the_terminal_on_the_page_and_in_json():
     record = made_up(A, B, C)
-    record.paused(A, 4.0, 6.0)
+    record.did(4.0, 6.0, "pause", [A])
     for by, about, at in [(B, A, 5.0), (C, B, 7.0), (B, C, 8.0), (A, C, 9.0)]:
         record.saw(by, about, FAILED, at)
 

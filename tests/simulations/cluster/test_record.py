@@ -96,7 +96,7 @@ def test_restart_before_detection_counts_as_no_detection() -> None:
 
 def test_failure_of_a_paused_node_is_not_a_false_alarm() -> None:
     record = three()
-    record.paused("b", 5.0, 8.0)
+    record.did(5.0, 8.0, "pause", ["b"])
     record.saw("a", "b", FAILED, 7.0)
     record.saw("c", "b", FAILED, 8.5)
     assert false_alarms(record) == 1
@@ -261,7 +261,7 @@ def test_timeline_has_one_lane_per_member() -> None:
     record = killed(three(), noticed={"a": 4.0, "b": 5.0})
     record.began("late", 20.0)
     record.saw("a", "late", ALIVE, 21.0)
-    record.paused("a", 11.0, 12.0)
+    record.did(11.0, 12.0, "pause", ["a"])
     record.length = 30.0
 
     story = lanes(record, "Title")
@@ -275,13 +275,16 @@ def test_timeline_has_one_lane_per_member() -> None:
     ]  # fmt: skip
     assert found["c"].stopped == [(10.0, 30.0)]
     assert found["late"].states == [(0.0, 21.0, "unknown"), (21.0, 30.0, "alive")]
-    assert [(step.at, step.what, step.whom) for step in story.plan] == [(10.0, "kill", "c")]
+    assert [(step.at, step.what, step.whom) for step in story.plan] == [
+        (10.0, "kill", "c"),
+        (11.0, "pause", "a"),
+    ]
 
 
 def test_large_timeline_shows_only_members_that_changed() -> None:
     record = Record("processes")
     record.begin(f"node-{number:03}" for number in range(100))
-    record.paused("node-050", 1.0, 2.0)
+    record.did(1.0, 2.0, "pause", ["node-050"])
     record.length = 9.0
 
     story = lanes(record, "Title")

@@ -219,7 +219,7 @@ def test_traffic_is_that_of_the_processes_that_ran_throughout():
     record = made_up("steady", "restarted", "paused")
     record.ended("restarted", 10.0, "restart")
     record.began("restarted", 10.0)
-    record.paused("paused", 12.0, 13.0)
+    record.did(12.0, 13.0, "pause", ["paused"])
     for name in record.lives:
         record.sent.before[name] = Sent(10.0, 100, 5000)
         record.sent.after[name] = Sent(20.0, 130, 7000) if name == "steady" else Sent(20.0, 1, 1)

@@ -42,5 +42,6 @@ def reuse_address(
     pool = f"strangers-{world.covered['addresses_reused']}"
     ip, port = host.address
     first = world.add(f"{pool}-a", pool=pool, keyring=keyrings[0], **settings)
-    heir = world.add(f"{pool}-b", ip=ip, port=port, pool=pool, keyring=keyrings[1], **settings)
+    settings["port"] = port  # a plan's settings may name it too
+    heir = world.add(f"{pool}-b", ip=ip, pool=pool, keyring=keyrings[1], **settings)
     world.join(heir, first)

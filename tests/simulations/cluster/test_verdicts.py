@@ -246,3 +246,12 @@ def test_similar_programs_and_verdicts_of_many_nodes_share_lanes():
         "app on 29 nodes", "app on node-007",
     ]  # fmt: skip
     assert found["app on node-007"].stopped == [(2.0, 4.0), (9.0, 20.0)]
+
+
+def test_a_port_in_the_settings_survives_a_restart_and_a_reused_address():
+    steps = {**KILL, "do": "restart"}, {**KILL, "at": 2, "do": "reuse_address"}
+
+    record = run_virtual(Plan.parse(plan_data(*steps, settings={"port": 7000})), 1)
+
+    assert [deed.what for deed in record.deeds] == ["restart", "reuse_address"]
+    assert not record.problems

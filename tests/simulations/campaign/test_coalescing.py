@@ -1,0 +1,59 @@
+"""With ``coalesce_period``, only S17's comparison of events and table is skipped."""
+
+import pytest
+
+from gossip.events import MemberFailed, MemberLeft, MemberReaped
+from simulations.__main__ import main
+from simulations.campaign.campaign import run_plan
+from simulations.campaign.checkers.telling import EventsMatchTable, LeaveIsFinal
+from simulations.plans.plan import Plan, Step
+from simulations.world.watch import Watch
+from simulations.world.world import World
+
+SERF = {"coalesce_period": 3, "quiescent_period": 1}
+
+
+@pytest.mark.slow
+def test_a_plan_without_faults_passes(tmp_path, capsys):
+    path = tmp_path / "plan.toml"
+    path.write_text("seconds = 5\nsettings = { coalesce_period = 3, quiescent_period = 1 }\n")
+
+    assert main(["run", str(path)]) == 0
+    assert "not checked" not in capsys.readouterr().out
+
+
+@pytest.mark.slow
+def test_the_calm_phase_still_runs():
+    result = run_plan(Plan(nodes=3, seconds=5, settings=SERF), 1)
+
+    assert (result.violations, result.skipped_invariants) == ([], [])
+    assert {"L1", "L4", "L5", "L9"} <= result.times.keys()
+
+
+@pytest.mark.slow
+def test_s18_a_return_and_a_failure_in_one_burst_are_no_failure_after_a_leave():
+    steps = (
+        Step(at=1, do="leave", nodes="node-002"),
+        Step(at=40, do="restart", nodes="node-002"),
+        Step(at=43, do="kill", nodes="node-002"),
+    )
+    settings = {"coalesce_period": 30, "quiescent_period": 30}
+
+    assert run_plan(Plan(nodes=3, seconds=80, steps=steps, settings=settings), 1).violations == []
+
+
+@pytest.mark.parametrize(
+    ("invariant", "kinds"),
+    [("S17", (MemberReaped, MemberReaped)), ("S18", (MemberLeft, MemberFailed))],
+)
+def test_an_impossible_sequence_of_events_is_still_caught(invariant, kinds):
+    watch = Watch([EventsMatchTable, LeaveIsFinal])
+    world = World(1, watch=watch)
+    host = world.add("a", **SERF)
+    world.run(5)
+    member = host.node.members.view(host.node.members.get("a"))
+
+    for kind in kinds:
+        watch.told(host, kind(member))
+
+    assert [found.invariant for found in watch.violations] == [invariant]

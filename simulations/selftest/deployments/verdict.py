@@ -53,6 +53,7 @@ class Verdict:
         asked = [one for one in history.machines.values() if one.matches(selector)]
         asked = [one for one in asked if not one.is_retired]
         self._running = [one for one in asked if one.status is Status.UP]
+        self._with_handler = [one for one in self._running if one.handler != "none"]
         self._last = {one.name: run for one in self._running if (run := history.last_run(one))}
         fired = [one for one in history.deployments if one.ltime]
         # A problem is certain if it holds for all events, and for the fewest that may be known.
@@ -128,7 +129,10 @@ class Verdict:
         if newest is None:
             return ""
         if machine.handler == "none":
-            demands = [*self._retained, newest] if newest.flags.batch else self._retained
+            # A rollout stays current while it is the newest event of a member with a handler.
+            current = filter(None, (self._newest(one, events) for one in self._with_handler))
+            rollouts = [one for one in (newest, *current) if one.flags.batch]
+            demands = [*self._retained, *rollouts]
             is_chosen = any(one.flags.to and machine.matches(one.flags.to) for one in demands)
             return "has no handler" if is_chosen else ""
         is_owed = self._was_there(machine, newest) and not self._is_new_by_move(machine, newest)
@@ -199,23 +203,34 @@ class Verdict:
         run = self._last.get(machine.name)
         if run is None:
             selecting = (one for one in events if self._selects(one, machine))
+            if machine.handler == "none":
+                return any(self._cannot_be_replaced(one) for one in selecting)
             return machine.handler == "user" and any(
                 self._may_owe(machine, one) for one in selecting
             )
         if self._is_before_move(run):
             return True  # such a run confirms a deployment only while the pool knows its event
-        if machine.in_maintenance and any(self._has_missed_gate(run, one) for one in events):
-            return True
         gated = (one for one in events if one.is_unfinished and one.flags.healthy)
         is_gated = any(one.flags.version == run.version for one in gated)
+        is_gated |= any(self._has_missed_gate(run, one) for one in events)
         is_well = self._healths(machine) in ([Health.PASSING], [Health.NO_CHECK])
         is_well &= not machine.in_maintenance
         return may_be_lost(self._history, run) or (is_gated and not is_well) or self._undoes(run)
 
+    def _cannot_be_replaced(self, event: Deployment) -> bool:
+        """Whether an event is a rollout whose selector chooses no running member with a handler.
+
+        Only such members show that a newer event has replaced it, so it may still count as current.
+        """
+        flags = event.flags
+        has_witness = any(one.matches(flags.to) for one in self._with_handler)
+        return bool(flags.batch and flags.to) and not has_witness
+
     def _has_missed_gate(self, run: Run, rollout: Deployment) -> bool:
         """Whether a machine was absent in its turn of an incomplete rollout with ``-healthy``.
 
-        No turn has recorded its maintenance, so that counts against it. The manual states the limit.
+        The gate still applies to it, even if the rollout has announced its end. No turn has recorded
+        its maintenance, so that counts against it too. The manual states the limit.
         """
         name = run.machine.name
         commands = self._history.commands_of(rollout)

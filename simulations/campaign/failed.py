@@ -52,7 +52,9 @@ class FailedMembers:
 
     def follow(self) -> None:
         """Follow one failure, if there are enough members and it is not reaped meanwhile."""
-        if len(hosts := self._ours()) < 3 or self._bounds.reap < 6 * self._bounds.converge:
+        if len(hosts := self._ours()) < 3:
+            return
+        if hosts[0].node.config.reconnect_timeout < 6 * self._bounds.converge:
             return
         victim, restarted, away = (host.name for host in self._rng.sample(hosts, 3))
         self._world.kill(self._world.hosts[victim])

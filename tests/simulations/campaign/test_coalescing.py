@@ -1,10 +1,12 @@
 """With ``coalesce_period``, only S17's comparison of events and table is skipped."""
 
+from dataclasses import replace
+
 import pytest
 
 from gossip.events import MemberFailed, MemberLeft, MemberReaped
 from simulations.__main__ import main
-from simulations.campaign.campaign import run_plan
+from simulations.campaign.campaign import plan_of, run_plan
 from simulations.campaign.checkers.telling import EventsMatchTable, LeaveIsFinal
 from simulations.plans.plan import Plan, Step
 from simulations.world.watch import Watch
@@ -57,3 +59,25 @@ def test_an_impossible_sequence_of_events_is_still_caught(invariant, kinds):
         watch.told(host, kind(member))
 
     assert [found.invariant for found in watch.violations] == [invariant]
+
+
+@pytest.mark.slow
+def test_l4_allows_for_a_long_period():
+    settings = {"coalesce_period": 100, "quiescent_period": 100}
+
+    assert run_plan(Plan(nodes=4, seconds=5, settings=settings), 1).violations == []
+
+
+@pytest.mark.slow
+def test_l2_allows_for_the_late_failure_of_a_moved_members_old_address():
+    settings = SERF | {"tags": {"id": "1"}}
+
+    assert run_plan(Plan(nodes=4, seconds=5, settings=settings), 2).violations == []
+
+
+@pytest.mark.slow
+def test_l2_seed_34_a_member_moves_just_before_the_calm_phase():
+    plan, _ = plan_of(34, 2)
+    settings = plan.settings | {"coalesce_period": 10, "quiescent_period": 10}
+
+    assert run_plan(replace(plan, settings=settings), 34).violations == []

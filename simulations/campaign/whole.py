@@ -52,6 +52,7 @@ class BecomesWhole:
             for host in hosts
             if sum(host.node.members.counts[status] for status in _PRESENT) <= 1
             and not _is_refused(host, hosts)
+            and not _have_all_moved(host, hosts)
         }
         if late := [h.name for h, since in self._lone_since.items() if now - since > LONE_WITHIN]:
             self._watch.violated("L12", f"{late[0]} is alone after {LONE_WITHIN:g} s", late[0])
@@ -84,3 +85,19 @@ def _is_refused(host: Host, hosts: list[Host]) -> bool:
         and member.info.address != host.address
         for other in hosts
     )
+
+
+def _have_all_moved(host: Host, hosts: list[Host]) -> bool:
+    """Whether every peer has a new address, while either side still holds the name at the old one."""
+    return all(
+        _holds_old_address(host, other) or _holds_old_address(other, host)
+        for other in hosts
+        if other is not host
+    )
+
+
+def _holds_old_address(host: Host, moved: Host) -> bool:
+    member = host.node.members.get(moved.name)
+    if member is None or member.status not in (MemberStatus.ALIVE, MemberStatus.FAILED):
+        return False
+    return member.info.address != moved.address

@@ -76,7 +76,7 @@ def quick_restart(script):
 
 
 def contradiction(script):
-    """Two fields spell out one name, which is never true. But a name overrides ``all``."""
+    """Two fields spell out one name, which is never true. Else the later field wins."""
     script.add("kill", **actions.kill(script))
     node = script.down[-1]
     observer = script.mates_of(node)[0]

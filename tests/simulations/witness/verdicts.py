@@ -101,17 +101,19 @@ class _Expectation:
         return verdicts
 
     def _claim(self, members):
-        """Return pairs of a member and its status. A name overrides what other selectors pick."""
-        named = {name for field in members for name in names_in(self.step[field])}
-        spelled_out = []
-        picked = {}
+        """Return pairs of a member and its status.
+
+        A later field overrides an earlier one, unless both spell out the name.
+        """
+        statuses = {}
+        spelled_out = {}
         for field, names in members.items():
             for name in names:
+                statuses[name] = STATUSES[field]
                 if names_in(self.step[field]):
-                    spelled_out.append((name, STATUSES[field]))
-                elif name not in named:
-                    picked[name] = STATUSES[field]
-        return [*spelled_out, *picked.items()]
+                    spelled_out.setdefault(name, []).append((name, STATUSES[field]))
+        repeated = [pair for pairs in spelled_out.values() if len(pairs) > 1 for pair in pairs]
+        return [*statuses.items(), *repeated]
 
     # The verdict on one node
 

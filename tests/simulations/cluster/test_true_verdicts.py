@@ -295,8 +295,9 @@ def test_a_kill_excuses_only_the_victims_of_its_own_step():
     assert sorted(kill_reaches(record)[f"{A} at 1.8 s"].missed) == [B, C]
 
 
+@pytest.mark.slow
 def test_the_core_waits_for_the_new_address_of_a_stopped_node_that_joins():
-    record = run(CORE, step(1, "kill", C, machine=True), step(1.3, "join", C))
+    record = run(CORE, step(1, "kill", C, machine=True), step(1.3, "join", C), seconds=70)
 
     (move,) = record.moves.made
     _, join = recoveries(record)

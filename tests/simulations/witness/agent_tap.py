@@ -39,6 +39,7 @@ class AgentTap:
         self._agents = {}
         self._tapped = set()
         self._zero = None
+        self._moments_before_heal = 0
         self._has_ended = False
 
     @contextmanager
@@ -55,7 +56,7 @@ class AgentTap:
                 patch.object(Node, "take_events", taking_events),
                 watched(Node, "take_packets", before=self._read),  # it follows every input
                 watched(RealFaults, "do", before=self._step),
-                watched(RealFaults, "heal", before=lambda _: self._history.heals.append(self._now)),
+                watched(RealFaults, "heal", before=self._heal),
                 watched(VirtualNode, "start", before=self._start),
                 watched(VirtualNode, "leave", before=self._leave),
                 watched(VirtualAgent, "request", before=self._request),
@@ -79,6 +80,10 @@ class AgentTap:
             )
         self._history.note_step(number)
 
+    def _heal(self, _faults):
+        self._history.heals.append(self._now)
+        self._moments_before_heal = len(self._history.moments)
+
     def _start(self, node):
         if node not in self._tapped:
             self._tapped.add(node)
@@ -97,9 +102,12 @@ class AgentTap:
             self._history.note_stop(node.name, self._now, has_left=has_left)
 
     def _end(self):
-        """The run reads nothing after its last look, although agents go on in that instant."""
+        """The run reads nothing after its last look, although agents go on in that instant.
+
+        What precedes the final heal stays, because it may have decided the last expectation.
+        """
         if self._is_writing:
-            self._history.forget_since(self._now)
+            self._history.forget_since(self._now, keep=self._moments_before_heal)
         self._has_ended = True
 
     def _request(self, daemon, _method, target, _body):

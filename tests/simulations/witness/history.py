@@ -97,8 +97,8 @@ class History:
         self.stops.append((at, name, has_left))
         self.moments.append(Moment(at, {**self.latest, name: None}))
 
-    def forget_since(self, second):
-        del self.moments[self.index_at(second - INSTANT) + 1 :]
+    def forget_since(self, second, *, keep):
+        del self.moments[max(keep, self.index_at(second - INSTANT) + 1) :]
 
     # Reading
 

@@ -6,9 +6,12 @@ more member is killed, and followed through a restart, a join, and a force-leave
 
 from __future__ import annotations
 
+from functools import partial
+from math import inf
 from typing import TYPE_CHECKING
 
 from gossip.events import MemberFailed, MemberStatus, OldFailure
+from simulations.campaign.checkers.departure import Departure
 from simulations.plans.plan import Step
 
 if TYPE_CHECKING:
@@ -41,6 +44,8 @@ class FailedMembers:
         self._bounds = bounds
         self._reach = reach
         self._rng = rng
+        self._kept_until = inf
+        """No node may reap the followed member before this time."""
 
     def agree(self) -> None:
         """Check that the failures of the chaos phase are the same everywhere."""
@@ -51,15 +56,23 @@ class FailedMembers:
         self._reach("L15", self._bounds.converge, same, "members list different members as failed")
 
     def follow(self) -> None:
-        """Follow one failure, if there are enough members and it is not reaped meanwhile."""
-        if len(hosts := self._ours()) < 3:
-            return
-        if hosts[0].node.config.reconnect_timeout < 6 * self._bounds.converge:
+        """Follow one failure, if there are enough members, and until it may be reaped."""
+        if len(hosts := self._ours()) < 3 or self._bounds.reap < 6 * self._bounds.converge:
             return
         victim, restarted, away = (host.name for host in self._rng.sample(hosts, 3))
+        departure = Departure(victim, hosts)
+        self._kept_until = self._world.now + hosts[0].node.config.reconnect_timeout
         self._world.kill(self._world.hosts[victim])
-        if self._is_listed("L1", victim) and self._restart_and_join(victim, restarted):
+        is_shown = partial(departure.is_shown, MemberStatus.FAILED)
+        if not self._reach(
+            "L1", self._bounds.converge, is_shown, f"not all list {victim} as failed"
+        ):
+            return
+        if not self._may_be_reaped() and self._restart_and_join(victim, restarted):
             self._remove(victim, away)
+
+    def _may_be_reaped(self) -> bool:
+        return self._world.now > self._kept_until
 
     def _restart_and_join(self, victim: str, name: str) -> bool:
         world, host = self._world, self._world.hosts[name]
@@ -73,7 +86,7 @@ class FailedMembers:
             "left_and_returned_after_failure" if is_graceful else "killed_after_failure"
         ] += 1
         world.covered["joined_after_failure"] += 1
-        if not self._is_listed("L15", victim):
+        if not self._is_listed(victim):
             return False
         for late in (world.hosts[name], world.hosts[NEWCOMER]):
             if any(event.member.name == victim for event in late.told(MemberFailed)):
@@ -102,13 +115,15 @@ class FailedMembers:
             if any(event.member.name == victim for event in host.told(OldFailure)[count:]):
                 self._watch.violated("L16", f"{victim} is back at {host.name}", host.name)
 
-    def _is_listed(self, invariant: str, name: str) -> bool:
-        def listed() -> bool:
-            return all(name in _failed(host) for host in self._ours())
+    def _is_listed(self, name: str) -> bool:
+        """Wait until all list a member as failed. False after a violation, or if it is too late."""
 
-        return self._reach(
-            invariant, self._bounds.converge, listed, f"not all list {name} as failed"
-        )
+        def is_decided() -> bool:
+            return self._may_be_reaped() or all(name in _failed(host) for host in self._ours())
+
+        text = f"not all list {name} as failed"
+        reached = self._reach("L15", self._bounds.converge, is_decided, text)
+        return reached and not self._may_be_reaped()
 
     def _ours(self) -> list[Host]:
         running = (host for host in self._world.running() if host.pool == self._faults.pool)

@@ -67,3 +67,10 @@ def test_l9_catches_a_member_that_fails_again_instead_of_being_reaped(monkeypatc
     violations = run_plan(plan_with(tombstone_timeout=2, reap_interval=1), 1).violations
 
     assert any(one.startswith("L9") and "not left any more" in one for one in violations)
+
+
+def test_a_failure_is_still_followed_with_a_reconnect_timeout_of_minutes():
+    result = run_plan(replace(plan_with(reconnect_timeout=600), nodes=5), 1)
+
+    assert result.violations == []
+    assert {"L15", "L16"} <= result.times.keys()

@@ -32,8 +32,8 @@ class _BlockedNetwork(Network):
         self.in_pieces = net.in_pieces
         self._world = world
 
-    def segment_delay(self, source: Host, target: Host) -> float:
-        return super().segment_delay(source, target) + self._world.wait_of(source)
+    def segment_delay(self, source: Host, target: Host, held: float = 0.0) -> float:
+        return super().segment_delay(source, target, held) + self._world.wait_of(source)
 
 
 class BlockedWorld(SharedWorld):

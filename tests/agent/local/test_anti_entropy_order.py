@@ -1,0 +1,234 @@
+"""The order of the writes to the catalog, rule by rule. `between_writes` searches for the rest."""
+
+import asyncio
+
+import pytest
+
+from agent.decode import Body
+from agent.local.anti_entropy.catalogs import CatalogRefusedError
+from agent.local.anti_entropy.order import MAX_TOGETHER
+from agent.local.maintenance import NODE_CHECK, maintain_node, maintain_service
+from agent.model.definitions import service_definition
+from agent.model.entries import Status
+from tests.agent.local.test_anti_entropy_schedule import Rig, moment, running
+
+pytestmark = pytest.mark.virtual_time
+
+PASSING = {"TTL": "1h", "Status": "passing"}
+CRITICAL = {"TTL": "1h"}
+
+
+async def forget_writes(catalog):
+    await moment()
+    catalog.writes.clear()
+
+
+async def replace_check(rig, check_id):
+    web = service_definition(Body({"Name": "web", "Check": {"CheckID": check_id, **CRITICAL}}))
+    await rig.local.register_service(web, replace_checks=True)
+
+
+async def busy(rig):
+    """Let each write take a second, and begin one, so that the next changes share a round."""
+    await forget_writes(rig.catalog)
+    rig.catalog.seconds = 1
+    await rig.service("busy")
+    await moment()
+
+
+async def writes_after_busy(catalog):
+    await asyncio.sleep(10)
+    return catalog.written_ids[catalog.written_ids.index("busy") + 1 :]
+
+
+# A service and its checks
+
+
+async def test_a_changed_service_is_written_with_its_unchanged_checks():
+    async with running(rig := Rig()) as catalog:
+        await rig.service("web", Check=CRITICAL)
+        await forget_writes(catalog)
+        catalog.services.clear()
+        catalog.checks.clear()
+
+        await rig.service("web", Port=81)
+        await moment()
+
+        assert catalog.written_ids == ["web"]
+        assert catalog.checks["service:web"].status is Status.CRITICAL
+
+
+async def test_the_worst_checks_are_the_ones_that_fit():
+    large = {"Notes": "x" * (MAX_TOGETHER // 3), "TTL": "1h"}
+    statuses = ["passing", "passing", "warning", "critical"]
+    async with running(rig := Rig()) as catalog:
+        await forget_writes(catalog)
+
+        await rig.service("web", Checks=[{**large, "Status": status} for status in statuses])
+        await moment()
+
+        (_, first, _), *_ = catalog.writes
+        assert [check.status for check in first.checks] == [Status.CRITICAL, Status.WARNING]
+        assert len(catalog.checks) == 4
+
+
+@pytest.mark.slow
+async def test_thousands_of_small_checks_do_not_all_go_with_their_service():
+    async with running(rig := Rig()) as catalog:
+        await forget_writes(catalog)
+
+        await rig.service("web", Checks=[PASSING] * 2000)
+        await moment()
+
+        assert max(len(write.checks) for _, write, _ in catalog.writes) < 1000
+        assert len(catalog.checks) == 2000
+
+
+async def test_a_service_in_maintenance_is_removed_before_that_check():
+    async with running(rig := Rig()) as catalog:
+        await rig.service("web")
+        await maintain_service(rig.local, "web", enable=True)
+        await forget_writes(catalog)
+
+        await rig.local.deregister_service("web")
+        await moment()
+
+        assert catalog.written_ids[0] == "-web"
+
+
+# The node's checks
+
+
+@pytest.mark.parametrize(
+    ("status", "order"),
+    [("critical", ["mem", "web"]), ("warning", ["mem", "web"]), ("passing", ["web", "mem"])],
+)
+async def test_a_new_failing_check_of_the_node_goes_before_a_registration(status, order):
+    async with running(rig := Rig()) as catalog:
+        await busy(rig)
+
+        await rig.service("web")
+        await rig.check("mem", Status=status)
+
+        assert await writes_after_busy(catalog) == order
+
+
+@pytest.mark.parametrize(
+    ("status", "writes"), [("critical", ["mem", "web"]), ("warning", ["web"]), ("passing", ["web"])]
+)
+async def test_an_unchanged_check_of_the_node_is_repeated_only_if_it_is_critical(status, writes):
+    async with running(rig := Rig()) as catalog:
+        await rig.check("mem", Status=status)
+        await forget_writes(catalog)
+
+        await rig.service("web")
+        await moment()
+
+        assert catalog.written_ids == writes
+
+
+async def test_the_refusal_of_a_repeated_check_is_ignored(caplog):
+    async with running(rig := Rig()) as catalog:
+        await maintain_node(rig.local, enable=True, token="destroyed")
+        await forget_writes(catalog)
+        catalog.refuses[NODE_CHECK] = CatalogRefusedError("ACL not found", passing=True)
+
+        await rig.service("web")
+        await moment()
+
+        assert catalog.written_ids == [NODE_CHECK, "web"]
+        assert not rig.sync.refusals()
+        assert "refuses" not in caplog.text
+
+
+async def test_a_deregistration_does_not_bring_back_a_node_in_maintenance():
+    async with running(rig := Rig()) as catalog:
+        await rig.service("web")
+        await maintain_node(rig.local, enable=True)
+        await forget_writes(catalog)
+
+        await rig.local.deregister_service("web")
+        await moment()
+
+        assert catalog.written_ids == ["-web"]
+
+
+# Removed checks
+
+
+@pytest.mark.parametrize(
+    ("status", "order"),
+    [("critical", ["new", "-old"]), ("warning", ["new", "-old"]), ("passing", ["-old", "new"])],
+)
+async def test_only_a_failing_check_awaits_its_successor(status, order):
+    async with running(rig := Rig()) as catalog:
+        await rig.service("web", Check={"CheckID": "old", "TTL": "1h", "Status": status})
+        await forget_writes(catalog)
+
+        await replace_check(rig, "new")
+        await moment()
+
+        assert catalog.written_ids == order
+
+
+async def test_a_check_that_is_replaced_during_its_round_awaits_its_successor():
+    async with running(rig := Rig()) as catalog:
+        await rig.service("web", Check={"CheckID": "old", **CRITICAL})
+        await forget_writes(catalog)
+        catalog.seconds = 1
+        await rig.service("busy")
+        rig.says("", Status.WARNING, "old")
+        await moment()
+
+        await replace_check(rig, "new")
+
+        assert await writes_after_busy(catalog) == ["new", "-old"]
+
+
+# A switch from blue to green
+
+
+async def green_passes(rig):
+    rig.says("", Status.PASSING, "service:green")
+
+
+async def green_leaves_maintenance(rig):
+    await maintain_service(rig.local, "green", enable=False)
+
+
+async def blue_fails(rig):
+    rig.says("", Status.CRITICAL, "service:blue")
+
+
+async def blue_is_removed(rig):
+    await rig.local.deregister_service("blue")
+
+
+@pytest.mark.parametrize("first", [green_passes, green_leaves_maintenance])
+@pytest.mark.parametrize("second", [blue_fails, blue_is_removed])
+async def test_a_switch_of_instances_keeps_its_order(first, second):
+    async with running(rig := Rig()) as catalog:
+        await rig.service("blue", Check=PASSING)
+        await rig.service("green", Check=CRITICAL)
+        await maintain_service(rig.local, "green", enable=True)
+        await busy(rig)
+
+        await first(rig)
+        await second(rig)
+
+        earlier, later, *_ = await writes_after_busy(catalog)
+        assert "green" in earlier
+        assert "blue" in later
+
+
+async def test_a_new_output_does_not_move_a_status_behind_later_changes():
+    async with running(rig := Rig()) as catalog:
+        await rig.service("blue", Check=PASSING)
+        await rig.service("green", Check=CRITICAL)
+        await busy(rig)
+
+        await green_passes(rig)
+        await blue_fails(rig)
+        rig.says("200 OK", Status.PASSING, "service:green")
+
+        assert await writes_after_busy(catalog) == ["service:green", "service:blue"]

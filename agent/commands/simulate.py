@@ -20,16 +20,12 @@ _FOR_USERS = {
     "examples": ("", "Copy the manual's example plans and programs into a new directory."),
     "replay": ("incident.rec", "Run a flight record again, like gossip record replay."),
 }
-_MODEL = (
-    "Estimate the behaviour of a pool too large to simulate. It assumes that no other member is "
-    "suspect meanwhile, so under heavy loss a kill is noticed later than it says."
-)
 _EXPERIMENTS = {
     "simulate": ("--tiny", "Write one report on a large pool, slow members and real processes."),
     "scenarios": ("", "List the experiments."),
     "scenario": ("spread --tiny", "Run an experiment, and compare it with theory."),
     "scale": ("--nodes 1000", "Measure the speed and memory of a large simulated pool."),
-    "model": ("--members 100000", _MODEL),
+    "model": ("--members 100000", "Estimate the behaviour of a pool too large to simulate."),
 }
 _OWN_CHECKS = {
     "campaign": ("--seeds 4", "Check the invariants of many pools under random faults."),

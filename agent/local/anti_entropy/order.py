@@ -8,11 +8,12 @@ exceptions keep a failing instance out of ``?passing``:
 2. A changed service goes before the changes of its checks, so it does not outlive them either.
 3. The node's failing checks go before a registration. An unchanged one is repeated only if it is
    critical, because each repetition costs a write, and a warning can last for months.
-4. The removal of a failing check goes last, after the check that replaces it. The end of a
-   maintenance keeps its place, since it may be the first half of a switch.
+4. The removal of a failing check goes last, if another failing check waits to take its place. The end
+   of a maintenance keeps its place, since it may be the first half of a switch.
 
-A write has the entry's current state. So a switch can still be reversed if an earlier change of the
-old instance is waiting in the same round, or if the new one became healthy by rule 4.
+A write has the entry's current state, which leaves two rare gaps. A switch is reversed if an earlier
+change of the old instance is still waiting. And if a failing check moves to another service, its
+former one can pass until its own failing check is written.
 """
 
 from __future__ import annotations
@@ -46,12 +47,16 @@ class Repeat(NamedTuple):
 
 
 def sent_with_service(checks: Iterable[Check]) -> list[CheckEntry]:
-    """Return as many of a service's checks as fit into its write, the worst first."""
-    entries = []
+    """Return as many of a service's checks as fit into its write, the worst first.
+
+    If it fails, that one always goes along, or the service would pass without it.
+    """
+    entries: list[CheckEntry] = []
     room = MAX_TOGETHER
     for check in sorted(checks, key=lambda one: _WORST_FIRST.index(one.entry.status)):
         size = CHECK_OVERHEAD + len(check.entry.output) + len(check.entry.notes)
-        if size <= room:
+        is_decisive = not entries and check.entry.status is not Status.PASSING
+        if size <= room or is_decisive:
             room -= size
             entries.append(check.entry)
     return entries
@@ -66,15 +71,22 @@ class Round:
     def __init__(self, local: LocalState, due: Iterable[LocalChange]) -> None:
         self._local = local
         self._changes = local.changes
-        self._due = sorted(due, key=lambda change: change.goes_last)
+        self._due = due
         self._has_repeated = False
 
     def __iter__(self) -> Iterator[LocalChange | Repeat]:
+        last = []
         for change in self._due:
             if change.kind is Kind.SERVICE:
                 yield from self._service(change.id)
+            elif any(self._successors(change)):
+                last.append(change)
             else:
                 yield from self._check(change)
+        for change in last:
+            for successor in self._successors(change):  # those that have come during this round
+                yield from self._check(successor)
+            yield from self._check(change)
 
     def _service(self, service_id: str) -> Iterator[LocalChange | Repeat]:
         if self._changes.get(Kind.SERVICE, service_id) and service_id in self._local.services:
@@ -83,13 +95,21 @@ class Round:
             yield change
 
     def _check(self, due: LocalChange) -> Iterator[LocalChange | Repeat]:
-        if (change := self._unwritten(due)) and (service_id := self._service_of(change)):
+        if (change := self._unwritten(due)) is None:
+            return
+        if service_id := self._service_of(change):
             yield from self._service(service_id)
-        if (change := self._unwritten(due)) and change.goes_last:
-            # If it was removed during this round, its successor is not due yet.
-            yield from self._changed_failing_checks(change.service_id)
-        if change := self._unwritten(due):
+        # If the service or the check has changed during that write, the next round has both.
+        if self._unwritten(due) == change and not self._changes.get(Kind.SERVICE, service_id):
             yield change
+
+    def _successors(self, due: LocalChange) -> Iterator[LocalChange]:
+        """If a failing check was removed, yield the unwritten failing checks of the same instances."""
+        change = self._unwritten(due)
+        if change is not None and change.was_failing:
+            owners = ("", change.service_id) if change.service_id else ("", *self._local.services)
+            for owner in owners:
+                yield from self._changed_failing_checks(owner)
 
     def _unwritten(self, due: LocalChange) -> LocalChange | None:
         """Return the latest change of a check, unless another write has covered the `due` one."""

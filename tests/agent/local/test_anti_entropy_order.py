@@ -72,6 +72,17 @@ async def test_the_worst_checks_are_the_ones_that_fit():
         assert len(catalog.checks) == 4
 
 
+async def test_a_failing_check_that_does_not_fit_alone_still_goes_with_its_service():
+    async with running(rig := Rig()) as catalog:
+        await forget_writes(catalog)
+
+        await rig.service("web", Check={**CRITICAL, "Notes": "x" * MAX_TOGETHER})
+        await moment()
+
+        assert catalog.written_ids == ["web"]
+        assert catalog.checks.keys() == {"service:web"}
+
+
 @pytest.mark.slow
 async def test_thousands_of_small_checks_do_not_all_go_with_their_service():
     async with running(rig := Rig()) as catalog:
@@ -196,6 +207,10 @@ async def green_leaves_maintenance(rig):
     await maintain_service(rig.local, "green", enable=False)
 
 
+async def green_loses_its_check(rig):
+    await rig.local.deregister_check("service:green")
+
+
 async def blue_fails(rig):
     rig.says("", Status.CRITICAL, "service:blue")
 
@@ -204,7 +219,7 @@ async def blue_is_removed(rig):
     await rig.local.deregister_service("blue")
 
 
-@pytest.mark.parametrize("first", [green_passes, green_leaves_maintenance])
+@pytest.mark.parametrize("first", [green_passes, green_leaves_maintenance, green_loses_its_check])
 @pytest.mark.parametrize("second", [blue_fails, blue_is_removed])
 async def test_a_switch_of_instances_keeps_its_order(first, second):
     async with running(rig := Rig()) as catalog:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.support.own_network import run_in_own_network
+from tests.support.prerequisites import require_machines
 
 pytestmark = pytest.mark.system
 
@@ -28,3 +29,8 @@ def test_r04_r35_a_pool_lives_on_both_families() -> None:
 
 def test_h1_h3_h11_bad_addresses_do_not_harm_the_socket() -> None:
     run_in_own_network("empty", "tests/gossip/driver/bad_address_cases.py", within=110)
+
+
+def test_packets_that_the_local_firewall_refuses_are_counted() -> None:
+    require_machines()  # for nftables
+    run_in_own_network("empty", "tests/gossip/driver/blocked_send_cases.py", within=110)

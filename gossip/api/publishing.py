@@ -56,6 +56,7 @@ class Publisher:
         self._feed = feed
         self._subscriptions = subscriptions
         self.writer: EventLogWriter | None = None
+        self._has_file = False
         self._backlog: deque[tuple[Extent, UserEvent | EventsMissed]] = deque()
         self._next: asyncio.Handle | None = None
         self._stuck: list[Subscription[Any]] = []
@@ -72,6 +73,13 @@ class Publisher:
             path, log, stats, machine, release=self._release, is_awaited=self._feed.is_awaited
         )
         self.writer = writer if await writer.open() else None
+        self._has_file = True
+
+    def is_log_failing(self) -> bool:
+        """Whether events do not reach the log's file. One that `open` left alone stays unused."""
+        if self.writer is None:
+            return self._has_file
+        return self.writer.is_failing
 
     def add(self, event: UserEvent | EventsMissed, node: Node) -> None:
         """Queue an event until it is released."""

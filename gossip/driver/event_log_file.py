@@ -28,7 +28,7 @@ from gossip.system.locked_file import InUseError, LockedFile
 
 if TYPE_CHECKING:
     from collections import Counter
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterable
     from pathlib import Path
 
     from gossip.serf.event_log.entries import Extent
@@ -53,6 +53,8 @@ QUIET_TURNS, MAX_GATHERING = 4, 0.005
 An HTTP request needs three turns from its arrival to its event."""
 SLOW = 1.0
 """Seconds after which an unfinished write is logged."""
+HUNG = 30.0
+"""Seconds after which an unfinished write counts as failing. A busy disk needs less."""
 FIRST_RETRY, LAST_RETRY = 1.0, 8.0
 """The pause after an error doubles between these many seconds."""
 CLOSE_TIMEOUT = 3.0
@@ -103,6 +105,7 @@ class EventLogWriter:
         self._hurried = 0  # entries appended
         self._was_shared = self._is_gathering = False
         self._is_late = self._is_logged = self._closing = False
+        self._is_deleted = False  # set by the thread
         self._freed: asyncio.Future[OSError | None] | None = None  # after a cancelled `close`
 
     async def open(self) -> bool:
@@ -175,6 +178,12 @@ class EventLogWriter:
         """Whether a write is put off."""
         return self._later is not None
 
+    @property
+    def is_failing(self) -> bool:
+        """Whether the last write failed, hangs, or went to a file that has been deleted."""
+        hangs = not self._idle.is_set() and self._loop.time() - self._began_at >= HUNG
+        return self._pause > 0 or hangs or self._is_deleted
+
     def hurry(self) -> None:
         """Do not put off the write of the entries that the log has now."""
         self._hurried = self._entries.appended
@@ -236,13 +245,27 @@ class EventLogWriter:
         if self._whole or stored.must_be_rewritten(file.size, node.config.event_retention, now):
             frames = stored.image(now, self._machine.wall())
             self._stats["event_log_rewrites"] += 1
-            self._submit(lambda: file.rewrite(frames))
+            self._submit(lambda: self._rewrite(frames))
             self._whole = False
         elif stored.unsaved:
             sync = stored.has_new_floor
             frames = stored.take(now, self._machine.wall())
             self._stats["event_log_writes"] += 1
-            self._submit(lambda: file.append(b"".join(frames), sync=sync))
+            self._submit(lambda: self._append(frames, sync=sync))
+
+    def _rewrite(self, frames: Iterable[bytes]) -> None:
+        """Replace the file. Blocks."""
+        self._file.rewrite(frames)
+        self._is_deleted = False
+
+    def _append(self, frames: Iterable[bytes], *, sync: bool) -> None:
+        """Append to the file, which succeeds even if the next start will not find it. Blocks."""
+        self._file.append(b"".join(frames), sync=sync)
+        was_deleted = self._is_deleted
+        with contextlib.suppress(OSError):  # the open file works, whatever hides its folder
+            self._is_deleted = not self._file.is_in_place()
+        if self._is_deleted and not was_deleted:
+            logger.warning("event log %s was deleted or replaced; restart to repair it", self._path)
 
     def _submit(self, work: Callable[[], None]) -> None:
         self._idle.clear()

@@ -93,7 +93,7 @@ class LockedFile:
             for _ in range(_LOCK_ATTEMPTS):
                 self._file = os.open(self._path, _OPEN, 0o600)
                 self._lock(self._file)
-                if self._is_in_place():
+                if self.is_in_place():
                     break
                 self.close()
             else:
@@ -150,6 +150,13 @@ class LockedFile:
         self.size = self.image_size = size
         sync_folder(self._path.parent)
 
+    def is_in_place(self) -> bool:
+        """Whether the path still refers to the locked file."""
+        try:
+            return os.path.samestat(os.fstat(self._file), self._path.stat())
+        except FileNotFoundError:
+            return False
+
     def close(self) -> None:
         """Close and unlock it; safe to call again."""
         if self._file >= 0:
@@ -163,13 +170,6 @@ class LockedFile:
             raise BlockingIOError(0, "another node uses it") from None
         except OSError:  # a file system without locks
             logger.debug("%s cannot be locked", self._path)
-
-    def _is_in_place(self) -> bool:
-        """Whether the path still refers to the locked file."""
-        try:
-            return os.path.samestat(os.fstat(self._file), self._path.stat())
-        except FileNotFoundError:
-            return False
 
     def _read(self) -> bytes:
         at = max(0, self.size - self._max_size) if self._max_size else 0

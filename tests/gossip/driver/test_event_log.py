@@ -300,6 +300,62 @@ async def test_an_event_waits_for_its_write_but_not_for_a_hung_disk(file, disk, 
         disk.may_write.set()
 
 
+@pytest.mark.slow
+@pytest.mark.virtual_time
+@pytest.mark.parametrize("from_the_start", [False, True])
+async def test_the_log_fails_as_long_as_the_disk_is_full_without_further_events(
+    file, disk, from_the_start
+):
+    disk.full = from_the_start
+    async with Cluster(config("member"), event_log=file) as member:
+        if not from_the_start:
+            await fire(member, [0])
+            assert not member.internals.is_log_failing()
+            disk.full = True
+            await fire(member, [1])
+        for _ in range(10):
+            await asyncio.sleep(60)
+            assert member.internals.is_log_failing()
+
+        disk.full = False
+        await asyncio.sleep(event_log_file.LAST_RETRY + 2)
+        assert not member.internals.is_log_failing()
+
+
+async def test_the_log_fails_while_a_write_hangs(file, disk, monkeypatch):
+    async with Cluster(config("member"), event_log=file) as member:
+        disk.may_write.clear()
+        await fire(member, [0])
+        assert not member.internals.is_log_failing()
+
+        monkeypatch.setattr(event_log_file, "HUNG", event_log_file.MAX_DELAY)
+        await eventually(member.internals.is_log_failing)
+        disk.may_write.set()
+        await eventually(lambda: not member.internals.is_log_failing())
+
+
+@pytest.mark.virtual_time
+async def test_a_deleted_log_fails_until_it_is_rewritten(file, disk, caplog):
+    async with Cluster(config("member"), event_log=file) as member:
+        await fire(member, [0])
+        file.unlink()
+        await fire(member, [1])
+        await fire(member, [2])
+        assert member.internals.is_log_failing()
+
+        disk.full = True  # an error is followed by a rewrite
+        await fire(member, [3])
+        disk.full = False
+        await eventually(lambda: not member.internals.is_log_failing())
+        assert file.exists()
+    assert sum("was deleted" in message for message in caplog.messages) == 1
+
+
+async def test_a_log_without_a_file_does_not_fail():
+    async with Cluster(config("member")) as member:
+        assert not member.internals.is_log_failing()
+
+
 async def test_a_receipt_waits_until_readers_can_see_the_event(file, disk, monkeypatch):
     monkeypatch.setattr(event_log_file, "MAX_DELAY", 60)
     async with Cluster(config("pool")) as pool, Cluster(config("member"), event_log=file) as member:
@@ -331,6 +387,7 @@ async def test_an_unusable_or_newer_file_is_left_alone(file, caplog, monkeypatch
         async with Cluster(config("member"), event_log=path) as member:
             await fire(member, [0])
             assert shown(member.feed.read()) == [0]
+            assert member.internals.is_log_failing()
 
     assert file.read_bytes() == newer
     assert sum("events stay in memory" in message for message in caplog.messages) == 2

@@ -82,6 +82,24 @@ def test_an_overloaded_accuser_is_blamed():
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("fault", ["crash", "pause"])
+def test_nobody_is_blamed_for_accusing_a_member_that_keeps_stopping(fault):
+    scene = Scene()
+    tallies = [host.node.journal.accusers for host in scene.others]
+    for _ in range(25):
+        if fault == "crash":
+            scene.kill(scene.victim)
+            scene.run(1)
+            scene.victim = scene.restart(scene.victim)
+            scene.join(scene.victim, scene.others[0])
+        else:
+            scene.pause(scene.victim, 3)
+        scene.run(7)
+        assert not any(one.troubled(scene.now) for one in tallies)
+    assert max(max(one.refuted.values()) for one in tallies) > 3
+
+
+@pytest.mark.slow
 def test_a_member_that_left_and_came_back_needs_no_action():
     scene = Scene()
     scene.leave(scene.victim)

@@ -1,5 +1,6 @@
 """The values, intervals, settings and ACLs of /v1/agent/metrics."""
 
+import asyncio
 import gc
 import json
 import math
@@ -10,7 +11,10 @@ import pytest
 
 from agent.config.blocks import TelemetrySettings
 from agent.config.parse import parse
+from agent.config.schema import Ports
 from agent.monitoring.metrics import reporter, sources
+from gossip.swim.detection.false_accusers import WINDOW
+from gossip.swim.probe import Prober
 from tests.support.agents import HASTY, eventually, running
 from tests.support.forwarding import KEY, encrypted, server
 from tests.support.metrics import ALERTS, DASHBOARD, JSON, ODD_NAMES, hear_of, scrape
@@ -58,6 +62,71 @@ async def test_a_failure_moves_series_that_existed_from_the_start():
     ):
         assert before[series] == 0 < after[series], series
     assert before.keys() <= after.keys()
+
+
+def by_accuser(served, name):
+    """Return the values above zero of a metric of the LAN pool."""
+    pattern = re.compile(name + r'\{pool="lan",accuser="(.*)"\}')
+    matches = ((pattern.fullmatch(series), value) for series, value in served.items())
+    return {match[1]: value for match, value in matches if match and value}
+
+
+@pytest.mark.slow
+@pytest.mark.virtual_time
+async def test_accusations_of_a_member_that_keeps_crashing_are_not_false():
+    async with running() as one:
+        port = 0
+        for _ in range(6):
+            async with running("sick", ports=Ports(http=0, serf_lan=port)) as sick:
+                await sick.agent.join(one.gossip)
+                await eventually(lambda: not one.agent.cluster.suspects())
+                port = sick.agent.cluster.local_address[1]
+            await eventually(one.agent.cluster.suspects)
+        served = await scrape(one)
+
+    assert by_accuser(served, "gossip_accusations_total")["one"] > 3
+    assert by_accuser(served, "gossip_false_accusations") == {}
+    assert served['gossip_false_accusations{pool="lan",accuser=""}'] == 0
+
+
+@pytest.mark.slow
+@pytest.mark.virtual_time
+async def test_a_deaf_member_is_named_despite_loss_until_its_accusations_are_old(monkeypatch):
+    async def blamed():
+        return by_accuser(await scrape(one), "gossip_false_accusations")
+
+    def handle_ack_unless_deaf(prober, *arguments):
+        return prober in deafened or handle_ack(prober, *arguments)
+
+    deafened, handle_ack = [], Prober.handle_ack
+    monkeypatch.setattr(Prober, "handle_ack", handle_ack_unless_deaf)
+    pool = {"probe_interval": 2.0, "probe_timeout": 0.5, "gossip_interval": 0.2}
+    async with (
+        running(pool=pool) as one,
+        running("two", pool=pool) as two,
+        running("three", pool=pool) as three,
+        running("deaf", pool=pool | {"tcp_ping": False}) as deaf,
+    ):
+        for other in (two, three, deaf):
+            await other.agent.join(one.gossip)
+        monkeypatch.setattr(type(one.agent.lan.history), "had_loss", lambda _: True)
+        deafened.append(deaf.agent.cluster.node.membership.prober)
+        await eventually(blamed, within=120, every=1)
+        deafened.clear()
+        assert list(await blamed()) == ["deaf"]
+
+        await asyncio.sleep(WINDOW + 30)
+        assert await blamed() == {}
+
+
+async def test_an_event_log_that_is_left_alone_is_failing_until_a_restart(tmp_path):
+    file = tmp_path / "events/log"
+    file.mkdir(parents=True, mode=0o700)
+    async with running(data_dir=str(tmp_path)) as one:
+        file.rmdir()
+        assert (await scrape(one))["gossip_event_log_failing"] == 1
+    async with running(data_dir=str(tmp_path)) as one:
+        assert (await scrape(one))["gossip_event_log_failing"] == 0
 
 
 @pytest.mark.slow
@@ -157,6 +226,8 @@ async def test_a_packet_with_another_key_counts_as_undecryptable():
         ("packets_refused_crc32", "malformed"),
         ("sends_dropped_overload", "overload"),
         ("sends_refused", "send_failed"),
+        ("sends_blocked", "send_failed"),
+        ("socket_errors", None),
         ("nacks_unexpected", "late"),
         ("messages_unexpected_7", "unexpected"),
         ("members_refused", "rejected"),

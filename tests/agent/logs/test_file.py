@@ -80,6 +80,28 @@ def test_rotation_removes_only_excess_log_files(
     assert contents(tmp_path).count("other") == 3
 
 
+@pytest.mark.parametrize(("kept", "left"), [(2, "bc1"), (-1, "1")])
+def test_the_open_file_is_kept_if_the_clock_is_behind(
+    tmp_path: Path, log_file: MakeLogFile, kept: int, left: str
+) -> None:
+    for number, text in enumerate("abc"):
+        (tmp_path / f"a-{9 * 10**18 + number}.log").write_text(text)
+    log_file(f"{tmp_path}/a.log", max_files=kept).write("1")
+    assert {text[0] for text in contents(tmp_path)} == set(left)
+
+
+def test_the_files_written_last_are_kept_if_the_clock_is_set_back(
+    tmp_path: Path, log_file: MakeLogFile, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / f"a-{9 * 10**18}.log").write_text("earlier run")
+    times = iter(step * 10**18 for step in (5, 6, 2, 3, 1))
+    monkeypatch.setattr("agent.logs.file.time.time_ns", lambda: next(times))
+    file = log_file(f"{tmp_path}/a.log", max_bytes=1, max_files=2)
+    file.write(*"12345")
+    monkeypatch.undo()
+    assert sorted(contents(tmp_path)) == ["3\n", "4\n", "5\n"]
+
+
 def test_a_missing_folder_fails_at_startup(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match=r"cannot write log_file .*: No such file or directory"):
         LogFile(f"{tmp_path}/nothing/a.log")

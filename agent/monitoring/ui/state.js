@@ -20,7 +20,7 @@ export const state = {
   loaded: {}, // "changes", "events" or "coordinates" -> "done" or "failed"; absent until then
   history: null, // see `parse` in history.js; or {range, error}
   runsAlarm: null, // {text, name, at} if the answer in "Last runs" belongs in the headline
-  outage: null, // {since, retryAt, status, message} while there is no stream
+  outage: null, // {since, pausedAt, retryAt, status, message} while there is no stream
 };
 
 export const view = {}; // the filter is `find`, because the agent itself reads ?filter=

@@ -37,7 +37,7 @@ from agent.forward.messages import (
 )
 from agent.forward.pending import Holder, PendingRequests, SupersededError
 from agent.forward.post_errors import PostError, PostRefusedError, UnreachedError
-from agent.forward.trust import may_send_token, sealing_key, without_token
+from agent.forward.trust import explain_refusal, may_send_token, sealing_key, without_token
 from agent.logs.lines import Value
 from agent.model.entries import DENIED, NOT_FOUND
 from agent.pools.servers import leader_of
@@ -367,8 +367,9 @@ class Forwarder:
         tls = self._tls()  # read once: the token check and the connection must agree
         if not may_send_token(tls):
             request = replace(request, headers={})
+        cluster = self.servers.cluster_of(server.dc)
         for _ in range(1 + CHALLENGED):
-            key = sealing_key(self.servers.cluster_of(server.dc), secret=secret)
+            key = sealing_key(cluster, secret=secret)
             if secret and key is None:
                 raise GossipError(UNSEALED)
             salt = os.urandom(SALT_SIZE)
@@ -391,7 +392,8 @@ class Forwarder:
             except (PostError, WireError) as error:
                 # Refusals are not sealed and could be forged, so a pool with a key distrusts them.
                 refused = isinstance(error, PostRefusedError) and key is None
-                raise _FailedError(f"{ACROSS}{where}: {error}", processed=not refused) from None
+                reason = explain_refusal(str(error), cluster) if refused else str(error)
+                raise _FailedError(f"{ACROSS}{where}: {reason}", processed=not refused) from None
             if isinstance(received, Answer):
                 return received
             _remember(self._challenges, server.address, received.value)

@@ -14,12 +14,25 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 from urllib.parse import unquote_plus
 
+from gossip.events import MemberStatus
+
 if TYPE_CHECKING:
     from agent.pools.servers import Servers
     from agent.tls.contexts import Tls
     from gossip.aio import Cluster
 
-__all__ = ["believes_address", "may_send_token", "opening_keys", "sealing_key", "without_token"]
+__all__ = [
+    "NOT_FOR_YOU",
+    "believes_address",
+    "explain_refusal",
+    "may_send_token",
+    "opening_keys",
+    "sealing_key",
+    "without_token",
+]
+
+NOT_FOR_YOU = "This port answers members of the pool only"
+"""How a server's refusal of a peer begins. `explain_refusal` matches it, also in other releases."""
 
 
 def may_send_token(tls: Tls | None) -> bool:
@@ -60,3 +73,15 @@ def believes_address(servers: Servers, ip: str) -> bool:
         not cluster.gossip_keys() or not cluster.config.verify_incoming
         for cluster in servers.clusters_with(ip)
     )
+
+
+def explain_refusal(refusal: str, cluster: Cluster) -> str:
+    """Return a server's refusal, with the true cause if this agent is leaving the server's pool.
+
+    The server sees only an address without a member, and suspects NAT. It cannot know better: a
+    member that has left may have had the address of a real NAT.
+    """
+    before, found, _advice = refusal.partition(NOT_FOR_YOU)
+    if found and cluster.local_member().status in {MemberStatus.LEAVING, MemberStatus.LEFT}:
+        return f"{before}{NOT_FOR_YOU}, and this agent is leaving it"
+    return refusal

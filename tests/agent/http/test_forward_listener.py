@@ -364,3 +364,26 @@ async def test_agents_own_requests_pass_blocked_endpoints_across_servers(
             assert isinstance(answer, Forwarded)
             assert answer.status == status
         assert (lead.store.catalog.node("n") is not None) is (not from_client)
+
+
+@pytest.mark.slow
+async def test_a_client_that_has_left_does_not_blame_nat() -> None:
+    async with server("one", "dc1") as one, running("web", bind_addr="127.0.0.2") as web:
+        await join(web, one)
+        serve(lambda _call: None, one, web)
+        await web.agent.cluster.leave()
+        await eventually(lambda: not one.agent.servers.clusters_with("127.0.0.2"))
+        answer = await web.get("/x")
+        assert answer.status == 500
+        assert answer.text.endswith(f"status 403: {REFUSED}, and this agent is leaving it")
+        behind_nat = await post(one, seal(fire(), None, b""), source="127.0.0.2")
+        assert (behind_nat.status, behind_nat.text) == (403, STRANGER.format("127.0.0.2"))
+
+
+@pytest.mark.slow
+async def test_a_client_behind_nat_passes_on_the_advice(monkeypatch: pytest.MonkeyPatch) -> None:
+    async with server("one", "dc1") as one, running("web") as web:
+        await join(web, one)
+        serve(lambda _call: None, one, web)
+        monkeypatch.setattr(one.agent.servers, "clusters_with", lambda _ip: [])
+        assert (await web.get("/x")).text.endswith(STRANGER.format("127.0.0.1"))

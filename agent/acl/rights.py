@@ -14,7 +14,16 @@ ANONYMOUS = "anonymous"
 
 
 class AclError(GossipError):
-    """A token is unknown or lacks a permission. The text never contains the token."""
+    """A token is unknown or lacks a permission. The text never contains the token.
+
+    Attributes:
+        missing: what the request lacked. It is for the log only, because it may name something
+            that the client must not see.
+    """
+
+    def __init__(self, text: str, *, missing: str = "") -> None:
+        super().__init__(text)
+        self.missing = missing
 
 
 class UnknownTokenError(AclError):
@@ -37,6 +46,17 @@ class Need(NamedTuple):
 
     def __str__(self) -> str:
         return f"{self.resource}:{self.level.name.lower()} on {self.name}"
+
+    def describe(self) -> str:
+        """Return the permission in full, for the log. `str` gives the form that answers use."""
+        if self == MANAGE:
+            return "a management token"
+        right = f"{self.resource}:{self.level.name.lower()}"
+        if self.tree and self.name:
+            return f"{right} on all names that start with {self.name}"
+        if self.tree:
+            return f"{right} on all names"
+        return str(self) if self.name else right
 
 
 ALL_NODES = Need("node", Policy.READ, tree=True)

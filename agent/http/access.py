@@ -110,6 +110,7 @@ async def authorize(access: Access, call: Call, *, local: bool) -> None:
         rights = await call.agent.acl.rights(call.token, local=local)
     for need in await access.needs(call, rights) if access.needs else ():
         if not rights.grants(need):
-            raise AclError(f"{DENIED}: Missing {need}" if access.explains else DENIED)
+            text = f"{DENIED}: Missing {need}" if access.explains else DENIED
+            raise AclError(text, missing=need.describe())
     call.rights = rights
     call.shows = partial(access.shows, rights) if access.shows and not rights.management else None

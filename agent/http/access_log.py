@@ -13,7 +13,7 @@ from agent.logs.lines import Value
 if TYPE_CHECKING:
     from aiohttp.web_request import BaseRequest
 
-__all__ = ["log_access", "redact"]
+__all__ = ["log_access", "log_denial", "redact"]
 
 log = logging.getLogger(__name__)
 
@@ -32,6 +32,18 @@ def log_access(request: BaseRequest, remote: str | None, status: int, seconds: f
             remote or "unix",
             status,
             seconds * 1e3,
+        )
+
+
+def log_denial(method: str, target: str, reason: str, missing: str = "") -> None:
+    """Log why this agent answers 403, also to a request that was forwarded or is its own."""
+    if log.isEnabledFor(logging.DEBUG):
+        log.debug(
+            "request denied method=%s url=%s status=403 %s=%s",
+            Value(method),
+            Value(redact(target)),
+            "missing" if missing else "reason",
+            Value(missing or reason),
         )
 
 

@@ -36,7 +36,7 @@ from agent.forward.batches import Batcher, Lane
 from agent.forward.forwarder import MovedError, NotSentError, UnansweredError, is_leaderless
 from agent.forward.messages import Answer
 from agent.http.access import OPEN, run_authorized
-from agent.http.access_log import redact
+from agent.http.access_log import log_denial, redact
 from agent.http.admission import NOT_FORWARDED, PUBLIC, admit, lease_of
 from agent.http.answers import Renderer
 from agent.http.endpoint import EVERY_DATACENTER, NOTHING, Forwards
@@ -132,7 +132,7 @@ class Dispatcher:
             if caller is not None:
                 self._check_client(route, call, caller, target)
             if unsealed and route.secret:
-                return Answer(403, IN_THE_CLEAR.encode())
+                raise HttpError(403, IN_THE_CLEAR)
             if target.query:
                 call.parameters = parse_parameters(target.query)
                 if caller is not None and call.get("token"):
@@ -415,12 +415,15 @@ def _error_answer(error: HttpError | GossipError, call: Call) -> Answer:
     text = (message if call.rest.isprintable() else escaped(message)).encode("utf-8", "replace")
     match error:
         case HttpError():
+            if error.status == 403:
+                log_denial(call.method, call.target, message)
             return Answer(error.status, text, error.headers)
         case DecodeError():
             return Answer(400, b"Request decode failed: " + text)
         case DefinitionError():
             return Answer(400, text)
         case AclError():
+            log_denial(call.method, call.target, message, error.missing)
             return Answer(403, text)
         case OverloadError():
             return Answer(429, text, {"Retry-After": "1"})

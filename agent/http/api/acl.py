@@ -110,7 +110,7 @@ async def clone(call: Call) -> Reply:
     headers = await index_headers(call, TOKENS, block=False)
     token = store_of(call).tokens.get(call.rest)
     if token is None:
-        raise AclError(DENIED)
+        raise AclError(DENIED, missing="the token to be cloned")
     return replace(await _put(call, replace(token, id=str(uuid.uuid4()))), headers=headers)
 
 

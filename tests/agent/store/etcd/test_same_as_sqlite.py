@@ -37,7 +37,7 @@ TOPICS = [
         for name in SERVICES
     ),
     *(Topic("state", state) for state in ("any", *Status)),
-    *map(Topic, ("nodes", "services", "sessions", "tokens")),
+    *map(Topic, ("nodes", "services", "instances", "sessions", "tokens")),
 ]
 
 

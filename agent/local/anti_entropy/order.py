@@ -8,8 +8,8 @@ exceptions keep a failing instance out of ``?passing``:
 2. A changed service goes before the changes of its checks, so it does not outlive them either.
 3. The node's failing checks go before a registration. An unchanged one is repeated only if it is
    critical, because each repetition costs a write, and a warning can last for months.
-4. The removal of a failing check goes last, if another failing check waits to take its place. The end
-   of a maintenance keeps its place, since it may be the first half of a switch.
+4. The removal or recovery of a failing check goes last, if another failing check waits to take its
+   place. The end of a maintenance keeps its place, since it may be the first half of a switch.
 
 A write has the entry's current state, which leaves two rare gaps. A switch is reversed if an earlier
 change of the old instance is still waiting. And if a failing check moves to another service, its
@@ -104,12 +104,19 @@ class Round:
             yield change
 
     def _successors(self, due: LocalChange) -> Iterator[LocalChange]:
-        """If a failing check was removed, yield the unwritten failing checks of the same instances."""
+        """If a change ends a failure, yield the unwritten failing checks of the same instances."""
         change = self._unwritten(due)
-        if change is not None and change.was_failing:
-            owners = ("", change.service_id) if change.service_id else ("", *self._local.services)
-            for owner in owners:
-                yield from self._changed_failing_checks(owner)
+        if change is None or not self._ends_failure(change):
+            return
+        service_id = self._service_of(change)
+        for owner in ("", service_id) if service_id else ("", *self._local.services):
+            yield from self._changed_failing_checks(owner)
+
+    def _ends_failure(self, change: LocalChange) -> bool:
+        check = self._local.checks.get(change.id)
+        if check is None:
+            return change.was_failing
+        return change.urgent and check.entry.status is Status.PASSING
 
     def _unwritten(self, due: LocalChange) -> LocalChange | None:
         """Return the latest change of a check, unless another write has covered the `due` one."""

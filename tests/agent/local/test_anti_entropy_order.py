@@ -5,12 +5,13 @@ import asyncio
 import pytest
 
 from agent.decode import Body
-from agent.local.anti_entropy.catalogs import CatalogRefusedError
+from agent.local.anti_entropy.catalogs import CatalogRefusedError, NobodyError
 from agent.local.anti_entropy.order import MAX_TOGETHER
 from agent.local.maintenance import NODE_CHECK, maintain_node, maintain_service
 from agent.model.definitions import service_definition
 from agent.model.entries import Status
 from tests.agent.local.test_anti_entropy_schedule import Rig, moment, running
+from tests.support.agents import eventually
 
 pytestmark = pytest.mark.virtual_time
 
@@ -194,6 +195,36 @@ async def test_a_check_that_is_replaced_during_its_round_awaits_its_successor():
         await replace_check(rig, "new")
 
         assert await writes_after_busy(catalog) == ["new", "-old"]
+
+
+async def test_a_recovery_awaits_the_failure_of_another_check_of_its_instance():
+    async with running(rig := Rig()) as catalog:
+        await rig.service("web", Checks=[CRITICAL, PASSING])
+        await busy(rig)
+
+        rig.says("", Status.PASSING, "service:web:1")
+        rig.says("", Status.CRITICAL, "service:web:2")
+
+        assert await writes_after_busy(catalog) == ["service:web:2", "service:web:1"]
+
+
+async def test_a_full_sync_keeps_the_removal_of_a_check_whose_service_returns():
+    async with running(rig := Rig()) as catalog:
+        await rig.service("web", Check=CRITICAL)
+        await moment()
+        catalog.broken = NobodyError("no server")
+        await rig.service("busy")
+        await rig.local.deregister_service("web")
+        await moment()
+        catalog.broken = None
+        catalog.seconds = 1
+        reads = len(catalog.reads)
+        await eventually(lambda: len(catalog.reads) > reads, within=60, every=0.1)
+
+        await rig.service("web")
+        await asyncio.sleep(10)
+
+        assert (catalog.services.keys(), catalog.checks) == ({"busy", "web"}, {})
 
 
 # A switch from blue to green

@@ -33,7 +33,7 @@ def _refuse_thread(thread):
     pytest.fail(f"virtual time would not wait for the thread {thread.name}")
 
 
-class _LoopbackLoop(VirtualLoop):
+class LoopbackLoop(VirtualLoop):
     """Virtual time for tests that use loopback. It refuses real sockets there, and threads."""
 
     def __init__(self):
@@ -52,7 +52,7 @@ class _LoopbackLoop(VirtualLoop):
 
 class _VirtualTime:
     def pytest_asyncio_loop_factories(self):
-        return {"virtual": _LoopbackLoop}
+        return {"virtual": LoopbackLoop}
 
 
 @pytest.hookimpl(wrapper=True)

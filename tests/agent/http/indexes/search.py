@@ -11,7 +11,7 @@ from tests.agent.http.indexes.writes import TTL, Writes
 from tests.support.agents import eventually
 from tests.support.etcd import etcd_cluster
 from tests.support.forwarding import server
-from tests.support.loops import _LoopbackLoop
+from tests.support.loops import LoopbackLoop
 
 STEPS = (60, 20)
 """The requests before and after the restart."""
@@ -19,7 +19,7 @@ STEPS = (60, 20)
 
 def check_on_sqlite(seed, steps=STEPS):
     """Return the findings of a seed in virtual time."""
-    with asyncio.Runner(loop_factory=_LoopbackLoop) as runner:
+    with asyncio.Runner(loop_factory=LoopbackLoop) as runner:
         return runner.run(_check(seed, steps, {"bootstrap": True}))
 
 

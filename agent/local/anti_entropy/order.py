@@ -9,11 +9,11 @@ exceptions keep a failing instance out of ``?passing``:
 3. The node's failing checks go before a registration. An unchanged one is repeated only if it is
    critical, because each repetition costs a write, and a warning can last for months.
 4. The removal or recovery of a failing check goes last, if another failing check waits to take its
-   place. The end of a maintenance keeps its place, since it may be the first half of a switch.
+   place. Otherwise it keeps its place, as the end of a maintenance may be the first half of a switch.
 
-A write has the entry's current state, which leaves two rare gaps. A switch is reversed if an earlier
-change of the old instance is still waiting. And if a failing check moves to another service, its
-former one can pass until its own failing check is written.
+A write has the entry's current state, which leaves two rare gaps. A switch can be reversed if an
+earlier change of the old instance is still waiting, or if one reload makes both of its halves. And if
+a failing check moves to another service, its former one can pass until its own failing check is written.
 """
 
 from __future__ import annotations
@@ -77,6 +77,8 @@ class Round:
     def __iter__(self) -> Iterator[LocalChange | Repeat]:
         last = []
         for change in self._due:
+            if not self._unwritten(change):
+                continue
             if change.kind is Kind.SERVICE:
                 yield from self._service(change.id)
             elif any(self._successors(change)):
@@ -114,16 +116,12 @@ class Round:
 
     def _ends_failure(self, change: LocalChange) -> bool:
         check = self._local.checks.get(change.id)
-        if check is None:
-            return change.was_failing
-        return change.urgent and check.entry.status is Status.PASSING
+        return change.was_failing and (check is None or check.entry.status is Status.PASSING)
 
     def _unwritten(self, due: LocalChange) -> LocalChange | None:
-        """Return the latest change of a check, unless another write has covered the `due` one."""
-        change = self._changes.get(Kind.CHECK, due.id)
-        if change is None or (due.urgent and not change.urgent):  # its newer output can wait
-            return None
-        return change
+        """Return the latest change of an entry, unless another write has covered the `due` one."""
+        change = self._changes.get(due.kind, due.id)
+        return change if change and change.since <= due.version else None
 
     def _service_of(self, change: LocalChange) -> str:
         check = self._local.checks.get(change.id)

@@ -7,7 +7,6 @@ These known limits need no code here:
 * A registration costs one more write for each critical node check. The judge counts no writes.
 * A failing check that moves to another service can leave its old one before the successor arrives.
   Stories move a check only from a service that the same operation removes.
-* Some 2,000 checks on one service exceed the limit of a request. No story has that many.
 
 `states` are the agent's states since the catalog was last in step. A switch goes from the
 instances `blues`, which were the last to pass in the catalog, to a green one.

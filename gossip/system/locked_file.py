@@ -47,6 +47,7 @@ class LockedFile:
 
     def __init__(self, path: Path, what: str, max_size: int | None = None) -> None:
         self._path = path
+        self._opened_as = path  # absolute from `open` on, in case the process changes its directory
         self._what = what
         self._max_size = max_size
         self._file = -1
@@ -88,6 +89,7 @@ class LockedFile:
         NOT_IN_MULTIPROCESSING.add(self)
         try:
             make_private_folder(self._path.parent)
+            self._opened_as = self._path.absolute()
             if problem := problem_with_file(self._path, self._what):
                 raise ConfigError(problem)
             for _ in range(_LOCK_ATTEMPTS):
@@ -153,7 +155,7 @@ class LockedFile:
     def is_in_place(self) -> bool:
         """Whether the path still refers to the locked file."""
         try:
-            return os.path.samestat(os.fstat(self._file), self._path.stat())
+            return os.path.samestat(os.fstat(self._file), self._opened_as.stat())
         except FileNotFoundError:
             return False
 

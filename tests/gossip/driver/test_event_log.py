@@ -418,3 +418,14 @@ def test_a_synchronous_reader_resumes_too(file):
         events = member.subscribe(after=cursor)
         member.fire("2")
     assert shown(events) == [1, 2]
+
+
+async def test_a_relative_path_is_not_taken_for_deleted_after_a_change_of_directory(
+    tmp_path, monkeypatch
+):
+    monkeypatch.chdir(tmp_path)
+    async with Cluster(config("member"), event_log="events") as member:
+        await fire(member, [0])
+        monkeypatch.chdir(tmp_path.parent)
+        await fire(member, [1])
+    assert not member.internals.is_log_failing()

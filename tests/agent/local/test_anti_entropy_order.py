@@ -6,7 +6,7 @@ import pytest
 
 from agent.decode import Body
 from agent.local.anti_entropy.catalogs import CatalogRefusedError, NobodyError
-from agent.local.anti_entropy.order import MAX_TOGETHER
+from agent.local.anti_entropy.order import MAX_REPEATS, MAX_TOGETHER, Round
 from agent.local.maintenance import NODE_CHECK, maintain_node, maintain_service
 from agent.model.definitions import service_definition
 from agent.model.entries import Status
@@ -278,3 +278,79 @@ async def test_a_new_output_does_not_move_a_status_behind_later_changes():
         rig.says("200 OK", Status.PASSING, "service:green")
 
         assert await writes_after_busy(catalog) == ["service:green", "service:blue"]
+
+
+async def test_a_waiting_change_of_the_old_service_does_not_carry_its_failure_ahead():
+    async with running(rig := Rig()) as catalog:
+        await rig.service("blue", Check=PASSING)
+        await rig.service("green", Check=CRITICAL)
+        await forget_writes(catalog)
+        catalog.seconds = 1
+        await rig.service("busy")
+        await rig.service("blue", Port=81)
+        await moment()
+
+        await green_passes(rig)
+        await blue_fails(rig)
+
+        assert await writes_after_busy(catalog) == ["service:green", "blue"]
+
+
+# Removed services
+
+
+async def test_the_checks_of_a_removed_service_do_not_delay_its_successor():
+    async with running(rig := Rig()) as catalog:
+        await rig.service("old", Checks=[PASSING, PASSING])
+        await busy(rig)
+
+        await rig.local.deregister_service("old")
+        await rig.service("new")
+
+        assert (await writes_after_busy(catalog))[:2] == ["-old", "new"]
+
+
+async def test_after_a_restart_a_left_over_service_goes_before_any_check():
+    """Its check may have moved to another service, whose token cannot take it from there."""
+    async with running(first := Rig()) as catalog:
+        await first.service("old", Check={"CheckID": "db", **CRITICAL})
+        await first.service("new")
+        await forget_writes(catalog)
+    second = Rig()
+    vars(second.catalog).update(vars(catalog))
+    await second.service("new", Check={"CheckID": "db", **CRITICAL})
+
+    async with running(second) as catalog:
+        assert catalog.written_ids == ["-old", "db"]
+
+
+# Many checks of the node
+
+
+async def test_only_a_few_critical_checks_of_the_node_delay_a_registration():
+    async with running(rig := Rig()) as catalog:
+        for number in range(MAX_REPEATS + 1):
+            await rig.check(f"disk-{number}")
+        await forget_writes(catalog)
+
+        await rig.service("web")
+        await moment()
+
+        assert catalog.written_ids.index("web") == MAX_REPEATS
+
+
+async def test_recoveries_that_wait_do_not_each_scan_all_checks(monkeypatch):
+    async with running(rig := Rig()) as catalog:
+        names = [f"disk-{number}" for number in range(50)]
+        for name in names:
+            await rig.check(name)
+        await forget_writes(catalog)
+        for name in names:
+            rig.says("", Status.PASSING, name)
+        await rig.check("mem")
+        scans, checks_of = [], rig.local.checks.of
+        monkeypatch.setattr(rig.local.checks, "of", lambda one: scans.append(one) or checks_of(one))
+
+        first = next(iter(Round(rig.local, rig.local.changes.pending())))
+
+        assert (first.id, len(scans)) == ("mem", 1)

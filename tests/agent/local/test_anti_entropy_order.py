@@ -280,12 +280,14 @@ async def test_a_new_output_does_not_move_a_status_behind_later_changes():
         assert await writes_after_busy(catalog) == ["service:green", "service:blue"]
 
 
-async def test_a_waiting_change_of_the_old_service_does_not_carry_its_failure_ahead():
+@pytest.mark.parametrize("output", ["", "deferred"])
+async def test_a_waiting_change_of_the_old_service_does_not_carry_its_failure_ahead(output):
     async with running(rig := Rig()) as catalog:
         await rig.service("blue", Check=PASSING)
         await rig.service("green", Check=CRITICAL)
         await forget_writes(catalog)
         catalog.seconds = 1
+        rig.says(output, Status.PASSING, "service:blue")
         await rig.service("busy")
         await rig.service("blue", Port=81)
         await moment()

@@ -189,6 +189,16 @@ class Runner:
             if not self._runs:
                 self.task.cancel()
 
+    def cancel(self, seconds: float) -> None:
+        """After `stop`, cancel the runs now, and again after `seconds`.
+
+        Otherwise the end of their `GRACE` would cut their clean-up, maybe a moment later.
+        """
+        for deadline in self._runs:
+            if not deadline.expired():
+                deadline.reschedule(self._clock() + seconds)
+        self.task.cancel()
+
     def hurry(self) -> None:
         """Take the next step to end the runs now: SIGTERM, or SIGKILL if they have had that."""
         for deadline, task in self._runs.items():

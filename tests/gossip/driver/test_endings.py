@@ -9,6 +9,7 @@ from itertools import count
 import pytest
 
 from gossip import Cluster, Config, GossipError
+from tests.support.agents import eventually
 from tests.support.endings import Matrix, Subject
 
 KEY = b"k" * 16
@@ -55,6 +56,41 @@ class Member(Subject):
                 await self.reader
 
 
+class BusyMember(Member):
+    """A handler still runs when it closes, and needs `seconds` to clean up."""
+
+    def __init__(self, folder, port, seconds, *, must_wait):
+        super().__init__(folder, port, seeds=[])
+        self.seconds, self.must_wait = seconds, must_wait
+        self.began, self.cleaned = [], []
+
+    def make(self):
+        async def work(argument):
+            self.began.append(argument.name)
+            try:
+                await asyncio.Event().wait()
+            finally:
+                await asyncio.sleep(self.seconds)
+                self.cleaned.append(argument.name)
+
+        self.began, self.cleaned = [], []
+        cluster = super().make()
+        cluster.on_event("long", work)
+        return cluster
+
+    async def use(self, cluster):
+        await super().use(cluster)
+        if not self.began:  # or it repeats the run that the last life has interrupted
+            await cluster.fire("long")
+        await eventually(lambda: self.began)
+
+    async def assert_ended(self, cluster, *, at_once):
+        if self.must_wait:
+            assert self.cleaned == self.began
+        await super().assert_ended(cluster, at_once=at_once or self.must_wait)
+        assert self.cleaned == self.began
+
+
 once_or_again = pytest.mark.parametrize("again", [False, True], ids=["once", "again"])
 
 
@@ -66,6 +102,14 @@ async def test_a_cancel_at_each_turn_of_the_loop_leaves_nothing(
 ):
     matrix = Matrix(Member(tmp_path, 7946), monkeypatch, by_turns=True)
     assert await getattr(matrix, cells)(again=again) > 10
+
+
+@pytest.mark.slow
+@pytest.mark.virtual_time
+@once_or_again
+async def test_a_cancel_at_each_wait_and_step_cuts_no_clean_up(tmp_path, monkeypatch, again):
+    subject = BusyMember(tmp_path, 7946, seconds=2, must_wait=not again)
+    assert await Matrix(subject, monkeypatch, pause=0.01).cancel_stops(again=again) > 10
 
 
 @pytest.mark.virtual_time

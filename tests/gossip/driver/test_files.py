@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 from pathlib import Path
 
@@ -47,6 +48,31 @@ def test_a_folder_that_exists_costs_no_sync_and_keeps_its_mode(
     make_private_folder(tmp_path)
     assert synced == []
     assert tmp_path.stat().st_mode & 0o777 == 0o755
+
+
+def fail_syncs_of_folders(monkeypatch: pytest.MonkeyPatch, number: int) -> None:
+    def sync(descriptor: int) -> None:
+        if Path(f"/proc/self/fd/{descriptor}").is_dir():
+            raise OSError(number, os.strerror(number))
+
+    monkeypatch.setattr(os, "fsync", sync)
+
+
+@pytest.mark.parametrize("refusal", ["EINVAL", "ENOTSUP", "ENOSYS", "EBADF", "EACCES", "EPERM"])
+def test_folders_that_cannot_be_synced_are_made_and_written_to(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, refusal: str
+) -> None:
+    fail_syncs_of_folders(monkeypatch, getattr(errno, refusal))
+    write_private(tmp_path / "new" / "data" / "node-id", b"x")
+    assert (tmp_path / "new" / "data" / "node-id").read_bytes() == b"x"
+
+
+def test_a_disk_that_fails_in_the_sync_of_a_folder_fails_the_write(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    fail_syncs_of_folders(monkeypatch, errno.EIO)
+    with pytest.raises(OSError, match="Input/output error"):
+        write_private(tmp_path / "file", b"x")
 
 
 def test_a_file_in_the_way_of_a_folder_is_an_error(tmp_path: Path) -> None:

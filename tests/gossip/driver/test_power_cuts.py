@@ -34,6 +34,11 @@ def synced(monkeypatch):
     return found
 
 
+def refuse_folders(descriptor):
+    if Path(f"/proc/self/fd/{descriptor}").is_dir():
+        raise OSError(errno.EINVAL, "Invalid argument")
+
+
 def outcomes(synced):
     return [content for path, content in synced if path.name == "outcomes"]
 
@@ -95,10 +100,6 @@ async def test_a_sync_that_hangs_does_not_stop_a_latest_handler(tmp_path, monkey
 
 
 async def test_a_folder_that_refuses_a_sync_keeps_the_cursor(tmp_path, monkeypatch):
-    def refuse_folders(descriptor):
-        if Path(f"/proc/self/fd/{descriptor}").is_dir():
-            raise OSError(errno.EINVAL, "Invalid argument")
-
     async def run_once(payload):
         ran, missed = asyncio.Queue(), []
         cluster = Cluster(config("member"), event_log=tmp_path / "log")
@@ -111,6 +112,44 @@ async def test_a_folder_that_refuses_a_sync_keeps_the_cursor(tmp_path, monkeypat
     monkeypatch.setattr(os, "fsync", refuse_folders)
 
     assert [await run_once(b"v2"), await run_once(b"v3")] == [(b"v2", []), (b"v3", [])]
+
+
+async def test_a_new_cursor_and_its_folders_are_synced_once_and_off_the_loop(tmp_path, monkeypatch):
+    """A handler whose cursor has vanished counts as new, and skips its events without a notice."""
+    data = tmp_path / "new" / "data"
+    cursors = data / "log.cursors"
+    entries, threads = [], set()
+
+    def note_entries(descriptor):
+        path = Path(f"/proc/self/fd/{descriptor}").readlink()
+        threads.add(threading.current_thread())
+        if path.is_dir():
+            entries.extend(path.iterdir())
+
+    monkeypatch.setattr(os, "fsync", note_entries)
+    for _ in range(2):
+        cluster = Cluster(config("member"), event_log=data / "log")
+        cluster.on_event("job", asyncio.Queue().put)
+        async with cluster:
+            await cluster.deliver("job", handled=True)
+
+    (cursor,) = cursors.glob("*-1")
+    assert entries.count(cursor) == 1
+    assert {data.parent, data, cursors} <= set(entries)
+    assert threading.current_thread() not in threads
+
+
+async def test_a_first_start_needs_no_sync_of_a_folder(tmp_path, monkeypatch, caplog):
+    monkeypatch.setattr(os, "fsync", refuse_folders)
+    data = tmp_path / "new" / "data"
+    cluster = Cluster(config("member"), event_log=data / "log", snapshot=data / "snapshot")
+    cluster.on_event("job", asyncio.Queue().put)
+    async with cluster:
+        await cluster.deliver("job", handled=True)
+
+    (cursor,) = data.glob("log.cursors/*-1")
+    assert cursor.read_bytes()
+    assert "Invalid argument" not in caplog.text
 
 
 async def test_ordinary_events_and_their_runs_cost_no_sync(tmp_path, synced):

@@ -7,6 +7,7 @@ repeated.
 from __future__ import annotations
 
 import os
+import re
 import shutil
 from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
@@ -16,10 +17,10 @@ from gossip.system.files import create_private, remove_unfinished, sync_folder
 from gossip.system.texts import decode_text
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Iterable, Iterator, Sequence
     from pathlib import Path
 
-__all__ = ["File", "create", "is_in_place", "missing_files"]
+__all__ = ["File", "create", "is_in_place", "missing_files", "remove_second_links"]
 
 
 class File(NamedTuple):
@@ -99,3 +100,24 @@ def create(file: File, group: str | None) -> None:
     finally:
         temporary.unlink(missing_ok=True)
     sync_folder(path.parent)
+
+
+def remove_second_links(paths: Iterable[Path]) -> None:
+    """Remove the temporary names that a killed `create` left on finished files.
+
+    Only a hard link to the file itself is removed, so no content is lost. A failure is ignored,
+    because a repeat that has nothing to write must also work in a read-only folder.
+    """
+    for path in paths:
+        with suppress(OSError):
+            for link in _second_links(path):
+                link.unlink()
+                sync_folder(link.parent)
+
+
+def _second_links(path: Path) -> Iterator[Path]:
+    temporary_name = re.compile(rf"\.{re.escape(path.name)}\.[0-9a-f]{{8}}\.new")
+    finished = path.lstat()
+    for other in path.parent.iterdir():
+        if temporary_name.fullmatch(other.name) and os.path.samestat(other.lstat(), finished):
+            yield other

@@ -99,6 +99,41 @@ def test_secrets_are_private_and_never_shown(init, folder, umask):
     assert KEY not in public
 
 
+def test_a_repeat_removes_the_second_link_that_a_killed_run_left(init, folder):
+    init(PROD)
+    before = contents(folder)
+    link = folder / ".encrypt.hcl.0123abcd.new"
+    link.hardlink_to(folder / "encrypt.hcl")
+
+    assert init(PROD, "-dry-run").code == 0
+    assert link.exists()
+    assert init(PROD).code == 0
+    assert contents(folder) == before
+
+
+def test_a_repeat_keeps_what_only_resembles_such_a_link(init, folder):
+    init(PROD)
+    key = folder / "encrypt.hcl"
+    for name in (".encrypt.hcl.1", ".encrypt.hcl.backup.new", ".agent.hcl.0123abcd.new"):
+        (folder / name).hardlink_to(key)
+    (folder / ".encrypt.hcl.0123abcd.new").write_bytes(key.read_bytes())
+    (folder / ".encrypt.hcl.4567abcd.new").symlink_to(key)
+    before = contents(folder)
+
+    assert init(PROD).code == 0
+    assert contents(folder) == before
+
+
+def test_a_repeat_keeps_the_target_of_a_key_that_is_a_symbolic_link(init, folder):
+    init(PROD)
+    key = folder / "encrypt.hcl"
+    key.symlink_to(key.rename(folder / ".encrypt.hcl.0123abcd.new"))
+    before = contents(folder)
+
+    assert init(PROD).code == 0
+    assert contents(folder) == before
+
+
 @pytest.mark.slow
 def test_a_run_can_be_repeated_after_any_of_its_files(init, folder):
     flags = (PROD, "-bind=127.0.0.1", "-ci=deploy", f"-notify={URL}", "-format=json")

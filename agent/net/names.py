@@ -1,8 +1,9 @@
-"""Host name resolution for checks.
+"""Host name resolution for checks, watches and the agent's event loop.
 
-The system resolver blocks its thread while name servers do not answer. Checks have their own thread
+The system resolver blocks its thread while name servers do not answer. Each `Names` has its own thread
 pool, so that a dead name server cannot starve the rest of the agent. A lookup keeps its thread after
-its check has timed out, so one name has at most two, and `localhost` has a thread reserved.
+its caller has timed out, so one query has at most two, and `localhost` has a thread reserved.
+An IP address needs no thread.
 """
 
 from __future__ import annotations
@@ -11,9 +12,12 @@ import asyncio
 import contextlib
 import socket
 from functools import partial
-from typing import Any, TypeAlias
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias, TypeVar
 
 from gossip.system.threads import DaemonThreads
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
 
 __all__ = ["Names"]
 
@@ -24,65 +28,116 @@ LOCALHOST_TIMEOUT = 0.25
 _LOCALHOST = "localhost"
 
 _Found: TypeAlias = list[tuple[Any, ...]]
+_T = TypeVar("_T")
+
+
+class _Query(NamedTuple):
+    """The arguments of `socket.getaddrinfo`. Callers with equal ones share a lookup."""
+
+    host: bytes | str | None
+    port: bytes | str | int | None = 0
+    family: int = socket.AF_UNSPEC
+    type: int = socket.SOCK_STREAM
+    proto: int = 0
+    flags: int = 0
+
+    def look_up(self) -> _Found:
+        return socket.getaddrinfo(
+            self.host, self.port, self.family, self.type, self.proto, flags=self.flags
+        )
+
+    def parse(self) -> _Found:
+        """Return the results for an IP address, and none for a name. This never blocks."""
+        try:
+            return self._replace(flags=self.flags | socket.AI_NUMERICHOST).look_up()
+        except (OSError, UnicodeError):
+            return []
 
 
 class Names:
-    """The resolver of one agent's checks."""
+    """A resolver with threads of its own."""
 
     def __init__(self) -> None:
-        self._threads = DaemonThreads(THREADS + 1, "check-names")
+        self._threads = DaemonThreads(THREADS + 1, "names")
         self._slots = asyncio.Semaphore(THREADS)
-        self._running: dict[str, asyncio.Future[_Found]] = {}
-        self._stalled: dict[str, asyncio.Future[_Found]] = {}  # no further check waits for these
+        self._running: dict[_Query, asyncio.Future[_Found]] = {}
+        self._stalled: dict[_Query, asyncio.Future[_Found]] = {}  # no new caller waits for these
 
     async def resolve(self, host: str, port: int) -> _Found:
         """Return `socket.getaddrinfo` results for TCP. Raise `OSError` if the lookup fails."""
-        with contextlib.suppress(OSError, UnicodeError):
-            return _look_up(host, port, socket.AI_NUMERICHOST)  # never blocks
+        if found := _Query(host, port).parse():
+            return found
         is_local = host.lower().removesuffix(".") == _LOCALHOST
-        found = await (self._localhost() if is_local else self._other(host))
+        try:
+            found = await (self._localhost() if is_local else self._share(_Query(host)))
+        except UnicodeError:
+            raise OSError(None, "not a host name") from None
         return [(*info, (ip, port, *ipv6)) for *info, (ip, _, *ipv6) in found]
+
+    async def getaddrinfo(
+        self,
+        host: bytes | str | None,
+        port: bytes | str | int | None,
+        *,
+        family: int = 0,
+        type: int = 0,  # noqa: A002 - the event loop's signature
+        proto: int = 0,
+        flags: int = 0,
+    ) -> _Found:
+        """Answer as an event loop's `getaddrinfo` does. A lack of threads raises `OSError`."""
+        query = _Query(host, port, family, type, proto, flags)
+        return query.parse() or list(await self._share(query))
+
+    async def getnameinfo(self, sockaddr: Any, flags: int = 0) -> tuple[str, str]:
+        """Answer as an event loop's `getnameinfo` does. aiohttp formats a zone with it."""
+        look_up = partial(socket.getnameinfo, sockaddr, flags)
+        if flags & socket.NI_NUMERICHOST:
+            return look_up()
+        return await self._in_thread(look_up)
 
     def close(self) -> None:
         """Release the threads. Idempotent."""
         self._threads.shutdown()
 
     async def _localhost(self) -> _Found:
-        lookup = self._running.get(_LOCALHOST) or self._start(_LOCALHOST)
+        query = _Query(_LOCALHOST)
+        lookup = self._running.get(query) or self._start(query)
         await asyncio.wait([lookup], timeout=LOCALHOST_TIMEOUT)
-        return lookup.result() if lookup.done() and not lookup.exception() else _look_up(None, 0)
+        if lookup.done() and not lookup.exception():
+            return lookup.result()
+        return _Query(None).look_up()
 
-    async def _other(self, host: str) -> _Found:
-        if host not in self._running:
-            await self._slots.acquire()  # unlike the executor's queue, it forgets a cancelled check
+    async def _share(self, query: _Query) -> _Found:
+        if query not in self._running:
+            await self._slots.acquire()  # unlike the executor's queue, it forgets a cancelled call
             with contextlib.ExitStack() as slot:
                 slot.callback(self._slots.release)
-                if host not in self._running:
-                    self._start(host).add_done_callback(lambda _: self._slots.release())
+                if query not in self._running:
+                    self._start(query).add_done_callback(lambda _: self._slots.release())
                     slot.pop_all()
-        lookup = self._running[host]
+        lookup = self._running[query]
         try:
-            await asyncio.wait([lookup])  # a timeout must not cancel it for the other checks
+            await asyncio.wait([lookup])  # a timeout must not cancel it for the other callers
             return lookup.result()
         except asyncio.CancelledError:
-            # One lost packet stalls a lookup for seconds, and must not fail the next runs too.
-            if host not in self._stalled and self._running.get(host) is lookup:
-                self._stalled[host] = self._running.pop(host)
+            # One lost packet stalls a lookup for seconds, and must not fail the next calls too.
+            if query not in self._stalled and self._running.get(query) is lookup:
+                self._stalled[query] = self._running.pop(query)
             raise
-        except UnicodeError:
-            raise OSError(None, "not a host name") from None
 
-    def _start(self, host: str) -> asyncio.Future[_Found]:
-        lookup = asyncio.get_running_loop().run_in_executor(self._threads, _look_up, host, 0)
-        self._running[host] = lookup
-        lookup.add_done_callback(partial(self._forget, host))
+    def _start(self, query: _Query) -> asyncio.Future[_Found]:
+        lookup = self._in_thread(query.look_up)
+        self._running[query] = lookup
+        lookup.add_done_callback(partial(self._forget, query))
         return lookup
 
-    def _forget(self, host: str, lookup: asyncio.Future[_Found]) -> None:
-        table = self._stalled if self._stalled.get(host) is lookup else self._running
-        del table[host]
-        lookup.exception()  # its checks may have timed out, and asyncio logs an unfetched error
+    def _in_thread(self, look_up: Callable[[], _T]) -> asyncio.Future[_T]:
+        try:
+            return asyncio.get_running_loop().run_in_executor(self._threads, look_up)
+        except RuntimeError as error:  # no thread can start; callers expect only `OSError`
+            raise socket.gaierror(socket.EAI_AGAIN, str(error)) from error
 
-
-def _look_up(host: str | None, port: int, flags: int = 0) -> _Found:
-    return socket.getaddrinfo(host, port, socket.AF_UNSPEC, socket.SOCK_STREAM, flags=flags)
+    def _forget(self, query: _Query, lookup: asyncio.Future[_Found]) -> None:
+        table = self._stalled if self._stalled.get(query) is lookup else self._running
+        del table[query]
+        lookup.exception()  # its callers may have timed out, and asyncio logs an unfetched error

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from ipaddress import ip_address
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
@@ -111,6 +112,24 @@ async def test_the_address_of_a_network_that_comes_later_is_announced() -> None:
         async with asyncio.timeout(10):
             await anext(changes)
         assert cluster.local_address[0] == "10.1.0.5"
+
+
+def dropped_notices() -> int:
+    """How many netlink messages the kernel has dropped for the sockets of this network."""
+    _heading, *sockets = Path("/proc/net/netlink").read_text().splitlines()
+    return sum(int(line.split()[8]) for line in sockets)
+
+
+async def test_the_address_is_followed_after_a_burst_of_changes() -> None:
+    async with Cluster(Config.lan("x", port=0)) as cluster:
+        routes = (f"route add 100.70.{n // 250}.{n % 250}/32 dev eth1" for n in range(3000))
+        ip(f"addr add {LAN}", *routes, "route flush dev eth1")
+        assert dropped_notices()
+        await eventually(lambda: cluster.local_address[0] == "172.18.0.5")
+
+        ip("addr add 10.1.0.5/24 dev eth1", "route add default via 10.1.0.1")
+
+        await eventually(lambda: cluster.local_address[0] == "10.1.0.5")
 
 
 async def test_address_does_not_change_once_peers_know_it(caplog: pytest.LogCaptureFixture) -> None:

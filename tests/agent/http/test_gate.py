@@ -11,7 +11,7 @@ from contextlib import AsyncExitStack, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Self
-from unittest.mock import create_autospec
+from unittest.mock import Mock, create_autospec
 
 import pytest
 
@@ -101,6 +101,21 @@ def test_h10_the_other_default_limits_are_unchanged() -> None:
 
 
 # Deadlines
+
+
+async def test_a_deadline_can_be_set_while_another_is_due() -> None:
+    """For a delay below 0.5 ms, uvloop returns a handle that has no `when`."""
+    gate = Mock(limits=GateLimits(header_timeout=0, idle_timeout=0.01), timed_out=0)
+    transport = Mock()
+    connection = Connection(gate, is_unix=True)
+    connection.connection_made(transport)
+
+    connection.request_ends()
+    connection.pause_writing()
+    connection.resume_writing()
+
+    await eventually(lambda: transport.abort.called)
+    assert gate.timed_out == 1
 
 
 async def test_h10_slowloris_s1_silent_connections_are_closed(short: TestAgent) -> None:

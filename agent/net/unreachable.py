@@ -16,4 +16,6 @@ def why_unreachable(error: OSError) -> str:
         return f"tls: {next(filter(None, reasons), error)}"
     if isinstance(error, socket.gaierror):
         return "lookup: no such host" if error.errno == socket.EAI_NONAME else f"lookup: {error}"
+    if isinstance(error, ConnectionResetError) and not error.args:  # as both loops report it
+        return "tls: the server closed the connection during the handshake"
     return f"connect: {os.strerror(error.errno).lower()}" if error.errno else str(error)

@@ -15,6 +15,7 @@ from grpclib.health.v1.health_grpc import HealthStub
 from grpclib.health.v1.health_pb2 import HealthCheckRequest, HealthCheckResponse
 
 from agent.check_runners.grpc_check import RpcError
+from gossip.system.sockets import write_if_open
 
 if TYPE_CHECKING:
     from grpclib.protocol import H2Protocol
@@ -28,13 +29,33 @@ _STATUSES: dict[int, str] = {
 }
 
 
+class _Output(asyncio.Transport):
+    """The transport that grpclib writes to. grpclib also writes after a reset.
+
+    No socket is offered, because grpclib would set an option on it even if it is closed.
+    """
+
+    def __init__(self, writer: asyncio.StreamWriter) -> None:
+        super().__init__()
+        self._writer = writer
+
+    def write(self, data: bytes | bytearray | memoryview) -> None:
+        write_if_open(self._writer, bytes(data))
+
+    def is_closing(self) -> bool:
+        return self._writer.is_closing()
+
+    def close(self) -> None:
+        self._writer.transport.close()
+
+
 class _OpenChannel(Channel):
     """A channel that writes to an open connection. The caller feeds `protocol` what it reads."""
 
     def __init__(self, host: str, port: int, writer: asyncio.StreamWriter) -> None:
         super().__init__(host, port, ssl=writer.get_extra_info("sslcontext"))
         self.protocol = self._protocol_factory()
-        self._open_transport = writer.transport
+        self._open_transport = _Output(writer)
 
     async def _create_connection(self) -> H2Protocol:
         self.protocol.connection_made(self._open_transport)

@@ -16,7 +16,7 @@ from agent.dns.throttle import PER_ROUND, Throttle
 from agent.logs.lines import Value
 from agent.net.listeners import listen_tcp, serve
 from agent.process.first_use import ReplacedError
-from gossip.system.sockets import bound_socket, stop_listening
+from gossip.system.sockets import bound_socket, stop_listening, write_if_open
 from gossip.system.tasks import Tasks
 
 if TYPE_CHECKING:
@@ -157,8 +157,8 @@ class DnsServer:
     async def _serve_framed(self, query: bytes, writer: asyncio.StreamWriter) -> None:
         with suppress(OSError):
             async with asyncio.timeout(TCP_TIMEOUT):
-                if (answer := await self._answer(query, tcp=True)) and not writer.is_closing():
-                    writer.write(len(answer).to_bytes(2, "big") + answer)
+                if answer := await self._answer(query, tcp=True):
+                    write_if_open(writer, len(answer).to_bytes(2, "big") + answer)
                     await writer.drain()
                     return
         writer.transport.abort()

@@ -10,6 +10,7 @@ import asyncio
 from typing import TYPE_CHECKING, TypeVar
 
 from gossip.errors import WireError
+from gossip.system.sockets import write_if_open
 from gossip.wire.ask import AskAnswer, AskRequest
 from gossip.wire.frames import HEAD_SIZE, decode_frame, encode_frame, frame_size
 from gossip.wire.limits import STREAM_SLICE
@@ -81,8 +82,7 @@ class Channel:
 
     def write(self, message: AskRequest | AskAnswer) -> None:
         """Send a message without waiting."""
-        if not self._writer.is_closing():
-            self._writer.write(encode_frame(self._codec, message.encode()))
+        write_if_open(self._writer, encode_frame(self._codec, message.encode()))
 
     async def read(self, kind: type[_M]) -> _M:
         """Return the next message.

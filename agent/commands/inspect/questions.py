@@ -17,6 +17,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from gossip.errors import WireError
+from gossip.system.sockets import write_if_open
 from gossip.wire.keyring import NONCE_SIZE, Keyring
 from gossip.wire.limits import STREAM_DECOMPRESSED_MAX, STREAM_SLICE
 from gossip.wire.messages import Ack, ErrorReply, MessageType, Ping, PushPull, decode_message
@@ -92,7 +93,7 @@ class Questions:
         try:
             async with asyncio.timeout(self._timeout):
                 reader, writer = await asyncio.open_connection(*address)
-                writer.write(self._streams.encode(question.encode(), dialer=True))
+                write_if_open(writer, self._streams.encode(question.encode(), dialer=True))
                 answer = await self._read(reader)
         except TimeoutError:
             what = "complete answer" if writer else "connection"

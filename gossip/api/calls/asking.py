@@ -37,6 +37,7 @@ from gossip.errors import (
 )
 from gossip.events import MemberStatus
 from gossip.system.dialing import PortClosedError
+from gossip.system.sockets import write_if_open
 from gossip.system.tasks import Tasks
 from gossip.wire.address import join_host_port
 from gossip.wire.ask import IS_CLOSING, IS_EXPIRED, AskAnswer, AskRequest, AskState
@@ -199,7 +200,7 @@ class Asking:
                 reader, writer = await self._connect(address)
                 try:
                     ping = Ping(0, name).encode()
-                    writer.write(self._codec.encode(ping, dialer=True, may_compress=False))
+                    write_if_open(writer, self._codec.encode(ping, dialer=True, may_compress=False))
                     return isinstance(await self._first_answer(reader), Ack)
                 finally:
                     writer.transport.abort()
@@ -366,7 +367,7 @@ class Asking:
             nonce = self._nonce()
             ping = Ping(0, line.name, channel=nonce).encode()
             line.pinged_at = asyncio.get_running_loop().time()
-            writer.write(self._codec.encode(ping, dialer=True, may_compress=False))
+            write_if_open(writer, self._codec.encode(ping, dialer=True, may_compress=False))
             message = await self._first_answer(reader)
             match decode_serf(message.payload) if isinstance(message, UserMessage) else message:
                 case AskAnswer(session, 0, AskState.ANSWERED) if session.startswith(nonce):

@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 from typing import TYPE_CHECKING, Any
 
 import pytest
 
 from agent.daemon.reload import take_over
+from agent.rpc import session
 from agent.rpc.server import RpcLimits
 from agent.rpc.session import MAX_STREAMS
 from gossip.wire.rpc import encode_request
 from simulations.peers import RpcError
 from tests.support import internals
 from tests.support.agents import eventually
+from tests.support.resets import reset
 from tests.support.wire import vectors
 
 if TYPE_CHECKING:
@@ -342,3 +345,27 @@ async def test_leave_is_answered_before_shutdown(one: RpcAgent) -> None:
         await one.agent.finished
         await one.rpc.close()
         await leaving
+
+
+async def test_a_reset_before_the_answer_only_ends_the_connection(
+    one: RpcAgent, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    client = socket.create_connection(one.address)
+    encode = session.encode
+    was_reset = asyncio.Event()
+
+    async def encode_slowly(*arguments: Any) -> bytes:
+        reset(client)
+        (connection,) = internals.rpc_connections(one.rpc)
+        await eventually(internals.rpc_writer(connection).is_closing)
+        await asyncio.sleep(0)  # the loop closes the transport one turn later
+        was_reset.set()
+        return await encode(*arguments)
+
+    monkeypatch.setattr(session, "encode", encode_slowly)
+    client.sendall(encode_request(*HANDSHAKE))
+
+    await was_reset.wait()
+    await eventually(lambda: not internals.rpc_connections(one.rpc))
+    await one.rpc.close()
+    assert not [record for record in caplog.records if record.exc_info]

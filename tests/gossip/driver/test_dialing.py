@@ -5,12 +5,14 @@ import socket
 
 import pytest
 
-from gossip import Cluster, Config, JoinError
+from gossip import Cluster, Config, JoinError, MemberUnavailableError
 from gossip.system import dialing
+from gossip.system.machine import Machine
 from gossip.system.sockets import bound_socket
 from tests.support import internals
 from tests.support.own_network import run_in_own_network
 from tests.support.prerequisites import require_tun
+from tests.support.resets import ResettingServer
 
 
 async def test_a_closed_port_is_recognised(host):
@@ -60,5 +62,23 @@ async def test_a_connection_that_is_reset_as_it_opens_is_an_ordinary_failure(
         monkeypatch.setattr(asyncio.StreamWriter, "get_extra_info", without_peer)
         with pytest.raises(JoinError):
             await joiner.join([f"127.0.0.1:{seed.local_address[1]}"])
+
+    assert not [record for record in caplog.records if record.exc_info]
+
+
+async def test_a_reset_before_the_first_write_fails_a_join_or_a_call(monkeypatch, caplog):
+    async with (
+        Cluster(Config.local("one", bind="127.0.0.1", port=0)) as one,
+        Cluster(Config.local("two", bind="127.0.0.1", port=0)) as two,
+    ):
+        seeds = [f"127.0.0.1:{two.local_address[1]}"]
+        await one.join(seeds)
+
+        with ResettingServer() as server:
+            monkeypatch.setattr(Machine, "connect", server.connect_and_reset)
+            with pytest.raises(JoinError, match="reset"):
+                await one.join(seeds)
+            with pytest.raises(MemberUnavailableError, match="no connection"):
+                await one.ask("two", "anything")
 
     assert not [record for record in caplog.records if record.exc_info]

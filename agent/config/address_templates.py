@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import re
 import socket
+from collections import deque
 from functools import cached_property
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_interface, ip_network
 from pathlib import Path
@@ -44,9 +45,16 @@ Network: TypeAlias = IPv4Network | IPv6Network
 
 MAX_SHOWN = 8
 """Limit on the local addresses listed in an error."""
+MAX_LENGTH = 16384
+"""Characters of a template, and of a function's result. That is room for 1,000 IPv4 addresses."""
+MAX_NESTING = 32
+"""Parentheses that may be open at once. Each takes four frames of the stack."""
+MAX_REPEATS = 16
+"""A list may have this many times the machine's addresses. Each ``include`` can multiply them."""
 
-_ACTION = re.compile(r"\{\{(.*?)\}\}", re.DOTALL)
-_COMMENT = re.compile(r"\{\{-?\s*/\*.*?\*/\s*-?\}\}", re.DOTALL)
+# These two also match to the end of the text. Otherwise each unclosed opening would search it anew.
+_ACTION = re.compile(r"\{\{(?P<source>.*?)(?:(?P<close>\}\})|\Z)", re.DOTALL)
+_COMMENT = re.compile(r"\{\{-?\s*/\*.*?(?:(?P<close>\*/\s*-?\}\})|\Z)", re.DOTALL)
 _TOKEN = re.compile(
     r'\s*(?:(?P<text>"(?:[^"\\\n]|\\.)*")|(?P<raw>`[^`]*`)|(?P<number>[+-]?\d+)(?!\w)'
     r"|(?P<word>[A-Za-z_]\w*|\.(?!\w))|(?P<mark>[|()]))"
@@ -90,19 +98,28 @@ def expand(text: str) -> str:
     """Replace every action with its result, and strip the text.
 
     Raises:
-        ConfigError: the template is invalid, or its result is empty on this machine.
+        ConfigError: the template is invalid or beyond a limit, or its result is empty on this
+            machine.
     """
+    if len(text) > MAX_LENGTH:
+        raise ConfigError(
+            f"template {text[:40]}... has {len(text)} characters; the limit is {MAX_LENGTH}"
+        )
     machine = _Machine()
+
+    def evaluate(action: re.Match[str]) -> str:
+        return _Pipeline(action["source"], machine).text() if action["close"] else action[0]
+
     try:
-        template = _COMMENT.sub("", text)
-        template = re.sub(r"\s*\{\{-(?=\s)", "{{", template)
+        template = _COMMENT.sub(lambda comment: "" if comment["close"] else comment[0], text)
+        template = re.sub(r"(?<!\s)\s*\{\{-(?=\s)", "{{", template)
         template = re.sub(r"(?<=\s)-\}\}\s*", "}}", template)
-        result = _ACTION.sub(lambda action: _Pipeline(action[1], machine).text(), template).strip()
+        result = _ACTION.sub(evaluate, template).strip()
         if "{{" in result:
             raise _TemplateError("an action is not closed with }}")
         if not result:
             raise _TemplateError(f"no address of this machine fits; it has {machine}")
-    except (GossipError, OSError) as error:
+    except (GossipError, OSError, ValueError) as error:  # `int` refuses thousands of digits
         raise ConfigError(f"template {text}: {error}") from None
     return result
 
@@ -141,7 +158,8 @@ class _Pipeline:
 
     def __init__(self, source: str, machine: _Machine) -> None:
         self._machine = machine
-        self._tokens = list(_tokens(source))
+        self._tokens = deque(_tokens(source))
+        self._depth = 0
         self._functions = _functions(machine)
 
     def text(self) -> str:
@@ -181,15 +199,31 @@ class _Pipeline:
         if len(arguments) != len(types) or not all(map(isinstance, arguments, types)):
             wanted = ", ".join(_TYPES[one] for one in types) or "nothing"
             raise _TemplateError(f"{word} takes {wanted}")
-        return function(*arguments)
+        value = function(*arguments)
+        self._check_size(word, value)
+        return value
+
+    def _check_size(self, function: str, value: Value) -> None:
+        """Stop a pipeline that doubles its value at each step."""
+        if isinstance(value, str) and len(value) > MAX_LENGTH:
+            raise _TemplateError(f"{function} gives more than {MAX_LENGTH} characters")
+        if isinstance(value, list) and len(value) > MAX_REPEATS * len(self._machine.addresses):
+            raise _TemplateError(f"{function} repeats addresses more than {MAX_REPEATS} times")
+
+    def _in_parentheses(self) -> Value:
+        if self._depth == MAX_NESTING:
+            raise _TemplateError(f"parentheses are nested more than {MAX_NESTING} deep")
+        self._depth += 1
+        value = self._pipeline()
+        self._depth -= 1
+        if not self._tokens or self._tokens.popleft() != ("mark", ")"):
+            raise _TemplateError("a parenthesis is not closed")
+        return value
 
     def _operand(self) -> Value:
-        kind, word = self._tokens.pop(0)
+        kind, word = self._tokens.popleft()
         if (kind, word) == ("mark", "("):
-            value = self._pipeline()
-            if not self._tokens or self._tokens.pop(0) != ("mark", ")"):
-                raise _TemplateError("a parenthesis is not closed")
-            return value
+            return self._in_parentheses()
         if word == ".":
             return self._machine.addresses
         if kind == "number":

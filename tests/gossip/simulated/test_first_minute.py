@@ -14,20 +14,25 @@ import pytest
 from gossip.events import EventsMissed, MemberStatus, UserEvent
 from simulations.world.disk import Disk
 from simulations.world.network import Rejection
-from tests.gossip.simulated.test_late_network import Story
+from tests.gossip.simulated.test_late_network import FOUNDERS, Story
 
 WAYS = ("seed", "retry_join", "dialed", "snapshot", "lost disk")
 PATHS = ("open", "narrow", "narrow", "late", "UDP alone", "TCP alone")
 STALLS = ("", "", "", "n", "a", "abcn")
 MISHAPS = ("", "", "dies", "is cut off")
+SILENT_SEEDS = range(6, sys.maxsize, 8)
+"""The runs with a silent seed. They are not drawn, so that the other runs keep their draws."""
 MINUTE = 60.0
 STEP = 0.25
-SEEDS = (0, 1, 2, 3, 4, 5, 149, 330, 343, 444, 457, 460)
-"""On 0.9.4, 330, 444, 457 and 460 lose events to a brief state. 149 and 343 meet an exception."""
+SEEDS = (0, 1, 2, 3, 4, 5, 6, 149, 330, 343, 444, 457, 460)
+"""On 0.9.4, 330, 444, 457 and 460 lose events to a brief state. 149 and 343 meet an exception.
+
+6 has a silent seed, and loses events if an ended dial still holds back brief states.
+"""
 
 
 class FirstMinute(Story):
-    """The founders a, b and perhaps c, and the member n. Its seed is a."""
+    """The founders a, b and perhaps c, and the member n. Its seed is a, or the silent s."""
 
     def __init__(self, seed):
         dice = self.dice = Random(f"first minute {seed}")
@@ -35,6 +40,8 @@ class FirstMinute(Story):
         self.way, self.path, self.stalling, self.mishap = map(
             dice.choice, (WAYS, PATHS, STALLS, MISHAPS)
         )
+        if seed in SILENT_SEEDS:
+            self.way = "silent seed"
         self.began = None
         self.first = defaultdict(lambda: inf)
         """When n first got a probe and a whole state, and when it first gave up an answer."""
@@ -71,7 +78,7 @@ class FirstMinute(Story):
         self.run(150)
 
     def founders(self):
-        return [host for host in self.running() if host.name != "n"]
+        return [host for host in self.running() if host.name in FOUNDERS]
 
     def fire_one(self, **options):
         sender = self.dice.choice(self.founders())
@@ -105,7 +112,9 @@ class FirstMinute(Story):
             member = self.add("n", disk=Disk())
         self.note_firsts(member)
         self.seeds.change([seed.address])
-        if self.way in {"seed", "dialed"}:
+        if self.way == "silent seed":
+            self.join_silent_seed(member)
+        elif self.way in {"seed", "dialed"}:
             self.join_until_answered(*((member, seed) if self.way == "seed" else (seed, member)))
         else:
             self.seeds.retry_join(member)
@@ -139,6 +148,30 @@ class FirstMinute(Story):
             exchange.on_done(repeat)
 
         dial()
+
+    def join_silent_seed(self, member):
+        """The seed takes the connection and never answers. After the timeout, a founder finds n."""
+
+        def wait_for_founder(exchange, _now):
+            if exchange.error:
+                self.at(self.now + self.dice.uniform(1, 15), find)
+
+        def find():
+            founder = self.dice.choice(self.founders())
+            self.give(founder, dial_briefly, founder)
+
+        def dial_briefly(founder):
+            exchanges, now = founder.node.membership.state_exchange, founder.node.local_time
+            exchange = exchanges.dial(member.address, now, join=True)
+            exchange.brief = True
+            exchange.on_done(wait_for_founder)
+            self.drain(founder)
+
+        silent = self.add("s")
+        self.pause(silent, 1e6)
+        member.node.skip_old_events(True, self.time_of(member))
+        (exchange,) = self.join(member, silent, ignore_old=True)
+        exchange.on_done(wait_for_founder)
 
     def narrow_the_path(self, seconds):
         def touches(source, target):
@@ -208,7 +241,8 @@ class FirstMinute(Story):
         if not any(event.name == name for one in self.founders() for event in one.told(UserEvent)):
             return "all who had it died"
         first = self.first
-        if self.path == "narrow" and self.way != "dialed" and at <= first["whole state"]:
+        has_reached_seed = self.way not in {"dialed", "silent seed"}
+        if self.path == "narrow" and has_reached_seed and at <= first["whole state"]:
             if first["whole state"] < first["lost answer"]:
                 return "a later join came before the first had timed out"
             if first["lost answer"] < first["probe"]:

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from agent.monitoring.incidents.tracker import Tracker
     from agent.pools.pool import Pool
 
-__all__ = ["listed", "past_of", "render", "timestamp"]
+__all__ = ["has_member", "listed", "narrowed", "past_of", "render", "timestamp"]
 
 MAX_PAST = 5
 """Entries of a member that its explanation shows."""
@@ -42,9 +42,9 @@ async def listed(
         end = min(horizon.entries, tracker.now())  # the clock may have been set back
         entries.append(Entry(key, Kind.NOT_SEEN, "", since, end, subject=horizon.why))
     for count, entry in enumerate(list(tracker.ledger.entries.values()), 1):
-        is_wanted = not member or entry.kind is Kind.NOT_SEEN or _has(entry, member, shows)
+        is_wanted = not member or entry.kind is Kind.NOT_SEEN or has_member(entry, member, shows)
         if is_wanted and not entry.is_covered and (entry.end is None or entry.end >= since):
-            entries += _narrowed(entry, shows, member)
+            entries += narrowed(entry, shows, member)
         if count % SLICE == 0:
             await asyncio.sleep(0)
     own = tracker.own if shows is None or shows(tracker.own) else HIDDEN
@@ -90,12 +90,13 @@ def timestamp(at: float) -> str:
     return moment.isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
-def _has(entry: Entry, member: str, shows: Callable[[str], bool] | None) -> bool:
+def has_member(entry: Entry, member: str, shows: Callable[[str], bool] | None) -> bool:
+    """Tell whether an entry concerns a member that the reader may see."""
     is_concerned = member in entry.members or member in entry.side
     return is_concerned and (shows is None or shows(member))
 
 
-def _narrowed(entry: Entry, shows: Callable[[str], bool] | None, member: str) -> list[Entry]:
+def narrowed(entry: Entry, shows: Callable[[str], bool] | None, member: str) -> list[Entry]:
     """Return a copy without hidden members, or nothing if it has no others."""
     if entry.is_lockout:
         return _narrowed_lockout(entry, shows)

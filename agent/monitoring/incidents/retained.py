@@ -14,6 +14,8 @@ from collections import Counter
 from typing import TYPE_CHECKING, NamedTuple
 
 from agent.monitoring.incidents.ledger import RETENTION
+from agent.monitoring.incidents.trial import try_reply
+from gossip.api.retained.damage import check_date
 from gossip.system.record_file import RecordFile
 from gossip.wire.retained import EventSelector
 
@@ -52,6 +54,17 @@ class SeenEvent(NamedTuple):
         return self.name, self.id, 0.0 if self.is_rollout else self.fired_at
 
 
+class _LoadedEvent(SeenEvent):
+    """An event from the file. One that would fail a listing raises `ValueError`, so it is damaged."""
+
+    __slots__ = ()
+
+    def __init__(self, **_fields: object) -> None:
+        if self.at >= 0:  # no listing begins earlier
+            check_date(self.at)
+            try_reply([self.name, self.id, self.selector])
+
+
 class RetainedHistory:
     """The retained events of the last `RETENTION` seconds. `now` returns the Unix time."""
 
@@ -63,7 +76,7 @@ class RetainedHistory:
 
     async def open(self, path: Path | None) -> None:
         """Load the events of earlier starts. Without a `path`, none is stored."""
-        self._file = RecordFile(path, SeenEvent, self._stored)
+        self._file = RecordFile(path, _LoadedEvent, self._stored)
         await self._file.load(self._keep)
         self._trim()
         if self._events and not self._stores_payloads:

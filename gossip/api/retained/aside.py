@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
+from gossip.api.retained.damage import check_encodable, check_listable
 from gossip.system.record_file import WholeFile
 from gossip.wire.retained import RetainedEvent  # noqa: TC001 - reading a `Batch` needs it
 
@@ -46,6 +47,18 @@ class _Line(NamedTuple):
     batch: Batch | None = None
 
 
+class _LoadedLine(_Line):
+    """A line from the file. It raises `ValueError` if it is damaged."""
+
+    __slots__ = ()
+
+    def __init__(self, **_fields: object) -> None:
+        if self.batch is not None:
+            check_encodable(self.batch.reason)
+            for entry in self.batch.entries:
+                check_listable(entry)
+
+
 class Aside:
     """What was taken out of one member's `table`. Without a `path`, it is kept in memory only.
 
@@ -55,7 +68,7 @@ class Aside:
 
     def __init__(self, table: Table, path: Path | None) -> None:
         self.batches: list[Batch] = []
-        self.file = WholeFile(path, _Line, self._lines)
+        self.file: WholeFile[_Line] = WholeFile(path, _LoadedLine, self._lines)
         self._table = table
         self._moves = _Moves()
 

@@ -139,6 +139,18 @@ async def test_a_new_cursor_and_its_folders_are_synced_once_and_off_the_loop(tmp
     assert threading.current_thread() not in threads
 
 
+async def test_many_new_cursors_share_their_syncs(tmp_path, synced):
+    """With one sync each, a slow disk would delay the last files beyond an early stop."""
+    cluster = Cluster(config("member"), event_log=tmp_path / "log")
+    for number in range(30):
+        cluster.on_event(f"job{number}", asyncio.Queue().put)
+    async with cluster:
+        await cluster.deliver("job29", handled=True)
+
+    assert len(list(tmp_path.glob("log.cursors/*-1"))) == 30
+    assert 1 <= [path.name for path, _ in synced].count("log.cursors") <= 4
+
+
 async def test_a_first_start_needs_no_sync_of_a_folder(tmp_path, monkeypatch, caplog):
     monkeypatch.setattr(os, "fsync", refuse_folders)
     data = tmp_path / "new" / "data"

@@ -190,13 +190,13 @@ class Runner:
                 self.task.cancel()
 
     def cancel(self, seconds: float) -> None:
-        """After `stop`, cancel the runs now, and again after `seconds`.
+        """After `stop`, cancel the runs now, and put off the end of their `GRACE` by `seconds`.
 
-        Otherwise the end of their `GRACE` would cut their clean-up, maybe a moment later.
+        That end cancels them again, which would otherwise cut their clean-up, maybe a moment later.
         """
         for deadline in self._runs:
-            if not deadline.expired():
-                deadline.reschedule(self._clock() + seconds)
+            if not deadline.expired() and (when := deadline.when()) is not None:
+                deadline.reschedule(when + seconds)
         self.task.cancel()
 
     def hurry(self) -> None:

@@ -45,6 +45,8 @@ Network: TypeAlias = IPv4Network | IPv6Network
 
 MAX_SHOWN = 8
 """Limit on the local addresses listed in an error."""
+MAX_QUOTED = 400
+"""Characters of a template that an error repeats."""
 MAX_LENGTH = 16384
 """Characters of a template, and of a function's result. That is room for 1,000 IPv4 addresses."""
 MAX_NESTING = 32
@@ -120,7 +122,8 @@ def expand(text: str) -> str:
         if not result:
             raise _TemplateError(f"no address of this machine fits; it has {machine}")
     except (GossipError, OSError, ValueError) as error:  # `int` refuses thousands of digits
-        raise ConfigError(f"template {text}: {error}") from None
+        shown = text if len(text) <= MAX_QUOTED else f"{text[:MAX_QUOTED]}..."
+        raise ConfigError(f"template {shown}: {error}") from None
     return result
 
 

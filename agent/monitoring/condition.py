@@ -9,7 +9,7 @@ from agent.acl.needs import may_read
 from agent.flags import as_argument
 from agent.model.entries import CheckEntry, Status
 from agent.monitoring.critical import is_maintenance
-from agent.monitoring.incidents.listing import timestamp
+from agent.monitoring.incidents.rendering import timestamp
 from agent.monitoring.outages import check_story
 from agent.pools.phrases import counted, roughly
 from gossip.wire.receipt import ReceiptState

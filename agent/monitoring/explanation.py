@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from agent.monitoring.absentees import Absentees
-from agent.monitoring.incidents.listing import render, timestamp
+from agent.monitoring.incidents.rendering import render, timestamp
 from agent.monitoring.own_address import doubt_own_address, family_behind, family_gap, family_hint
 from agent.monitoring.reach import Reach
 from agent.pools import witnesses

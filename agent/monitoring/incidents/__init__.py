@@ -17,8 +17,9 @@ price is that agents must agree on who notifies. The path of an incident:
    `agent/monitoring/incidents/stored.py`, uses the field names of `Entry` and `Change`, so do not
    rename those fields. `agent/monitoring/incidents/retained.py` stores the retained events beside
    the entries.
-4. Entries store facts. `agent/monitoring/incidents/listing.py` and
-   `agent/monitoring/incidents/wording.py` turn those facts into text for each reader.
+4. Entries store facts. `agent/monitoring/incidents/listing.py` selects them for each reader.
+   `agent/monitoring/incidents/wording.py` turns them into text, and
+   `agent/monitoring/incidents/rendering.py` into JSON.
 5. `agent/monitoring/notifications/notifier.py` queues an incident in an
    `agent/monitoring/notifications/outbox.py` for each receiver.
    `agent/monitoring/notifications/election.py` asks the pool whether another agent sends the

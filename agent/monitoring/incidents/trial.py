@@ -13,7 +13,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from agent.monitoring.incidents.incident import Kind
-from agent.monitoring.incidents.listing import has_member, narrowed, render, timestamp
+from agent.monitoring.incidents.rendering import has_member, narrowed, render, timestamp
 from agent.monitoring.incidents.wording import describe
 
 if TYPE_CHECKING:

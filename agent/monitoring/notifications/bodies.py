@@ -8,7 +8,7 @@ from html import escape
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from agent.monitoring.incidents.incident import Ending, Kind
-from agent.monitoring.incidents.listing import timestamp
+from agent.monitoring.incidents.rendering import timestamp
 from agent.monitoring.incidents.wording import lasted
 from agent.pools.phrases import shorten, some_names
 

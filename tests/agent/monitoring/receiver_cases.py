@@ -13,7 +13,7 @@ import pytest
 from aiosmtpd.smtp import SMTP
 
 from agent.model.receivers import Format, Receiver
-from agent.monitoring.incidents.listing import timestamp
+from agent.monitoring.incidents.rendering import timestamp
 from agent.monitoring.notifications.posting import post
 from simulations.local.process import Process
 from tests.agent.monitoring.test_notifications_live import eventually, start  # noqa: F401 - a fixture

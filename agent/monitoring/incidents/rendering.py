@@ -1,0 +1,89 @@
+"""Narrows one entry to what a reader may see, and renders it as JSON data."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Any
+
+from agent.monitoring.incidents.entry import Entry, identify
+from agent.monitoring.incidents.incident import Kind
+from agent.monitoring.listed_servers import redacted
+from gossip.stories import HIDDEN, redact
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from agent.monitoring.incidents.incident import Incident
+
+__all__ = ["has_member", "narrowed", "render", "timestamp"]
+
+
+def render(incident: Incident) -> dict[str, Any]:
+    """Return an entry as JSON data."""
+    return {
+        "ID": incident.id,
+        "Kind": incident.kind.value,
+        "Incident": incident.kind.is_incident,
+        "Pool": incident.pool,
+        "Members": list(incident.members),
+        "Start": timestamp(incident.start),
+        "End": None if incident.end is None else timestamp(incident.end),
+        "Ending": incident.ending,
+        "Unreachable": list(incident.unreachable),
+        "Text": incident.text,
+        "Reason": incident.reason,
+        "Next": incident.next,
+    }
+
+
+def timestamp(at: float) -> str:
+    """Return a Unix time in RFC 3339."""
+    moment = datetime.fromtimestamp(at, UTC)
+    return moment.isoformat(timespec="milliseconds").replace("+00:00", "Z")
+
+
+def has_member(entry: Entry, member: str, shows: Callable[[str], bool] | None) -> bool:
+    """Tell whether an entry concerns a member that the reader may see."""
+    is_concerned = member in entry.members or member in entry.side
+    return is_concerned and (shows is None or shows(member))
+
+
+def narrowed(entry: Entry, shows: Callable[[str], bool] | None, member: str) -> list[Entry]:
+    """Return a copy without hidden members, or nothing if it has no others."""
+    if entry.is_lockout:
+        return _narrowed_lockout(entry, shows)
+    members = {name: entry.members[name] for name in filter(shows, entry.members)}
+    if not members and entry.kind not in {Kind.NOT_SEEN, Kind.LEADERLESS, Kind.DATACENTER}:
+        return []
+    copy = replace(entry, members=members, down=entry.down & members.keys())
+    if member and members and not entry.kind.is_incident:
+        copy.members = {member: members[member]}
+        if len(entry.members) > 1:
+            copy.end = members[member]
+            copy.start = copy.end - entry.away.get(member, 0)
+    evidence = [one for one in entry.evidence if one.member in members]
+    copy.evidence = sorted(evidence, key=lambda one: one.member != member)
+    if shows is not None:
+        copy.evidence = [redact(one, shows) for one in copy.evidence]
+        copy.gone = {name: entry.gone[name] for name in filter(shows, entry.gone)}
+        copy.left_behind = list(filter(shows, entry.left_behind))
+        copy.servers = redacted(entry.servers, shows)
+        if entry.side:
+            copy.side = list(filter(shows, entry.side)) or [HIDDEN]
+        if entry.kind is Kind.FAILED and entry.subject and not shows(entry.subject):
+            copy.subject = HIDDEN
+        whole = len(entry.members), entry.side, entry.left_behind
+        is_partial = (len(members), copy.side, copy.left_behind) != whole
+        if is_partial or not members:  # a guess of a hidden name could be checked against the ID
+            copy.id = identify(entry.kind, entry.number, entry.start)
+        if entry.kind is Kind.PARTITION or (is_partial and entry.kind is not Kind.MISSING):
+            copy.count = 0
+    return [copy]
+
+
+def _narrowed_lockout(entry: Entry, shows: Callable[[str], bool] | None) -> list[Entry]:
+    """Its reason may name members and their addresses, so only a reader of all gets that."""
+    if shows is None:
+        return [replace(entry)]
+    return [replace(entry, lockout=None)] if all(map(shows, entry.side)) else []

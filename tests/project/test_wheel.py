@@ -3,6 +3,7 @@
 import os
 import shutil
 import subprocess
+import tarfile
 
 import pytest
 
@@ -14,6 +15,7 @@ from tests.support.shared import once
 
 pytestmark = pytest.mark.slow
 
+FOR_PACKAGERS = ("README.md", "LICENSE", "CHANGELOG.md", "constraints.txt")
 OWN_MODULES = {
     "agent/cli.py": "NAME = 'mine'\ndef main(): print(NAME)",
     "simulations/local.py": "NAME = 'mine'",
@@ -96,15 +98,19 @@ def project(folder, files, kind="wheel", where=".", name="mine"):
     return build(kind, folder / name)
 
 
-def build_our_wheel(folder):
-    """Build it from the sdist, so that a file that is missing there fails the tests too."""
+def build_our_sdist(folder):
     source = folder / "source"
     ignored = shutil.ignore_patterns("__pycache__")
     for name in ("agent", "gossip", "simulations", "docs/examples"):
         shutil.copytree(ROOT / name, source / name, ignore=ignored)
-    for name in ("pyproject.toml", "setup.py", "MANIFEST.in", "README.md", "LICENSE"):
+    for name in ("pyproject.toml", "setup.py", "MANIFEST.in", *FOR_PACKAGERS):
         shutil.copy(ROOT / name, source)
-    subprocess.run(["tar", "-xf", build("sdist", source), "-C", folder], check=True)
+    return build("sdist", source)
+
+
+def build_our_wheel(folder):
+    """Build it from the sdist, so that a file that is missing there fails the tests too."""
+    subprocess.run(["tar", "-xf", build_our_sdist(folder), "-C", folder], check=True)
     unpacked = folder / f"gossip_agent-{VERSION}"
     write(unpacked, {"build/lib/agent/stale.py": ""})  # as `pip install .` of 0.4.0 leaves it
     write(unpacked, {"docs/examples/.env": "a key"})  # as the recipe for Compose leaves it
@@ -144,6 +150,13 @@ def assert_modules_run(env, **variables):
 def assert_fixture_works(env, first="", **variables):
     write(env.cwd, {"test_it.py": first + USE_FIXTURE})
     assert "2 passed" in env.run("python", "-m", "pytest", "-Werror", **variables)
+
+
+def test_the_sdist_has_the_changelog_and_the_tested_versions(tmp_path):
+    with tarfile.open(build_our_sdist(tmp_path)) as sdist:
+        names = sdist.getnames()
+
+    assert [name for name in FOR_PACKAGERS if f"gossip_agent-{VERSION}/{name}" not in names] == []
 
 
 def test_a_project_installed_after_us_works_and_can_be_removed(env, wheel, tmp_path):

@@ -60,9 +60,7 @@ MAX_CACHED = 4096
 MAX_LOOKUPS = 256
 """Maximum number of concurrent token lookups."""
 
-# Released commands match "the ACL datacenter cannot be reached".
 UNREACHABLE = f"{DENIED}: the ACL datacenter cannot be reached to check the token"
-# Released commands match "over verified TLS".
 NEEDS_TLS = (
     f"{DENIED}: tokens are sent to servers over verified TLS only."
     " Set ca_file and verify_server_hostname on this agent; `gossip tls` makes certificates"
@@ -266,7 +264,6 @@ class TokenResolver:
         text = answer.body[:512].decode("utf-8", "replace")
         if answer.status >= 500:
             raise GossipError(text)
-        # Released commands match "the server cannot check tokens".
         return text if answer.status == 403 else f"{DENIED}: the server cannot check tokens: {text}"
 
     def _while_slow(self, key: bytes) -> Grant | str:

@@ -42,7 +42,6 @@ def judge_expectation(
         return members, NOBODY
     if all(last.verdict.is_right for last in members.values()):
         return members, ""
-    # Released commands match "some members".
     return members, f"some members do not confirm {quoted(expected)}"
 
 

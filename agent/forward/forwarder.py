@@ -82,7 +82,6 @@ FOREIGN_WARNING_INTERVAL = 600.0
 REMEMBERED = 256
 """Maximum entries in each of the tables of challenges, failures and warnings."""
 
-# Released commands match these three texts, and `UNREACHED`.
 NO_PATH = "No path to datacenter"
 NO_SERVERS = "No known Consul servers"
 NO_LEADER = "No cluster leader"

@@ -59,7 +59,6 @@ NEEDS_HTTPS = (
     " agent's machine if http_config.trust_local is false."
     " If this one crossed a network unencrypted, replace it"
 )
-# Released commands match "none of http_tokens opens".
 _CLOSED = (
     f"{DENIED}: none of http_tokens opens {{}}. Ask on the agent's machine without a token,"
     f" and if http_config.trust_local is false, on {_SOCKET}"

@@ -82,7 +82,6 @@ def _fetcher(call: Call, target: str) -> Fetch:
         query = f"&index={index}&wait={wait:.3f}s" if index else ""
         again = Call(agent, "GET", target + query, headers, _no_body, from_client=from_client)
         if again.token != token:
-            # Released commands match "Permission denied".
             return Answer(403, b"Permission denied: the agent's default token has changed")
         return await dispatch(again)
 

@@ -69,7 +69,6 @@ FORWARD_TIMEOUT = 10.0
 
 _USES_STORE = (Forwards.LEADER, Forwards.ACL)
 
-# Released commands match "Permission denied".
 IN_THE_CLEAR = "Permission denied: this request must be sealed with the gossip key"
 WARNING = "X-Gossip-Warning"
 IGNORED_DC = '"dc" - Ignored by this endpoint, which serves only the datacenter of this agent'
@@ -197,7 +196,6 @@ class Dispatcher:
         self, route: Route, call: Call, caller: Caller | None, name: str
     ) -> Answer:
         """Refuse a write that would ignore a selector's second value. Answer a read as Consul does."""
-        # Released commands match "- Given twice".
         problem = f'"{name}" - Given twice with different values'
         if route.writes:
             raise HttpError(400, f"Invalid query parameter: {problem}")

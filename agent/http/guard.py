@@ -50,7 +50,6 @@ MISDIRECTED = (
     "This host name is not served here: ask for the agent's address,"
     " or list the name in http_config.allow_hosts"
 )
-# Released commands match this text.
 BLOCKED = "Endpoint is blocked by agent configuration"
 BLOCKED_BY = f"{BLOCKED}: see http_config.block_endpoints of {{node}}"
 CROSS_SITE = (

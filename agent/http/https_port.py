@@ -32,7 +32,6 @@ __all__ = ["HttpsPort"]
 
 log = logging.getLogger(__name__)
 
-# Released commands match "HTTP request to an HTTPS server".
 _NOT_TLS = b"Client sent an HTTP request to an HTTPS server.\n"  # Go's words, which clients know
 _BAD_REQUEST = (
     b"HTTP/1.1 400 Bad Request\r\n"
@@ -102,7 +101,6 @@ class HttpsPort:
             yield sock
 
     def _warn(self, reason: str) -> None:
-        # Released commands match "HTTPS is not served: ".
         self._monitor.https_warnings.append(f"HTTPS is not served: {reason}")
         log.warning("HTTPS is not served: %s", reason)
 

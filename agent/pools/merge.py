@@ -39,10 +39,8 @@ def lan_problem(member: Member, datacenter: str, *, strict: bool = False) -> str
     """
     theirs = member.tags.get("dc", "" if strict else datacenter)
     if theirs != datacenter:
-        # Released commands match "part of wrong datacenter".
         return f"Member '{member.name}' part of wrong datacenter '{theirs}'"
     if server_of(member) and has_wan_name(member):
-        # Released commands match "WAN pool".
         return (
             f"Member '{member.name}' is a server of a WAN pool,"
             f" and this is the LAN pool of datacenter '{datacenter}'"
@@ -57,7 +55,6 @@ def wan_problem(member: Member) -> str | None:
     if server_of(member) is None:
         return f"Member '{member.name}' is not a server"
     if not has_wan_name(member):
-        # Released commands match "WAN pool".
         return (
             f"Member '{member.name}' is a server of the LAN pool of datacenter"
             f" '{member.tags.get('dc', '')}', and this is a WAN pool"

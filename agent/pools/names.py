@@ -96,7 +96,6 @@ class Identities:
         node_id = _id_of(member)
         if not self._node_id or not node_id or _is_gone(member):
             return None
-        # Released commands match "conflicting node ID".
         problem = f"Member '{member.name}' has conflicting node ID '{member.tags['id']}'"
         if node_id == self._node_id and member.name != self._name:
             self._on_copy(member, self._name)

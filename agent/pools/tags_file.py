@@ -22,10 +22,7 @@ __all__ = ["TagsFileError", "read_tags", "tidy", "write_tags"]
 
 
 class TagsFileError(GossipError):
-    """The file cannot be read or written. The message names the file and the cause.
-
-    Released commands match its first word, "tags_file".
-    """
+    """The file cannot be read or written. The message names the file and the cause."""
 
 
 def read_tags(path: Path) -> dict[str, str]:

@@ -24,7 +24,6 @@ class NoLeaderError(GossipError):
     """The engine is unreachable or has no quorum; nothing was changed."""
 
     def __init__(self) -> None:
-        # Released commands match this text.
         super().__init__("No cluster leader")
 
 
@@ -32,7 +31,6 @@ class UncertainError(GossipError):
     """A write was sent, but its outcome could not be learned in time."""
 
     def __init__(self) -> None:
-        # Released commands match "No cluster leader".
         super().__init__("No cluster leader: the write may or may not have been applied")
 
 

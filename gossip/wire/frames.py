@@ -55,7 +55,6 @@ def decode_frame(codec: StreamCodec, frame: bytes) -> SerfMessage:
         header = frame[:_SEALED_HEAD_SIZE]
         frame = codec.keyring.decrypt(frame[_SEALED_HEAD_SIZE:], header + codec.label_bytes)
     elif codec.keyring and codec.verify_incoming:
-        # Released commands match "is not encrypted".
         raise WireError("the frame is not encrypted", layer="encrypt")
     if not frame.startswith(_PLAIN) or frame_size(frame[:HEAD_SIZE]) != len(frame):
         raise WireError("the frame holds no plain user message", layer="frame")

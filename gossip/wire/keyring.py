@@ -202,7 +202,6 @@ class Keyring:
             except self._rejections:
                 continue
             return plain if version else _unpad(plain)
-        # Released commands match "could decrypt".
         raise WireError("No installed keys could decrypt the message", layer="encrypt", offset=1)
 
 

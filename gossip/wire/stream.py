@@ -233,19 +233,16 @@ class StreamReader:
         if not self._data:
             return False
         if self._dialer and self._data.startswith(b"HTTP/"):
-            # Released commands match "is an HTTP port".
             raise WireError("this is an HTTP port, not a gossip port", layer="stream")
         keyring = self._codec.keyring
         if self._data[0] != _ENCRYPT:
             if keyring and self._codec.verify_incoming:
-                # Released commands match "is not encrypted".
                 raise WireError(
                     "Encryption is configured but remote state is not encrypted", layer="encrypt"
                 )
             self._stage = _Stage.PLAIN
             return True
         if not keyring:
-            # Released commands match "encryption is not configured".
             raise WireError(
                 "Remote state is encrypted and encryption is not configured", layer="encrypt"
             )

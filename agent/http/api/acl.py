@@ -84,7 +84,6 @@ def routes() -> tuple[Route, ...]:
 def _enabled(then: Callable[[Call], None] = lambda _: None) -> Callable[[Call], None]:
     def check(call: Call) -> None:
         if not call.agent.config.acl_datacenter:
-            # Released commands match this text.
             raise HttpError(401, "ACL support disabled")
         then(call)
 
@@ -117,7 +116,6 @@ async def clone(call: Call) -> Reply:
 async def destroy(call: Call) -> Reply:
     """Destroy a token. An unknown token is not an error."""
     if call.rest == ANONYMOUS:
-        # Released commands match "Cannot delete anonymous token".
         raise AclError(f"{DENIED}: Cannot delete anonymous token")
     store = store_of(call)
     await store.confirm("consistent")
@@ -195,7 +193,6 @@ async def _requested(call: Call) -> TokenEntry:
 
 async def _put(call: Call, token: TokenEntry) -> Reply:
     if token.id in ROOT_IDS:
-        # Released commands match "Cannot modify root ACL".
         raise AclError(f"{DENIED}: Cannot modify root ACL")
     if token.id == ANONYMOUS and token.management:
         raise AclError(f"{DENIED}: The anonymous token cannot be a management token")

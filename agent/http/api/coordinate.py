@@ -152,5 +152,4 @@ async def _query(call: Call) -> tuple[list[NodeCoordinate], dict[str, str]]:
 
 def _check_enabled(call: Call) -> None:
     if call.agent.config.disable_coordinates:
-        # Released commands match "support disabled".
         raise HttpError(401, "Coordinate support disabled")

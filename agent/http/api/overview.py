@@ -114,7 +114,6 @@ def pool_of(call: Call) -> Pool:
     """Return the pool that ``?wan=`` selects, or raise `HttpError` 404."""
     pool = call.agent.wan if call.get("wan") else call.agent.lan
     if pool is None:
-        # Released commands match "is not in the WAN pool".
         raise HttpError(404, "This agent is not in the WAN pool")
     return pool
 

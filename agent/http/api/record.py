@@ -23,7 +23,6 @@ async def record(call: Call) -> Reply:
     )
     pool = call.agent.wan if wan else call.agent.lan
     if pool is None:
-        # Released commands match "is not in a WAN pool".
         raise HttpError(400, "this agent is not in a WAN pool")
     try:
         data = await pool.cluster.record(payloads=payloads, anonymous=anonymous)

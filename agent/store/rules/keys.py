@@ -104,7 +104,6 @@ def _lock(draft: Draft, op: KeyOperation, old: KeyEntry | None) -> _Entries:
         raise ConflictError(f'failed to lock key "{op.key}" due to lock delay')
     session = _session(op)
     if not draft.find(bool, "SELECT 1 FROM sessions WHERE id = ?", session):
-        # Released commands match "invalid session".
         raise StoreError(f'invalid session "{op.session[:60]}"')
     if old is not None and old.session not in {"", session}:
         raise ConflictError(f'failed to lock key "{op.key}", lock is already held')

@@ -25,7 +25,6 @@ def put(draft: Draft, write: PutToken) -> None:
     """
     closed_at = draft.find(itemgetter(0), "SELECT write FROM acl_bootstrap")
     if write.bootstrap and closed_at:
-        # Released commands match "ACL bootstrap no longer allowed".
         raise ConflictError(f"ACL bootstrap no longer allowed (reset index: {closed_at})")
     token = draft.record(write.token, draft.find(token_from, _ONE, write.token.id))
     if token is not None and token.management and not closed_at:

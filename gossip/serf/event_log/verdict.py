@@ -17,7 +17,6 @@ if TYPE_CHECKING:
 
 __all__ = ["BAD_STATE", "NO_EVIDENCE", "SUPERSEDED", "reason_at", "reason_for", "reason_over"]
 
-# Released commands match all five texts.
 BAD_STATE = "the event failed or is unconfirmed at some members"
 SUPERSEDED = "the event was superseded"
 NO_HANDLER = "no member has a handler for this event"

@@ -34,9 +34,8 @@ def test_the_index_lists_every_page():
     pages = {path.relative_to(docs).as_posix() for path in docs.rglob("*.md")}
     listed = set(re.findall(r"(?m)^\* \[.+?\]\((.+?)\)", page("index")))
 
-    # Released units, manifests and help texts name these, which only point to other pages.
-    pointers = {"deployment.md", "plans.md", "systemd.md", "workloads.md"}
-    assert pages - listed == {"index.md", *pointers}
+    # Installed units name systemd.md, which only points to another page.
+    assert pages - listed == {"index.md", "systemd.md"}
 
 
 def named_pages():

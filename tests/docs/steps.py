@@ -10,7 +10,6 @@ import signal
 import subprocess
 import sys
 from contextlib import asynccontextmanager, suppress
-from functools import partial
 from pathlib import Path
 
 from simulations.local.wait import eventually
@@ -121,8 +120,8 @@ async def take_steps_in_one_shell(text):
 async def _take_step_in(shell, commands, shown):
     """Paste one block. A reader can wait between two blocks, but not between the lines of one.
 
-    So only a block that is a single read is repeated, and only the next block waits for an agent
-    that this one starts.
+    So only a block that is a single read is repeated. The page itself must wait for an agent that
+    it starts.
     """
     lines = commands.replace("\\\n", "").splitlines()
     output = "".join([await _type_line(shell, line) for line in lines])
@@ -135,8 +134,6 @@ async def _take_step_in(shell, commands, shown):
     if len(lines) == 1 and lines[0].startswith(READS) and not shows(output, shown):
         await eventually(read_again, within=60, every=1, what=lambda: f"{shown} in {output}")
     assert shows(output, shown), output
-    for log in map(Path, re.findall(r"(?m)>(\S+) 2>&1 &$", commands)):
-        await eventually(partial(_has_started, log), within=60, what=log.read_text)
 
 
 async def _type_line(shell, line):
@@ -146,7 +143,3 @@ async def _type_line(shell, line):
         status = int(await shell.stdout.readline())
     assert status == 0, line + output
     return output
-
-
-def _has_started(log):
-    return log.exists() and "gossip-agent running!" in log.read_text()

@@ -161,6 +161,9 @@ class Verdict:
             return ""  # it was retagged, as a spare is, and nothing is meant for it now
         if run.version != newest.flags.version:
             return f"has {event} instead of {newest}"
+        runs = self._history.runs_on(machine)
+        if any(one.deployment is newest and one.has_succeeded for one in runs):
+            return ""  # a plain handler runs a slower rollout of the same version afterwards
         has_missed = event.rank < newest.rank and self._was_there(machine, newest)
         return f"has missed {newest}" if has_missed else ""
 

@@ -132,6 +132,15 @@ STORIES = {
     "a new machine gets the retained version, which was fired again before it came": Story(
         [*V1, *deployed("v1"), Wait(6), Join("m3")]
     ),
+    "a plain handler runs two rollouts of one version, the older one last": Story(
+        [
+            *(Join("m4", handler="user"), Wait(6)),
+            Deploy("v1", retain=True, batch=1, healthy=3, max_failures=1, at="m3"),
+            Deploy("v1", to="web", batch=4, healthy=3, max_failures=1),
+        ],
+        apps=("web",) * 4,
+        event_retention=15,
+    ),
     "only a moved machine recalls an event that a new one lacks": Story(
         [
             *(*deployed("v1", to="web"), *deployed("v2", to="^m[01]$"), Days(4)),

@@ -105,7 +105,7 @@ class Turn:
         """Return `observed`, corrected by what earlier polls of this member have shown.
 
         * The first outcome of the handler replaces the present receipt, since a member of an earlier
-          release forgets it at a restart.
+          release forgets it at a restart. So a machine that has lost its disk since still counts.
         * `healthy_for` is at most the time for which this command has seen the member alive and healthy.
         * Silence is ignored if the member has an outcome and was absent before its turn too, or if it
           has a receipt but no outcome yet.

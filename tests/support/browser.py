@@ -47,11 +47,15 @@ async def counts(page, selector, count):
 
 
 @asynccontextmanager
-async def chromium(host="127.0.0.1"):
-    """Start the browser that CHROMIUM_BIN names, or else the one on the PATH."""
+async def chromium(*hosts):
+    """Start the browser that CHROMIUM_BIN names, or else the one on the PATH.
+
+    It can reach only `hosts`, by default 127.0.0.1.
+    """
     path = require_chromium()
     async_playwright = _playwright().async_playwright
-    flags = [*FLAGS, f"--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE {host}"]
+    reachable = ", ".join(f"EXCLUDE {host}" for host in hosts or ["127.0.0.1"])
+    flags = [*FLAGS, f"--host-resolver-rules=MAP * ~NOTFOUND, {reachable}"]
     async with (
         async_playwright() as playwright,
         await playwright.chromium.launch(executable_path=path, args=flags) as browser,

@@ -124,6 +124,23 @@ async def test_an_image_request_to_a_non_loopback_address_changes_nothing(
             assert (await one.put(target, Host=f"{OWN}:{one.port}")).status != 403
 
 
+@pytest.mark.sampled
+@pytest.mark.parametrize("host", ["[::ffff:7f00:1]", "localhost."])
+@pytest.mark.parametrize(("strict", "expected"), [(None, 403), (False, 200)])
+async def test_another_spelling_of_loopback_loses_only_the_writing_get(
+    host: str, strict: bool | None, expected: int
+) -> None:
+    async with running(strict_http_methods=strict) as one:
+        asked = f"{host}:{one.port}"
+        put = await one.put("/v1/agent/service/register", b'{"Name": "shop"}', Host=asked)
+
+        get = await one.get("/v1/agent/service/deregister/shop", Host=asked)
+
+        assert (put.status, get.status) == (200, expected)
+        services = (await one.get("/v1/agent/services", Host=asked)).json
+        assert ("shop" in services) == (expected == 403)
+
+
 @pytest.mark.slow
 @pytest.mark.promise("The pages of other sites change nothing, on any port.")
 async def test_a_page_cannot_join_through_the_gossip_ports() -> None:

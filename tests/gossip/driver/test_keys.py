@@ -305,6 +305,48 @@ async def test_a_rotation_leaves_none_of_30_old_keys(start: Start) -> None:
     assert [ring(cluster) for cluster in clusters] == [(NEW,)] * 2
 
 
+async def advance(steps: AsyncIterator[RotationStep], action: str) -> RotationStep:
+    """Run a rotation up to an action, or to its end. Return the last step."""
+    async for step in steps:
+        if step.action == action:
+            break
+    return step
+
+
+@pytest.mark.virtual_time
+async def test_a_rotation_stops_before_it_removes_the_key_of_a_rival(start: Start) -> None:
+    clusters = await pool(start, 3)
+    first, rival = clusters[0].keys.rotate(NEW), clusters[2].keys.rotate(THIRD)
+    await advance(first, "list")
+    await advance(rival, "install")
+
+    ends = [await advance(first, "remove"), await advance(rival, "remove")]
+
+    problem = (
+        "the key with the fingerprint {} was installed meanwhile, maybe by another rotation: "
+        "let that end, and rotate again"
+    )
+    assert told(ends) == [("verify", problem.format(fingerprint(key))) for key in (THIRD, NEW)]
+    assert [set(ring(cluster)) for cluster in clusters] == [{OLD, NEW, THIRD}] * 3
+    assert all(step.ok for step in await steps_of(clusters[0], NEW))
+    assert [ring(cluster) for cluster in clusters] == [(NEW,)] * 3
+
+
+@pytest.mark.slow
+@pytest.mark.virtual_time
+async def test_the_own_key_of_a_newcomer_stops_no_rotation(start: Start) -> None:
+    clusters = await pool(start, 2)
+    late = await start("late", keys=(OLD, THIRD))
+
+    async for step in clusters[0].keys.rotate(NEW):
+        assert step.ok, step
+        if step.action == "list":
+            await late.join([address(clusters[0])])
+            await settled([*clusters, late], 3)
+
+    assert [ring(cluster) for cluster in (*clusters, late)] == [(NEW,)] * 3
+
+
 @pytest.mark.parametrize(("invents_keys", "listings"), [(False, 2), (True, 64)])
 async def test_a_list_that_stays_truncated_fails_the_rotation(invents_keys, listings) -> None:
     class Keys:

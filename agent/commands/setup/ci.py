@@ -138,6 +138,14 @@ def _is_bind_chosen(config: AgentConfig, folder: Path, planned: Sequence[File]) 
     """Whether init narrowed the default for the seeds. The job may call on another network."""
     path = folder / "address.hcl"
     text = next((file.text for file in planned if file.path == path), _existing(path))
+    if "{{" in text:
+        # A template may have been anchored by hand, or select another interface by now.
+        # A repeat then keeps to what the first run decided.
+        kept = _existing(folder / "ci.hcl")
+        if f'https = "{config.lan_bind}"' in kept:
+            return False
+        if f'https = "{_EVERYWHERE}"' in kept:
+            return True
     return is_written_in(text, config.lan_bind) and ":" not in config.lan_bind
 
 

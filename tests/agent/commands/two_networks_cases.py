@@ -1,11 +1,12 @@
 """``gossip init`` with a default route and a second network, as in Vagrant. Run by test_init.py."""
 
+import json
 from pathlib import Path
 
 import pytest
 
 from agent.commands.keygen import new_key
-from agent.commands.setup.address import is_first
+from agent.commands.setup.address import is_first, lasting_form
 from agent.commands.setup.invitation import Invitation
 from agent.config.parse import parse
 from agent.config.schema import AgentConfigError
@@ -137,6 +138,86 @@ def test_a_folder_of_0_7_0_is_told_how_to_run_elsewhere(init, tmp_path):
 
     assert "none was changed" in result.out
     assert f"change its value to {value}" in result.err
+
+
+@pytest.fixture
+def add_veth1a():
+    """Adds an interface whose name contains ``eth1``, with a larger network."""
+    yield lambda: ip(
+        "link add veth1a type veth peer name other", "addr add 172.19.0.1/16 dev veth1a"
+    )
+    ip("link delete veth1a")
+
+
+def write_address(folder, value):
+    (folder / "address.hcl").write_text(f"bind_addr = {json.dumps(value)}\n")
+
+
+WITH_CI = (*POOL, "-retry-join=10.0.0.1", "-ci=deploy")
+OLDER_TEMPLATES = [
+    '{{ GetInterfaceIP "eth1" }}',
+    '{{ GetInterfaceOrSeedNetworkIP "eth1" "10.0.0.1" }}',
+]
+
+
+def test_a_folder_keeps_to_its_interface_beside_a_similar_name(init, tmp_path, add_veth1a):
+    init(*WITH_CI)
+
+    add_veth1a()
+
+    config = parse([f"-config-dir={tmp_path}"])
+    assert (config.bind_addr, config.notes) == ("10.0.0.2", ())
+    assert "none was changed" in init(*WITH_CI).out
+
+
+def test_the_service_gets_an_anchored_name(add_veth1a):
+    add_veth1a()
+
+    assert lasting_form("10.0.0.2") == '{{ GetInterfaceIP "^eth1$" }}'
+
+
+@pytest.mark.parametrize("template", OLDER_TEMPLATES)
+def test_init_can_be_repeated_on_an_unanchored_name(init, tmp_path, add_veth1a, template):
+    write_address(tmp_path, template)
+    init(*WITH_CI)
+    assert parse([f"-config-dir={tmp_path}"]).addresses.https == "0.0.0.0"
+    before = init(*WITH_CI)
+
+    add_veth1a()
+    after = init(*WITH_CI)
+
+    assert "none was changed" in before.out
+    assert "is a pattern" not in before.err
+    assert "none was changed" in after.out
+    assert '"eth1" is a pattern, and selects 172.19.0.1 of veth1a' in after.err
+
+
+def test_init_can_be_repeated_where_0_9_6_had_to_write_the_address(init, tmp_path, add_veth1a):
+    add_veth1a()
+    init(*WITH_CI)
+    write_address(tmp_path, "10.0.0.2")
+
+    result = init(*WITH_CI)
+
+    assert "none was changed" in result.out
+    assert "is kept" not in result.err
+
+
+@pytest.mark.parametrize("pinned", ["10.0.0.2", '{{ GetInterfaceIP "th1" }}'])
+def test_ci_listens_only_at_an_address_that_the_user_has_pinned(init, tmp_path, pinned):
+    write_address(tmp_path, pinned)
+
+    init(*WITH_CI)
+
+    assert parse([f"-config-dir={tmp_path}"]).addresses.https == "10.0.0.2"
+
+
+def test_init_can_be_repeated_where_the_user_had_anchored_the_name(init, tmp_path):
+    write_address(tmp_path, "10.0.0.2")
+    init(*WITH_CI)  # 0.9.6 took an anchored name for a pinned address too
+    write_address(tmp_path, '{{ GetInterfaceIP "^eth1$" }}')
+
+    assert "none was changed" in init(*WITH_CI).out
 
 
 def test_ci_may_still_call_on_the_other_network(init, tmp_path):

@@ -229,6 +229,25 @@ async def test_without_a_usable_copy_the_error_says_so(path: Any) -> None:
     assert "there is no usable copy" in await refusal(path)
 
 
+def damage_schema(path: Path) -> None:
+    """Put a byte that is not UTF-8 where SQLite quotes it in its error."""
+    path.write_bytes(path.read_bytes().replace(b"CREATE TABLE", b"CREATE T\xffBLE", 1))
+
+
+async def test_a_copy_with_an_undecodable_schema_is_replaced(path: Any) -> None:
+    damage_schema(copy_of(path))
+    async with opened(path) as store:
+        assert store.catalog.counts()["nodes"] == NODES
+    assert b"T\xffBLE" not in copy_of(path).read_bytes()
+
+
+async def test_a_catalog_with_an_undecodable_schema_is_refused(path: Any) -> None:
+    damage_schema(path)
+    assert re.search("is damaged.* go back to the checked copy", await refusal(path))
+    damage_schema(copy_of(path))
+    assert re.search("is damaged.* there is no usable copy", await refusal(path))
+
+
 # Permissions
 
 

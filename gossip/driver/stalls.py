@@ -22,7 +22,7 @@ class StallLog:
     """Logs the stalls of one member. Call `note_turn` after each turn of its driver."""
 
     def __init__(self, name: str) -> None:
-        self._name = name
+        self._name = name if name.isprintable() else repr(name)
         self._turn_at = self._due = inf
         self._warned_at: deque[float] = deque([-inf], maxlen=PER_MINUTE)
 

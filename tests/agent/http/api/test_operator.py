@@ -295,6 +295,15 @@ def test_members_that_do_not_answer_are_named() -> None:
     )
 
 
+def test_a_member_cannot_add_a_line_to_the_error() -> None:
+    result = KeyResult(num_nodes=2, num_errors=1, messages={"a": "no\r\nok"}, missing=["b\nok"])
+    assert error_text([PoolKeys.of(result, "dc1")]).splitlines()[2:] == [
+        "\t* a: no\\r\\nok",
+        "\t* b\\nok: no answer",
+        "",
+    ]
+
+
 # The command line
 
 

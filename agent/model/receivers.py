@@ -60,7 +60,7 @@ class Receiver:
 def receiver_definition(body: Body) -> Receiver:
     """Parse a receiver, or raise `GossipError`. An error quotes no value."""
     url = body.text("url").strip()
-    form = _format(url, body.text("format").lower())
+    form = _format(url, body.text("format").strip().lower())
     if form is Format.ALERTMANAGER and not (parts := urlsplit(url)).path.endswith(ALERTS_PATH):
         url = parts._replace(path=parts.path.rstrip("/") + ALERTS_PATH).geturl()
     receiver = Receiver(url, form, _headers(body), body.text("ca_file"), _labels(body))

@@ -15,8 +15,9 @@ from aiosmtpd.smtp import SMTP
 from agent.commands.support.keys import POOL_FLAGS, read_keys
 from agent.config.parse import parse
 from agent.config.schema import AgentConfigError
+from agent.decode import Body
 from agent.flags import parse_flags
-from agent.model.receivers import Format, Receiver
+from agent.model.receivers import Format, Receiver, receiver_definition
 from agent.monitoring.incidents.incident import Incident, Kind
 from agent.monitoring.notifications import bodies, services
 from agent.monitoring.notifications.bodies import Note, chat_text, plain_text
@@ -356,3 +357,11 @@ def test_headers_and_labels_may_be_blocks_of_hcl():
     (receiver,) = parse(["-dev", f"-hcl={text}"]).notify
 
     assert (receiver.headers, receiver.labels) == ((("X-A", "b"),), (("team", "db"),))
+
+
+@pytest.mark.parametrize(
+    ("text", "form"),
+    [(" json ", Format.JSON), ("\tAlertmanager\n", Format.ALERTMANAGER), (" ", Format.JSON)],
+)
+def test_white_space_around_a_format_is_dropped(text, form):
+    assert receiver_definition(Body({"url": "http://127.0.0.1:9", "format": text})).format is form

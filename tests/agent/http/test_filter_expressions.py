@@ -8,9 +8,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.http.filters.fields import CHECK, INSTANCE, SERVICE, Fields
+from agent.http.api.agent import render_member
+from agent.http.filters.fields import CHECK, INSTANCE, MEMBER, SERVICE, Fields
 from agent.http.filters.matching import ItemFilter
 from agent.http.filters.syntax import MAX_DEPTH, MAX_LENGTH, MAX_TERMS, FilterError, parse
+from gossip.events import Member, MemberStatus
 
 ONE = {
     "ID": "web-1",
@@ -166,3 +168,9 @@ def test_any_string_can_be_matched_as_a_literal(text: str) -> None:
     if len(quoted) < MAX_LENGTH - 20:
         assert compile_filter(f'Status == "{quoted}"', CHECK)({"Status": wanted})
         assert parse(f'Status == "{quoted}"').value == wanted
+
+
+def test_every_field_of_a_member_can_be_filtered():
+    member = Member("a", "127.0.0.1", 8301, {}, MemberStatus.ALIVE, 1, 5, 2, 2, 5, 4)
+
+    assert render_member(member).keys() == MEMBER.fields.keys()

@@ -10,6 +10,7 @@ from agent.commands.support.arguments import read_text
 from agent.commands.support.base import CommandError
 from agent.commands.support.kv_client import MAX_UINT64, decode_base64, key_problem
 from agent.commands.support.requests import heading
+from agent.encode import to_utf8
 from agent.flags import UsageError
 
 TYPE_CHECKING = False
@@ -31,7 +32,7 @@ def export_keys(context: Context, kv: KvClient, prefix: str = "") -> None:
         for entry in kv.get(prefix.removeprefix("/"), recurse="").objects()
     ]
     text = json.dumps(entries, indent="\t", ensure_ascii=False).translate(_GO_ESCAPES)
-    context.print_bytes(text.encode())
+    context.print_bytes(to_utf8(text))
 
 
 def import_keys(context: Context, kv: KvClient, source: str = "") -> None:

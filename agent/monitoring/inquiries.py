@@ -10,6 +10,7 @@ from base64 import b64decode, b64encode
 from typing import TYPE_CHECKING, NamedTuple
 
 from agent.deploy.observer import is_in_maintenance
+from agent.encode import to_utf8_with_question_marks
 from agent.local.maintenance import NODE_CHECK, SERVICE_CHECK
 from agent.local.reporting.excerpts import MAX_NAME, MAX_SUBJECT
 from agent.local.reporting.failing import MAX_FAILING
@@ -215,5 +216,5 @@ def _bounded_payload(text: str | None) -> str | None:
 
 
 def _cut(text: str, limit: int) -> str:
-    """Shorten a member's text. Its JSON may have lone surrogates, which no response can carry."""
-    return shorten(text, limit).encode(errors="replace").decode()
+    """Shorten a member's text. Its JSON may have lone surrogates."""
+    return to_utf8_with_question_marks(shorten(text, limit)).decode()

@@ -8,6 +8,7 @@ import math
 from functools import lru_cache, partial
 from typing import TYPE_CHECKING, TypeAlias
 
+from agent.encode import to_utf8
 from agent.events.recent import RING_SIZE, event_index
 from agent.events.rendering import render_event
 from agent.watches.progress import News
@@ -121,4 +122,4 @@ async def _next_run(
 def _json(event: FiredEvent) -> bytes:
     """Encode an event. As in the list, invalid UTF-8 becomes the replacement character."""
     text = json.dumps(render_event(event), ensure_ascii=False, separators=(",", ":"))
-    return text.encode("utf-8", "surrogateescape").decode("utf-8", "replace").encode()
+    return to_utf8(text)

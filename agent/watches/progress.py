@@ -19,6 +19,7 @@ from hashlib import blake2b
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
 
+from agent.encode import to_utf8_with_question_marks
 from agent.model.watches import EVENT, KV_TYPES
 from agent.watches.pacing import pause_after
 from gossip.errors import GossipError
@@ -167,7 +168,7 @@ def parse(body: bytes) -> Any:
 def as_line(value: Any) -> bytes:
     """Encode a result as a handler's input."""
     text = json.dumps(value, ensure_ascii=False, separators=(",", ":")) + "\n"
-    return text.encode("utf-8", "replace")  # lone surrogates cannot be encoded
+    return to_utf8_with_question_marks(text)
 
 
 def retry_delay(failures: int) -> float:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from agent.decode import Body
 from agent.durations import format_duration, parse_duration
+from agent.encode import to_utf8
 from agent.http.access import own_node, writes
 from agent.http.admission import registrant_of
 from agent.http.answers import json_text
@@ -158,7 +159,7 @@ def parse_enable(call: Call) -> bool:
 
 def reason_of(call: Call) -> str:
     """Return ``?reason=``, with invalid UTF-8 replaced."""
-    return call.get("reason").encode("utf-8", "surrogateescape").decode("utf-8", "replace")
+    return to_utf8(call.get("reason")).decode()
 
 
 def check_scripts(call: Call, found: Iterable[CheckDefinition]) -> None:

@@ -11,6 +11,7 @@ from agent.acl.needs import may_read
 from agent.acl.rights import Need, Rights
 from agent.config.blocks import MAX_BODY
 from agent.config.rule_language import Policy
+from agent.encode import to_utf8
 from agent.forward.messages import RAW_HEADERS
 from agent.http.access import in_path, writes
 from agent.http.answers import json_text
@@ -86,7 +87,7 @@ async def read(call: Call) -> Reply:
         return Reply(entry.value, headers | RAW_HEADERS)
     if len(entry.value) <= MAX_MEMO and not call.pretty:  # cheaper than the renderer's cache
         headers["Content-Type"] = "application/json"
-        return Reply(f"[{key_json(entry)}]".encode(), headers)
+        return Reply(to_utf8(f"[{key_json(entry)}]"), headers)
     return Reply(lambda: Rows([entry], key_json), headers, version=(entry.key, entry.modify_index))
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from hashlib import blake2b
 
+from agent.encode import to_utf8_with_question_marks
 from agent.http.answers import json_text
 from agent.http.api.entries import service_shown
 from agent.http.api.local_access import (
@@ -36,6 +37,6 @@ async def service(call: Call) -> Reply:
         if found is None:
             raise HttpError(404, f"unknown service ID: {call.rest}")
         shown = service_shown(found.entry)
-        digest = blake2b(json_text(shown).encode("utf-8", "replace"), digest_size=8).hexdigest()
+        digest = blake2b(to_utf8_with_question_marks(json_text(shown)), digest_size=8).hexdigest()
         if digest != known or not await state.service_changed(call.rest, deadline):
             return Reply(shown | {"ContentHash": digest}, {"X-Consul-ContentHash": digest})

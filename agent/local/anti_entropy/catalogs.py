@@ -10,6 +10,7 @@ from urllib.parse import quote
 
 from agent.config.blocks import MAX_BODY
 from agent.decode import Body
+from agent.encode import to_utf8_with_question_marks
 from agent.forward.forwarder import NO_SERVERS
 from agent.model.definitions import service_entry
 from agent.model.entries import DiskError, NameTakenError, Registration, StoreError
@@ -147,7 +148,7 @@ class ForwardedCatalog:
             path, data = "/v1/catalog/register", registration_data(write)
         else:
             path, data = "/v1/catalog/deregister", deregistration_data(write)
-        body = json.dumps(data, ensure_ascii=False).encode("utf-8", "replace")
+        body = to_utf8_with_question_marks(json.dumps(data, ensure_ascii=False))
         if len(body) > MAX_BODY:
             raise CatalogRefusedError(
                 f"{len(body)} bytes exceed the limit of {MAX_BODY}", passing=False

@@ -79,5 +79,5 @@ def try_horizon(horizon: Horizon) -> None:
 
 
 def try_reply(data: object) -> None:
-    """Raise if a text has a surrogate that stands for no byte, so that no reply can carry it."""
+    """Raise if a text has a surrogate that stands for no byte, which no name or ID can have."""
     json.dumps(data, ensure_ascii=False).encode("utf-8", "surrogateescape")

@@ -23,6 +23,7 @@ from urllib.parse import urlencode, urlsplit
 import aiohttp
 from yarl import URL
 
+from agent.encode import to_utf8_with_question_marks
 from agent.logs.lines import Value
 from agent.monitoring.notifications.errors import PostError
 from agent.net.http_client import basic_login, request_target
@@ -76,7 +77,7 @@ class _Request(NamedTuple):
 async def post(receiver: Receiver, body: object, connected: Connected = None) -> Answer:
     """Send JSON. Raise `PostError` unless the response is 2xx."""
     # A name may be invalid UTF-8, for which strict parsers would refuse the whole body.
-    data = json.dumps(body, ensure_ascii=False).encode("utf-8", "replace")
+    data = to_utf8_with_question_marks(json.dumps(body, ensure_ascii=False))
     return await _route(_Request(receiver, data, connected=connected))
 
 

@@ -5,7 +5,7 @@ import pytest
 from agent.config.openings import openings
 from agent.config.parse import parse
 from agent.daemon.reload import Reloader
-from tests.agent.daemon.test_reload import reload
+from tests.agent.daemon.test_reload import reload, reloadable
 from tests.agent.watches.test_event_handlers import handling
 from tests.agent.watches.test_missed import fire
 from tests.support.agents import eventually, running
@@ -89,6 +89,53 @@ async def test_a_reload_names_the_waiting_events_that_it_drops(handlers, reason)
     start = "dropped 2 waiting events (event handler for user:a to sleep)" if reason else ""
     assert warning.partition(": ")[0] == start
     assert reason in warning
+
+
+async def test_no_warning_contradicts_the_files(caplog):
+    async with running() as one:
+        files = [one.agent.config.replace(**RPC)]
+        reloadable(one, lambda: files[-1])
+        answer = await one.put("/v1/agent/reload")
+        assert answer.headers["x-restart-needed"] == "rpc_addr"
+        assert "x-reload-warning" not in answer.headers
+        assert "no effect" not in caplog.text
+
+        files.append(files[0].replace(rpc_addr=""))
+        answer = await one.put("/v1/agent/reload")
+        assert answer.headers["x-reload-warning"] == "rpc_auth has no effect without rpc_addr"
+
+
+async def test_a_reload_repeats_no_warning_of_the_start(caplog):
+    async with running(enable_debug=True, reconnect_timeout=3600.0) as one:
+        assert len(one.agent.config.warnings()) == 2
+        caplog.clear()
+        assert await warning_of(one, log_level="ERR") == ""
+        assert [record for record in caplog.records if record.levelname == "WARNING"] == []
+
+
+async def test_the_last_duplicate_counts_at_a_start_and_at_a_reload():
+    def web(*ports):
+        text = "".join(f'service {{ name="web" port={port} }}' for port in ports)
+        return parse(["-dev", f"-hcl={text}"]).services
+
+    async with running(services=web(1, 2)) as one:
+        assert (await one.get("/v1/agent/service/web")).json["Port"] == 2
+        await warning_of(one, services=web(3, 4))
+        assert (await one.get("/v1/agent/service/web")).json["Port"] == 4
+
+
+async def test_opened_protections_and_dropped_events_come_before_lesser_warnings():
+    async with running(strict_merge=True) as one, handling(one, "user:a=sleep 600") as watches:
+        await fire(one, "a", "a")
+        await eventually(lambda: watches.stats()["handling"])
+        warning = await warning_of(
+            one, strict_merge=False, event_handlers=(), notes=("first", "second", "third")
+        )
+
+    assert warning.startswith(
+        "strict_merge is now off: members that it refused can join; dropped 1"
+    )
+    assert warning.endswith("; first; the agent's log has 2 more")
 
 
 @pytest.mark.slow

@@ -78,7 +78,8 @@ class Rig:
                 await self.start()
             case story.Reload():
                 self._edit(operation)
-                self.local.follow(self._config())
+                async with self.local.lock:
+                    self.local.follow(self._config())
             case story.Register(service, replace_checks):
                 definition = defined_service(service)
                 await self.local.register_service(definition, replace_checks=replace_checks)

@@ -12,7 +12,6 @@ if TYPE_CHECKING:
 __all__ = [
     "CHECK",
     "INSTANCE",
-    "MEMBER",
     "NODE",
     "ROW",
     "SERVICE",
@@ -21,6 +20,7 @@ __all__ = [
     "Leaf",
     "ListOf",
     "MapOf",
+    "fields_like",
 ]
 
 
@@ -122,18 +122,15 @@ ROW = Fields(
         "ServiceName": Leaf.TEXT,
     }
 )
-MEMBER = Fields(
-    {
-        "Name": Leaf.TEXT,
-        "Addr": Leaf.TEXT,
-        "Port": Leaf.NUMBER,
-        "Tags": _BY_NAME,
-        "Status": Leaf.NUMBER,
-        "ProtocolMin": Leaf.NUMBER,
-        "ProtocolMax": Leaf.NUMBER,
-        "ProtocolCur": Leaf.NUMBER,
-        "DelegateMin": Leaf.NUMBER,
-        "DelegateMax": Leaf.NUMBER,
-        "DelegateCur": Leaf.NUMBER,
+
+
+def fields_like(sample: Mapping[str, object]) -> Fields:
+    """Return the fields of a rendered object. Its lists and maps must hold only text."""
+    kinds: dict[type, Kind] = {
+        str: Leaf.TEXT,
+        int: Leaf.NUMBER,
+        bool: Leaf.TRUTH,
+        list: _TEXTS,
+        dict: _BY_NAME,
     }
-)
+    return Fields({name: kinds[type(value)] for name, value in sample.items()})

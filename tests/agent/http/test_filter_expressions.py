@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from urllib.parse import quote
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.http.api.agent import render_member
-from agent.http.filters.fields import CHECK, INSTANCE, MEMBER, SERVICE, Fields
+from agent.http.filters.fields import CHECK, INSTANCE, SERVICE, Fields
 from agent.http.filters.matching import ItemFilter
 from agent.http.filters.syntax import MAX_DEPTH, MAX_LENGTH, MAX_TERMS, FilterError, parse
-from gossip.events import Member, MemberStatus
+from tests.support.agents import running
 
 ONE = {
     "ID": "web-1",
@@ -170,7 +170,13 @@ def test_any_string_can_be_matched_as_a_literal(text: str) -> None:
         assert parse(f'Status == "{quoted}"').value == wanted
 
 
-def test_every_field_of_a_member_can_be_filtered():
-    member = Member("a", "127.0.0.1", 8301, {}, MemberStatus.ALIVE, 1, 5, 2, 2, 5, 4)
+async def test_every_field_of_a_member_can_be_filtered():
+    async with running() as one:
+        (member,) = (await one.get("/v1/agent/members")).json
+        values = member | {"Tags.dc": member["Tags"]["dc"]}
+        del values["Tags"]
 
-    assert render_member(member).keys() == MEMBER.fields.keys()
+        for field, value in values.items():
+            for operator, expected in (("==", [member]), ("!=", [])):
+                expression = quote(f'{field} {operator} "{value}"')
+                assert (await one.get(f"/v1/agent/members?filter={expression}")).json == expected

@@ -2,6 +2,7 @@
 
 Steps begin on multiples of 0.1 s. Faults and windows end at odd times between those. Otherwise a
 window could end together with a step or a node's timer, and rounding would decide the verdict.
+Only the situation `stop_at_end_of_hold` draws such a tie, because a rule decides that one.
 """
 
 GAPS = (0.3, 1.1, 2.7, 6.3)

@@ -75,13 +75,14 @@ def quick_restart(script):
         script.add("kill", nodes=script.stopped(script.up[-1]))
 
 
-def contradiction(script):
-    """Two fields spell out one name, which is never true. Else the later field wins."""
+def override(script):
+    """A later field overrides an earlier one, whether or not both spell out the name."""
     script.add("kill", **actions.kill(script))
     node = script.down[-1]
     observer = script.mates_of(node)[0]
     script.wait(0.3)
-    script.expect(False, nodes=observer, alive=node, failed=node, within=9.017)
+    script.expect(nodes=observer, alive=[observer, node], failed=node, within=9.017)
+    script.expect(nodes=observer, alive=node, left=node, **script.maybe(failed=node), within=4.017)
     other = script.running()
     script.add("partition", nodes=other, seconds=9.05)
     script.wait(0.3)
@@ -99,12 +100,27 @@ def total_loss(script):
     script.expect(nodes="all", event="deploy", payload=script.payloads[-1], within=19.017)
 
 
+def stop_at_end_of_hold(script):
+    """A node stops at the very end of one ``throughout``, and 0.01 s before the end of another."""
+    is_undisturbed = len(script.steps) == 1
+    script.ensure_spare_node()
+    node = script.neighbour()
+    seconds = script.rng.choice([0.3, 2.2, 7])
+    claim = {"alive": node, **script.maybe(within=script.window())}
+    script.expect(True if is_undisturbed else None, nodes=node, **claim, throughout=seconds)
+    script.expect(False if is_undisturbed else None, nodes=node, **claim, throughout=seconds + 0.01)
+    script.expect(nodes="all", alive="all", throughout=seconds)
+    script.wait(seconds)
+    script.add(script.rng.choice(["leave", "kill"]), nodes=script.stopped(node))
+
+
 SITUATIONS = (
     newcomer,
     interrupted_pause,
     forced_leave_of_silent_member,
     short_count,
     quick_restart,
-    contradiction,
+    override,
     total_loss,
+    stop_at_end_of_hold,
 )

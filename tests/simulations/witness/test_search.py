@@ -22,6 +22,7 @@ ON_BOTH_ENGINES = {
     "agreement, at once",
     "agreement, later",
     "agreement, none before the next step",
+    "claim that turns false at the very end of its throughout",
     "claim, false by construction",
     "claim, true by construction",
     "delivery",

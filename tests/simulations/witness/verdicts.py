@@ -1,9 +1,10 @@
 """Decides each ``expect`` step as ``docs/reference/programs.md`` defines it."""
 
+import re
 from itertools import product
 
 from tests.simulations.witness.findings import are_equal
-from tests.simulations.witness.history import ALIVE, FAILED, LEFT, ROUNDING, WAN
+from tests.simulations.witness.history import ALIVE, FAILED, INSTANT, LEFT, ROUNDING, WAN
 from tests.simulations.witness.selections import count_in, names_in, selections
 
 STATUSES = {"alive": ALIVE, "failed": FAILED, "left": LEFT}
@@ -26,6 +27,7 @@ def compare_verdicts(history, report, findings):
         for kind in expectation.peculiarities():
             findings.count(kind)
         _compare_with_label(step, own, findings)
+        _compare_overrides(expectation, report, findings)
         if witnessed[0][0]:
             _compare_warning(expectation, report, findings)
 
@@ -42,17 +44,27 @@ def _compare_with_label(step, verdicts, findings):
 def _compare_warning(expectation, report, findings):
     if expectation.has_short_count() and not expectation.allows_no_effect:
         findings.count("warning of a short count")
-        name = expectation.step.get("label", f"steps[{expectation.number}]")
+        name = expectation.name
         has_warning = any(name in warning for warning in report["warnings"])
         findings.compare(f"a warning of the short count in {name}", has_warning, witnessed=True)
+
+
+def _compare_overrides(expectation, report, findings):
+    """Each name in several fields gets a warning that tells the last one. No other name does."""
+    own = [one for one in report["warnings"] if one.startswith(f"{expectation.name} (")]
+    found = [re.search(r"names (\S+) under .* only (\w+) counts", warning) for warning in own]
+    reported = sorted(list(match.groups()) for match in found if match)
+    findings.compare(f"overrides in {expectation.name}", reported, expectation.overrides())
 
 
 class _Expectation:
     def __init__(self, history, number, step):
         self.number = number
         self.step = step
+        self.name = step.get("label", f"steps[{number}]")
         self.allows_no_effect = history.plan.get("allow_no_effect", False)
         self._history = history
+        self._turns_false_at_end = False
         self._moments = history.moments[history.index_before_step(number) :]
         self._fields = [field for field in STATUSES if field in step]
         self._is_wan = step.get("pool") == "wan"
@@ -101,19 +113,9 @@ class _Expectation:
         return verdicts
 
     def _claim(self, members):
-        """Return pairs of a member and its status.
-
-        A later field overrides an earlier one, unless both spell out the name.
-        """
-        statuses = {}
-        spelled_out = {}
-        for field, names in members.items():
-            for name in names:
-                statuses[name] = STATUSES[field]
-                if names_in(self.step[field]):
-                    spelled_out.setdefault(name, []).append((name, STATUSES[field]))
-        repeated = [pair for pairs in spelled_out.values() if len(pairs) > 1 for pair in pairs]
-        return [*statuses.items(), *repeated]
+        """Return pairs of a member and its status. A later field overrides an earlier one."""
+        statuses = {name: STATUSES[field] for field, names in members.items() for name in names}
+        return list(statuses.items())
 
     # The verdict on one node
 
@@ -129,8 +131,12 @@ class _Expectation:
             return False, deadline
         end = timeline[first][0] + self.step.get("throughout", 0)
         for when, holds in timeline[first:]:
-            if when < end and not holds:
+            if holds:
+                continue
+            if when < end - ROUNDING:  # the end itself is outside
                 return False, when
+            if "throughout" in self.step and when < end + INSTANT:
+                self._turns_false_at_end = True
         return True, end
 
     def _holds(self, moment, node, claim):
@@ -153,13 +159,24 @@ class _Expectation:
         found["nodes"] = nodes
         return any(len(names) < count_in(self.step[field]) for field, names in found.items())
 
+    def overrides(self):
+        """Return the sorted [name, last field] of each name that several fields spell out."""
+        fields = {}
+        for field in self._fields:
+            for name in set(names_in(self.step[field])):
+                fields.setdefault(name, []).append(field)
+        return sorted([name, own[-1]] for name, own in fields.items() if len(own) > 1)
+
     def peculiarities(self):
+        """Yield the rare cases that the step has. Call `outcomes` first."""
+        if self._turns_false_at_end:
+            yield "claim that turns false at the very end of its throughout"
         if set(names_in(self.step["nodes"])) - self._nodes.keys():
             yield "expectation on a node that has not started"
         named = [name for field in self._fields for name in names_in(self.step[field])]
         if set(named) - self._nodes.keys():
             yield "expectation about a node that has not started"
-        if len(set(named)) < len(named):
+        if self.overrides():
             yield "expectation with one name in two fields"
         if self._is_wan:
             yield "expectation in the WAN pool"

@@ -55,6 +55,12 @@ STORIES = {
     "a member is repaired before the resume": Story(
         [FailOnce("m1"), *deployed("v1", retain=True, batch=1), *deployed("v1", to="m1"), Resume()]
     ),
+    "a member is rebuilt and repaired before the resume": Story(
+        [
+            *(FailOnce("m1"), *deployed("v1", retain=True, batch=1, healthy=3)),
+            *(Kill("m1"), Join("m1"), Calm(), *deployed("v1", to="m1"), Resume()),
+        ]
+    ),
     "a canary is taken back": Story([*V1, Deploy("v2", to="m1"), Calm(), Deploy("v1", to="m1")]),
     "each member has a version of its own": Story(
         [*deployed("v1", to="web", batch=1), *deployed("v2", to="m0"), *deployed("v3", to="m1")],

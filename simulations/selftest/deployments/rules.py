@@ -70,11 +70,24 @@ def _false_success(history: History, command: Command) -> Iterator[str]:
     for machine in history.steady(start, command.ended_at):
         is_excused = machine.status is Status.LEFT or machine.is_retired
         is_excused |= history.may_be_forgotten(machine, command.ended_at)
+        is_excused |= _lost_disk_after_step(history, command, machine)
         if is_excused or not machine.matches(event.flags.to):
             continue
         runs = [run for run in history.runs_on(machine) if run.began_at <= command.ended_at]
         if machine.handler != "none" and not any(_settles(run, command) for run in runs):
             yield f"{claim}, but {machine.name} had not handled it"
+
+
+def _lost_disk_after_step(history: History, command: Command, machine: Machine) -> bool:
+    """Whether a machine was rebuilt during a rollout's command, after its handler had succeeded.
+
+    The command keeps the first outcome that it sees. That is a stated limit of rollouts.
+    """
+    rollout = command.deployment
+    if not (rollout.flags.batch and command.began_at <= machine.born_at <= command.ended_at):
+        return False
+    runs = (run for run in history.runs_of(rollout) if run.machine.name == machine.name)
+    return any(run.has_succeeded and run.ended_at <= machine.born_at for run in runs)
 
 
 def _settles(run: Run, command: Command) -> bool:

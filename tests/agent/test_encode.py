@@ -15,9 +15,11 @@ from tests import ROOT
 from tests.support.agents import running
 
 DECIDES_ITSELF = {
+    "agent/commands/setup/address.py": "compares the text, or prints it as advice",
     "agent/commands/setup/ci.py": "only compares the text",
     "agent/commands/setup/hcl_text.py": "writes HCL, and escapes what is not printable",
     "agent/commands/setup/service.py": "writes a unit file",
+    "agent/config/address_templates.py": "quotes an interface's name in a template",
     "agent/monitoring/incidents/trial.py": "rejects the record",
     "agent/pools/tags_file.py": "such tags are rejected",
     "agent/store/etcd/records.py": "such writes are rejected",

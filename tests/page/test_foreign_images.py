@@ -1,4 +1,4 @@
-"""Another site's page has images whose addresses are the agent's writing GETs."""
+"""Another site's page makes the browser load the agent's writing GETs."""
 
 import logging
 import re
@@ -8,7 +8,7 @@ from aiohttp import web
 from aiohttp.test_utils import TestServer as Server
 
 from agent.config.blocks import Ports
-from tests.support.agents import running
+from tests.support.agents import eventually, running
 from tests.support.browser import chromium
 from tests.support.prerequisites import require_ipv6
 
@@ -34,18 +34,34 @@ SPELLINGS = [
 """The ways in which a page can name an agent on loopback."""
 
 
+IMAGE = '<img src="URL">'
+SPECULATION = '<script type="speculationrules">{"%s": [{"urls": ["URL"]}]}</script>'
+
+
 @pytest.mark.promise("The pages of other sites change nothing, on any port.")
-async def test_no_spelling_of_loopback_lets_an_image_remove_a_service(caplog, ports):
+@pytest.mark.parametrize(
+    ("element", "hosts"),
+    [
+        (IMAGE, SPELLINGS),
+        (SPECULATION % "prefetch", ["127.0.0.1"]),
+        (SPECULATION % "prerender", ["127.0.0.1"]),
+    ],
+    ids=["images", "prefetch", "prerender"],
+)
+async def test_no_spelling_of_loopback_lets_a_page_remove_a_service(element, hosts, caplog, ports):
     require_ipv6()
     caplog.set_level(logging.DEBUG, "agent.http")
-    services = {f"shop-{number}": host for number, host in enumerate(SPELLINGS)}
+    services = {f"shop-{number}": host for number, host in enumerate(hosts)}
 
     async def index(_request):
-        images = "".join(
-            f'<img src="http://{host}:{agent.port}/v1/agent/service/deregister/{name}">'
+        elements = (
+            element.replace("URL", f"http://{host}:{agent.port}/v1/agent/service/deregister/{name}")
             for name, host in services.items()
         )
-        return web.Response(text=images, content_type="text/html")
+        return web.Response(text="".join(elements), content_type="text/html")
+
+    def statuses():
+        return dict(re.findall(r"deregister/(shop-\d+) from=\S+ status=(\d+)", caplog.text))
 
     app = web.Application()
     app.router.add_get("/", index)
@@ -58,9 +74,8 @@ async def test_no_spelling_of_loopback_lets_an_image_remove_a_service(caplog, po
             await agent.put("/v1/agent/service/register", b'{"Name": "%s"}' % name.encode())
         page = await browser.new_page()
 
-        await page.goto(f"http://{SITE}:{site.port}/")  # returns when every image has ended
+        await page.goto(f"http://{SITE}:{site.port}/")
+        await eventually(lambda: len(statuses()) == len(services))
 
         assert set((await agent.get("/v1/agent/services")).json) == set(services)
-    # Each image has reached the agent, so it was not the browser that protected the service.
-    statuses = re.findall(r"deregister/(shop-\d+) from=\S+ status=(\d+)", caplog.text)
-    assert dict(statuses) == dict.fromkeys(services, "403")
+        assert statuses() == dict.fromkeys(services, "403")

@@ -40,6 +40,7 @@ PAGES = {
         "Sec-Fetch-Site": "same-site",
     },
     "an image, asked of localhost": {"Sec-Fetch-Site": "cross-site", "Sec-Fetch-Dest": "image"},
+    "a prefetch by speculation rules": {"Sec-Fetch-Site": "none", "Sec-Purpose": "prefetch"},
     "a foreign name for this address": {
         "Host": "other.example",
         "Origin": "http://other.example",

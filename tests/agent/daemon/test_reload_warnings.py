@@ -4,11 +4,13 @@ import pytest
 
 from agent.config.openings import openings
 from agent.config.parse import parse
+from agent.daemon.daemon import Daemon
 from agent.daemon.reload import Reloader
+from agent.logs.lines import RepeatFilter
 from tests.agent.daemon.test_reload import reload, reloadable
 from tests.agent.watches.test_event_handlers import handling
 from tests.agent.watches.test_missed import fire
-from tests.support.agents import eventually, running
+from tests.support.agents import agent_config, eventually, running
 from tests.support.tls import PROVED, Certificates
 
 RPC = {"rpc_addr": "127.0.0.1:1", "rpc_auth": "the-rpc-key"}
@@ -148,3 +150,24 @@ async def test_a_member_event_counts_only_while_it_waits():
         [warning] = watches.follow([])
 
     assert warning.startswith("dropped 1 waiting event (event handler for member-join,member-upd")
+
+
+async def test_the_limit_for_repeats_drops_no_warning_of_a_start_or_a_reload(caplog, tmp_path):
+    at_start = tuple(f"100% of note {number}" for number in range(8))
+    later = tuple(f"later note {number}" for number in range(8))
+    config = agent_config(data_dir=str(tmp_path), notes=at_start)
+    daemon = Daemon(
+        config,
+        "7b0e5c52-1d0a-4f6b-9c33-2f4d8e1a6b90",
+        read_config=lambda: config.replace(notes=later),
+        client_ports=False,
+    )
+    try:
+        await daemon.start()
+        await daemon.agent.reload()
+    finally:
+        await daemon.close()
+
+    repeats = RepeatFilter()
+    written = [record.getMessage() for record in caplog.records if repeats.filter(record)]
+    assert [text for text in written if "note" in text] == [*at_start, *later]

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from agent.commands.keygen import new_key
 from agent.commands.setup.address import (
+    address_text,
     address_towards_seeds,
     check_leads_elsewhere,
     lasting_form,
@@ -117,9 +118,8 @@ def _address_file(config: AgentConfig, folder: Path, *, may_move: bool) -> list[
         return []
     # A server's WAN pool may use the other network.
     key = "serf_lan" if config.server and ":" not in address else "bind_addr"
-    setting = to_hcl({key: portable_form(address, config) if may_move else lasting_form(address)})
-    text = f"{_HEADER}\n# This machine's address towards its seeds.\n{setting}"
-    return [File(folder / "address.hcl", text)]
+    form = portable_form(address, config) if may_move else lasting_form(address)
+    return [File(folder / "address.hcl", f"{_HEADER}\n{address_text(key, form)}")]
 
 
 def settings_without_ci(folder: Path) -> AgentConfig:

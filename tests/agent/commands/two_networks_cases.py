@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from agent.commands.keygen import new_key
-from agent.commands.setup.address import is_first, lasting_form
+from agent.commands.setup.address import address_text, is_first, is_written_in, lasting_form
 from agent.commands.setup.invitation import Invitation
 from agent.config.parse import parse
 from agent.config.schema import AgentConfigError
@@ -203,13 +203,21 @@ def test_init_can_be_repeated_where_0_9_6_had_to_write_the_address(init, tmp_pat
     assert "is kept" not in result.err
 
 
-@pytest.mark.parametrize("pinned", ["10.0.0.2", '{{ GetInterfaceIP "th1" }}'])
+@pytest.mark.parametrize(
+    "pinned", ["10.0.0.2", '{{ GetInterfaceIP "th1" }}', '{{ GetInterfaceIP "^eth1$" }}']
+)
 def test_ci_listens_only_at_an_address_that_the_user_has_pinned(init, tmp_path, pinned):
     write_address(tmp_path, pinned)
 
     init(*WITH_CI)
 
     assert parse([f"-config-dir={tmp_path}"]).addresses.https == "10.0.0.2"
+
+
+def test_the_anchored_name_of_the_service_is_not_taken_for_a_pinned_address():
+    text = address_text("bind_addr", lasting_form("10.0.0.2"))
+
+    assert is_written_in(text, "10.0.0.2")
 
 
 def test_init_can_be_repeated_where_the_user_had_anchored_the_name(init, tmp_path):

@@ -347,6 +347,38 @@ async def test_the_own_key_of_a_newcomer_stops_no_rotation(start: Start) -> None
     assert [ring(cluster) for cluster in (*clusters, late)] == [(NEW,)] * 3
 
 
+@pytest.mark.slow
+@pytest.mark.virtual_time
+async def test_a_spare_key_that_a_listed_member_gains_stops_no_rotation(start: Start) -> None:
+    """The member may have restarted with it, or have replaced another one."""
+    clusters = await pool(start, 2)
+
+    async for step in clusters[0].keys.rotate(NEW):
+        assert step.ok, step
+        if step.action == "list":
+            clusters[1].node.keyring.install(THIRD)
+
+    assert [ring(cluster) for cluster in clusters] == [(NEW,)] * 2
+
+
+@pytest.mark.parametrize(("holders", "stops"), [([1, 4], True), ([1, 1], False), ([2, 2], False)])
+async def test_a_key_counts_as_a_rivals_once_most_members_have_it(holders, stops) -> None:
+    listings = iter(holders)
+
+    class Keys:
+        async def ask(self, action, _key):
+            spare = {encode_key(THIRD): next(listings)} if action == "verify" else {}
+            return KeyResult(num_responses=4, keys={B_OLD: 4, B_NEW: 4} | spare)
+
+        async def failed(self):
+            return []
+
+    steps = [step async for step in rotate(Keys(), NEW)]
+
+    assert ("installed meanwhile" in steps[-1].problem) == stops
+    assert (steps[-1].action == "verify") == stops
+
+
 @pytest.mark.parametrize(("invents_keys", "listings"), [(False, 2), (True, 64)])
 async def test_a_list_that_stays_truncated_fails_the_rotation(invents_keys, listings) -> None:
     class Keys:

@@ -15,6 +15,7 @@ from agent.monitoring import survey
 from agent.monitoring.acl_findings import acl_outage_texts, refused_sync_texts
 from agent.monitoring.survey import Report
 from gossip.errors import GossipError
+from tests.support import internals
 from tests.support.agents import eventually, running
 from tests.support.forwarding import KEY, encrypted, join, join_wan, server
 from tests.support.invented import CALM
@@ -77,6 +78,8 @@ async def test_an_old_failure_is_not_reported_once_the_link_is_back(sites, monke
     _, west, _ = sites
     with monkeypatch.context() as patch:
         patch.setattr(west.agent.forwarder, "request", AsyncMock(side_effect=GossipError("cut")))
+        # A lookup for the client's sync may be under way. Its answer would clear the failure.
+        await eventually(lambda: not internals.token_lookups(west.agent.acl))
         assert await acl_error(west) == "cut"
 
     async def is_calm():

@@ -3,10 +3,13 @@
 It does no I/O. `gossip/serf/event_log/` adds sequence numbers, the log and pulls, and its `past.py`
 decides which events a newcomer skips.
 
-    user_events  fires, receives and delivers events; read it first
-    ring         Serf's buffer of recent events, which drops duplicates
-    pacing       limits the rate of events to what that buffer holds
-    neighbors    forwards a lone event with fewer copies
-    brief        leaves events out of a push/pull that they would not change
-    retained     what a push/pull says about retained events
+    user_events    fires, receives and delivers events; read it first
+    ring           Serf's buffer of recent events, which drops duplicates
+    pacing         limits the rate of events to what that buffer holds
+    neighbors      forwards a lone event with fewer copies
+    brief          leaves events out of a push/pull that they would not change
+    retained       what a push/pull says about retained events
+    confirmations  which of our own events a peer is known to have
+    handover       gives the others to a peer at our close
+    takeover       that peer's side, which passes them on
 """

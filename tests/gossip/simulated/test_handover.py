@@ -9,6 +9,7 @@ import pytest
 from gossip import Cluster, Config, GossipError, MemberStatus, UserEvent
 from gossip.api.handlers.runner import GRACE
 from gossip.api.last_events import HANDOVER_TIMEOUT, LEAST_WAIT
+from simulations.replay.replay import Replay
 from simulations.world.network import Rejection
 
 pytestmark = pytest.mark.gossip_cluster(nodes=1)
@@ -128,6 +129,23 @@ async def test_the_members_get_it_at_once_beside_many_that_have_just_died(pool, 
     await asyncio.sleep(AT_ONCE)
 
     assert [pool.got[name] for name in standing] == [["done"]] * 3
+
+
+@pytest.mark.slow
+async def test_the_members_get_it_at_once_beside_many_whose_death_nobody_has_noticed(pool):
+    standing = await pool.stand(6)
+    dead = [f"dead-{number}" for number in range(24)]
+    for name in dead:
+        await pool.start(name)
+    job = await pool.start("job")
+    await asyncio.sleep(3)
+    await pool.close(*dead)
+
+    await job.fire("done")
+    await pool.close("job")
+    await asyncio.sleep(AT_ONCE)
+
+    assert [pool.got[name] for name in standing] == [["done"]] * 6
 
 
 @pytest.mark.slow
@@ -393,6 +411,31 @@ async def test_a_fire_during_the_wait_is_refused(pool):
 
     await closing
     assert pool.reports() == ["count=1 names=done"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("options", [{}, {"anonymous": True}], ids=["plain", "anonymous"])
+async def test_the_flight_records_of_both_sides_replay_exactly(pool, options):
+    await pool.start("web-0", record_size=1 << 20)
+    job = await pool.start("job", record_size=1 << 20)
+    await job.deliver("confirmed")
+    pool.cut_off("job")
+    await job.fire("done")
+    closing = asyncio.create_task(pool.close("job"))
+    await asyncio.sleep(1)
+
+    records = [await job.record(**options)]
+    pool.cut_udp_from("job")
+    pool.network.mend("all")
+    await closing
+    records.append(await pool.members["web-0"].record(**options))
+
+    replays = [Replay(record, {}) for record in records]
+    for replay in replays:
+        replay.run()
+    assert [replay.difference for replay in replays] == [None, None]
+    assert replays[0].node.membership.local.is_closing
+    assert pool.got["web-0"] == ["confirmed", "done"]
 
 
 def test_a_close_on_another_loop_warns_and_frees_the_port(caplog):

@@ -12,6 +12,8 @@ from simulations.virtual import VirtualLoop
 from simulations.virtual_agent import VirtualAgent, config_from_flags, simulated_system
 
 DOCKERS_PATIENCE = 10.0
+WAN_LEAVE = 3.0
+"""Seconds more for a server that is told to leave. It does so in one pool after the other."""
 HOOK_PORT = 9000
 PEERS = 3
 
@@ -105,4 +107,4 @@ def test_silent_peers_and_a_stuck_handler_leave_time_for_the_warning(tmp_path, s
     assert [text for text in warnings if "has confirmed" in text] == [
         "closing with events that no other member has confirmed count=1 names=deploy"
     ]
-    assert GRACE < seconds < DOCKERS_PATIENCE
+    assert GRACE < seconds < DOCKERS_PATIENCE + (WAN_LEAVE if server and leaves else 0)

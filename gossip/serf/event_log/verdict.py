@@ -15,9 +15,18 @@ if TYPE_CHECKING:
 
     from gossip.wire.receipt import Receipt
 
-__all__ = ["BAD_STATE", "NO_EVIDENCE", "SUPERSEDED", "reason_at", "reason_for", "reason_over"]
+__all__ = [
+    "BAD_STATE",
+    "FAILURES_UNKNOWN",
+    "NO_EVIDENCE",
+    "SUPERSEDED",
+    "reason_at",
+    "reason_for",
+    "reason_over",
+]
 
 BAD_STATE = "the event failed or is unconfirmed at some members"
+FAILURES_UNKNOWN = "the members that failed before the join are not known yet"
 SUPERSEDED = "the event was superseded"
 NO_HANDLER = "no member has a handler for this event"
 NO_CONFIRMATION = "no matching member can confirm the event"

@@ -42,7 +42,15 @@ from gossip.system.log_values import Value
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-__all__ = ["EXIT_TIMEOUT", "ExitWait", "Hold", "at_child_exit", "is_last_wait", "wait_for"]
+__all__ = [
+    "EXIT_TIMEOUT",
+    "POLL_INTERVAL",
+    "ExitWait",
+    "Hold",
+    "at_child_exit",
+    "is_last_wait",
+    "wait_for",
+]
 
 logger = logging.getLogger(__name__)
 

@@ -12,4 +12,5 @@ decides which events a newcomer skips.
     confirmations  which of our own events a peer is known to have
     handover       gives the others to a peer at our close
     takeover       that peer's side, which passes them on
+    last_changes   sends new tags or a force-leave at our close
 """

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from gossip import Cluster, Config, MemberStatus
-from gossip.serf.user_events.handover import RECENT_CHANGE, STATE_WAIT
+from gossip.serf.user_events.last_changes import RECENT_CHANGE, STATE_WAIT
 from tests.gossip.short_lives.play import KEY, drop_connections, until
 
 pytestmark = pytest.mark.virtual_time

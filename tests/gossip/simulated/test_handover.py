@@ -9,8 +9,9 @@ import pytest
 from gossip import Cluster, Config, GossipError, MemberStatus, UserEvent
 from gossip.api.handlers.runner import GRACE
 from gossip.api.last_events import HANDOVER_TIMEOUT, LEAST_WAIT
+from gossip.serf.user_events.handover import ROUND
 from simulations.replay.replay import Replay
-from simulations.world.network import Rejection
+from tests.gossip.short_lives.play import drop_connections
 
 pytestmark = pytest.mark.gossip_cluster(nodes=1)
 
@@ -217,16 +218,16 @@ async def test_a_fresh_event_goes_to_the_seed_although_a_younger_member_has_it(p
 
 @pytest.mark.slow
 @pytest.mark.parametrize("leaves", [False, True])
-async def test_a_receipt_confirms_where_tcp_is_rejected(pool, leaves):
+async def test_a_receipt_confirms_where_tcp_is_dropped(pool, leaves):
     await pool.stand()
     job = await pool.start("job", leaves=leaves)
-    pool.network.firewall = lambda source, _: Rejection.ICMP if source.name == "job" else None
+    drop_connections(pool.fixture.loop, lambda *ends: "job" in ends)
 
     await job.fire("done")
     seconds = await pool.close("job")
 
     assert (pool.got["web-0"], pool.reports()) == (["done"], [])
-    assert seconds < AT_ONCE + leaves * job.config.leave_propagate_delay
+    assert seconds < ROUND + AT_ONCE + leaves * job.config.leave_propagate_delay
 
 
 @pytest.mark.slow

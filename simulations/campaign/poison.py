@@ -45,7 +45,7 @@ class Poisoner:
 
     def _send(self) -> None:
         world, rng, host = self._world, self._rng, self._host
-        if world.now >= self._until or not host.running:
+        if world.now >= self._until or not host.active:
             return
         targets = [h for h in world.running() if h.pool == host.pool and h is not host]
         if targets:

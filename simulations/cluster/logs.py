@@ -13,10 +13,12 @@ from simulations.local.program import LOG_LIMIT, earlier_log
 if TYPE_CHECKING:
     from pathlib import Path
 
-__all__ = ["Logs"]
+__all__ = ["LOSS_REPORT", "LogMark", "Logs"]
 
 CHECK_INTERVAL = 1.0
 """Seconds between two looks at the size of the agents' logs."""
+LOSS_REPORT = b"closing with events that no other member has confirmed"
+"""What an agent logs if its last events may be lost."""
 
 
 class Logs:
@@ -55,6 +57,28 @@ class Logs:
                     if path.stat().st_size >= LOG_LIMIT:
                         _rotate(path)
             await asyncio.sleep(CHECK_INTERVAL)
+
+
+class LogMark:
+    """The present end of a log, which need not exist yet."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._before = _content(path)
+
+    def is_followed_by(self, text: bytes) -> bool:
+        """Whether `text` has been logged since."""
+        content = _content(self._path)
+        if not content.startswith(self._before):  # it was rotated
+            content = _content(earlier_log(self._path)) + content
+        return text in content.removeprefix(self._before)
+
+
+def _content(path: Path) -> bytes:
+    try:
+        return path.read_bytes()
+    except OSError:
+        return b""
 
 
 def _rotate(path: Path) -> None:

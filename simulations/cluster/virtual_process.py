@@ -12,6 +12,7 @@ from http import HTTPStatus
 from itertools import count
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from simulations.cluster.logs import LOSS_REPORT
 from simulations.local.agent import LocalAgent
 from simulations.local.http_requests import HttpError, Response
 from simulations.local.ports import GOSSIP_PORT
@@ -197,6 +198,9 @@ class _VirtualProcess(Process):
             return 1
         status = await daemon.agent.finished
         await daemon.close()
+        if daemon.agent.cluster.node.user_events.handover.report():
+            with self.log.open("ab") as log:  # the only line of an agent's log that a plan reads
+                log.write(LOSS_REPORT + b"\n")
         return status
 
     def _on_machine(self, work: Coroutine[Any, Any, _T]) -> asyncio.Task[_T]:

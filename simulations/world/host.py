@@ -14,6 +14,7 @@ if TYPE_CHECKING:
 
     from gossip.events import Event, MemberStatus, QueryReceived
     from gossip.serf.node import Node
+    from gossip.serf.user_events.handover import Unconfirmed
     from gossip.wire.address import Address
     from simulations.world.chains import Depths
     from simulations.world.connections import Connection
@@ -30,6 +31,10 @@ class Host:
         life: counts the processes of this name, from 1.
         pool: the node's pool. Members of different pools must never mix.
         plain: the node lacks the event log's protocol.
+        leave_began: when `World.leave` was first called.
+        closing: the node has left. While the process runs, it only hands its last events over.
+        closed: the process has ended by itself after that, and not by a kill.
+        unconfirmed: the events that it then reported as possibly lost.
         powered: the machine is up, so it refuses connections if the process is dead.
         paused_until: when the pause ends. Input is buffered until then.
         slowness: seconds spent on each input.
@@ -53,6 +58,10 @@ class Host:
         self.events: list[Event] = []
         self.notices: list[str] = []
         self.running = True
+        self.leave_began = inf
+        self.closing = False
+        self.closed = False
+        self.unconfirmed: Unconfirmed | None = None
         self.powered = True
         self.poisoned = False
         self.paused_until = 0.0
@@ -78,6 +87,11 @@ class Host:
 
     def __repr__(self) -> str:
         return f"<Host {self.name}/{self.life}>"
+
+    @property
+    def active(self) -> bool:
+        """Whether it runs and has not left. To a plan, every other node is stopped."""
+        return self.running and not self.closing
 
     def complete_snapshot(self) -> None:
         """Call this before the process ends or its disk fails. See `simulations.world.joined`."""

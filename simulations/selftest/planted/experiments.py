@@ -22,6 +22,7 @@ __all__ = [
     "EXPIRED",
     "FLOOD",
     "FORGETFUL",
+    "LAST_WORDS",
     "LATE",
     "LEAVES",
     "LOSSY",
@@ -226,6 +227,16 @@ REAPED = Plan(
     settings={"reconnect_timeout": 20.0, "tombstone_timeout": 20.0},
     steps=(Step(at=10, do="leave", nodes="last:1"),),
 )
+LAST_WORDS = Plan(
+    nodes=3,
+    seconds=20,
+    steps=(
+        Step(at=10, do="partition", nodes="last:1", seconds=3),
+        Step(at=10.1, do="fire", nodes="last:1", payload="result"),
+        Step(at=10.2, do="leave", nodes="last:1"),
+    ),
+)
+"""The partition outlasts the leave, but not the hand-over."""
 SEED_NAME_LATE = Plan(
     nodes=3,
     seconds=30,

@@ -249,6 +249,25 @@ async def test_a_leave_is_announced_at_once_and_the_member_stays_left(pool):
     assert pool.members["web-0"].member("job").status is MemberStatus.LEFT
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("moment", [0.05, 0.15, 0.25, 0.35])
+async def test_a_close_during_the_join_is_never_seen_as_a_failure(pool, moment):
+    await pool.stand(1)
+    await pool.fixture.delay(0.1)
+    job = Cluster(Config.lan("job"), seeds=[pool.members["web-0"].local_address])
+    pool.members["job"] = job
+    with pool.fixture.on("job"):
+        starting = asyncio.create_task(job.start())
+    await asyncio.sleep(moment)
+
+    await pool.close("job")
+    await asyncio.gather(starting, return_exceptions=True)
+    await asyncio.sleep(30)
+
+    listed = pool.members["web-0"].member("job")
+    assert listed is None or listed.status is MemberStatus.LEFT
+
+
 # A right program pays nothing
 
 

@@ -360,3 +360,28 @@ def test_a_signal_handler_of_gevent_may_close(peer, options):
     """
     run(program, peer, first=gevent(options))
     assert final_status(peer) is MemberStatus.LEFT
+
+
+@pytest.mark.system
+@pytest.mark.parametrize(
+    "work",
+    ["cluster.call(lambda it: asyncio.get_running_loop().call_soon(stop))", "cluster.fire('job')"],
+    ids=["callback", "handler"],
+)
+def test_an_exit_that_hits_a_greenlet_of_the_cluster_ends_the_program(peer, work):
+    """After `patch_all`, the cluster's thread is a greenlet, in which signal handlers can run."""
+    program = f"""
+    def stop():
+        {SIGNAL}
+
+    async def handle(_event):
+        stop()
+
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
+    with SyncCluster(config(), seeds=SEEDS) as cluster:
+        cluster.on_event("job", handle)
+        {work}
+        threading.Event().wait(30)
+    """
+    run(program, peer, first=gevent(), status=143)
+    assert final_status(peer) is MemberStatus.LEFT

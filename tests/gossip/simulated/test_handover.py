@@ -326,7 +326,54 @@ async def test_a_pool_that_ends_together_warns_of_a_large_event_that_nobody_has_
     assert seconds < AT_ONCE
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("later", [10, 600])
+async def test_a_peer_that_took_the_gossip_and_ended_causes_no_warning_later(pool, later):
+    await pool.stand(1)
+    job = await pool.start("job")
+    await asyncio.sleep(3)
+    await job.fire("done")
+    await asyncio.sleep(0.002)
+    await pool.close("web-0")
+    await asyncio.sleep(later)
+
+    assert await pool.close("job") < AT_ONCE
+    assert (pool.got["web-0"], pool.reports()) == (["done"], [])
+    assert pool.reports(logging.INFO) == ["count=1 names=done"]
+
+
+@pytest.mark.slow
+async def test_an_event_from_before_all_other_members_came_is_owed_to_nobody(pool):
+    first = await pool.start("first")
+    await first.fire("done")
+    await asyncio.sleep(3)
+    await pool.stand(2)
+
+    assert await pool.close("first") < 0.001
+    assert (pool.got["web-0"], pool.reports(), pool.reports(logging.INFO)) == ([], [], [])
+
+
 # Or the program is told
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_bridge", [False, True], ids=["on our side", "between the sides"])
+async def test_a_newcomer_that_has_skipped_an_event_does_not_confirm_it(pool, is_bridge):
+    job = await pool.start("job")
+    await pool.stand(1)
+    if is_bridge:
+        pool.network.cut("link", lambda one, other: {one.name, other.name} == {"job", "web-0"})
+    else:
+        pool.cut_off("web-0")
+    await job.fire("done")
+    await asyncio.sleep(2)
+    await pool.start("new")
+    await asyncio.sleep(4)
+
+    await pool.close("job")
+
+    assert (pool.got["web-0"], pool.got["new"]) == ([], [])
+    assert pool.reports() == ["count=1 names=done"]
 
 
 async def test_a_member_that_is_cut_off_warns_within_a_limit_of_five_seconds(pool):

@@ -353,7 +353,37 @@ async def test_an_event_from_before_all_other_members_came_is_owed_to_nobody(poo
     assert (pool.got["web-0"], pool.reports(), pool.reports(logging.INFO)) == ([], [], [])
 
 
+@pytest.mark.slow
+async def test_a_visitor_that_came_after_the_fire_and_has_ended_causes_no_warning(pool):
+    first = await pool.start("first")
+    await first.fire("done", LARGE, large=True)
+    await asyncio.sleep(30)
+    await pool.start("visitor")
+    await pool.close("visitor")
+    await asyncio.sleep(30)
+
+    assert await pool.close("first") < AT_ONCE
+    assert pool.reports() == []
+
+
 # Or the program is told
+
+
+@pytest.mark.slow
+async def test_a_peer_that_restarts_unnoticed_and_skips_an_event_does_not_confirm_it(pool):
+    job = await pool.start("job", suspicion_mult=30)
+    await pool.stand(2)
+    pool.cut_off("web-0")
+    await pool.close("web-1")
+    await job.fire("done")
+    await asyncio.sleep(0.01)
+    await pool.start("web-1")
+    await asyncio.sleep(4)
+
+    await pool.close("job")
+
+    assert (pool.got["web-0"], pool.got["web-1"]) == ([], [])
+    assert pool.reports() == ["count=1 names=done"]
 
 
 @pytest.mark.slow

@@ -1,7 +1,15 @@
 """Sends a closing member's state to a few peers, if it has just changed its tags or forced a leave.
 
-Both changes travel by gossip, which a close cuts off, and the state of a push/pull carries them too.
-Nothing confirms them, so the member waits only for these exchanges, and `STATE_WAIT` at most.
+A close cuts off the gossip of both changes, but a push/pull carries them. Nothing confirms them, so
+the member waits only for these exchanges. A change counts for less than 15 s, and A's own leave
+cancels only new tags:
+
+    A does             a close would send
+    set tags           yes
+    wait 15 s          no
+    set tags           yes
+    leave              no
+    force B to leave   yes
 """
 
 from __future__ import annotations
@@ -19,9 +27,9 @@ if TYPE_CHECKING:
 __all__ = ["LastChanges"]
 
 STATE_PEERS = 3
-"""Peers that get the state. One may be dead, or about to end."""
+"""Live peers that get the state. One may be dead, or about to end."""
 STATE_WAIT = 0.9
-"""Seconds that a close waits for those push/pulls."""
+"""The most seconds that a close waits for those push/pulls."""
 RECENT_CHANGE = 15.0
 """Seconds after a change in which a close sends the state. Later, a regular push/pull is near."""
 
@@ -40,7 +48,7 @@ class LastChanges:
         self._tags_set_at = now
 
     def note_forced_leave(self, now: float) -> None:
-        """Note that this node has forced a member to leave."""
+        """Note a force-leave without prune. A state carries no prune."""
         self._forced_at = now
 
     def are_due(self, now: float) -> bool:

@@ -1,16 +1,18 @@
 """Ends the `silence_grace` of a member that this node has forced to leave.
 
-A leave intent only makes a member LEAVING. It has left once it is declared dead, which a grace would
-put off for minutes. So this node gives its suspicion the timeout of a pool without a grace, and the
-others believe the verdict.
+A force-leave only makes a member LEAVING, until it is declared dead. So this node gives its suspicion
+the timeout without a grace, and the others believe the verdict. Here the grace is 600 s, and that
+timeout 4 s:
 
-That verdict looks like the end of the member's own leave (rule 5), so the member would count as away.
-A further intent removes it (rule 16), and this node sends one. It sends another a little later,
-because an intent that overtakes the verdict on its way has no such effect.
+    A sees                                  A lists B as   leave intents sent
+    its force-leave of B, whom C suspects   leaving        1
+    3 s pass                                leaving        1
+    2 s pass                                left           2
+    4 s pass                                left           3
 
-    force-leave --> waiting --declared dead: repeat--> removed --a suspicion later: repeat--> (done)
-                       |                                  |
-                       '--it refutes, or says farewell----+--it is back--> (done)
+The verdict looks like the end of a voluntary leave (rule 5), so the second intent removes the
+departure (rule 16). The third follows one timeout later, in case the second overtook the verdict.
+A refutation, a farewell or a return cancels the repeats.
 
 The wait is bounded: a suspicion runs out, and rule 29 undoes the leave of a member that answers.
 """
@@ -48,8 +50,6 @@ class ForcedLeaves:
     """The force-leaves of one node that wait for a verdict, at most one per member.
 
     Args:
-        membership: has the records, the suspicions and the timers.
-        members: the member list.
         repeat: sends the leave intent again, given the name, whether to prune, and the time.
     """
 
@@ -65,7 +65,7 @@ class ForcedLeaves:
         self._waiting: dict[str, _Request] = {}
 
     def follow(self, name: str, now: float, *, prune: bool) -> None:
-        """Follow a force-leave that has just been applied. Without a long grace, do nothing."""
+        """Follow a new force-leave, if `silence_grace` exceeds the usual minimum suspicion timeout."""
         membership, config = self._membership, self._membership.config
         record = membership.table.get(name)
         if record is None or record.gone or name == config.name:

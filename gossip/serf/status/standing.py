@@ -1,4 +1,12 @@
-"""The types of `gossip.serf.status.rules`: a rule reads `Facts`, and changes a `Standing`."""
+"""The types that the `rules` read and change.
+
+A `ReportedLeave`, unlike a leave intent, does not make a new member LEAVING:
+
+    A hears                                A lists B as   stored intent's time
+    a push/pull: B left at status time 5   unlisted       6
+    B's leave intent at time 6             unlisted       6
+    that B is alive                        alive          6
+"""
 
 from __future__ import annotations
 
@@ -38,16 +46,18 @@ NO_FAREWELL: Final = 0, -inf
 
 
 class ReportedLeave(LeaveIntent):
-    """A report about an unlisted member. Its time is the peer's status time plus one, as in Serf."""
+    """The intent stored when a push/pull lists as left a member that we do not list.
+
+    Its time is the reported status time plus one, as in Serf. Rule 1 subtracts the one again.
+    """
 
     __slots__ = ()
 
 
 class Facts(NamedTuple):
-    """What a rule may read about one name and about this node, but cannot change.
+    """A rule's read-only input about one member and this node.
 
     Attributes:
-        name: the member that the news is about.
         now: local time, which leaves out stalls.
         at: `now` in the driver's time, like `Entry.at`.
         started_at: the driver's time of this node's start.
@@ -118,14 +128,13 @@ class Effects:
 class Standing:
     """What a rule may change: a copy of what this node holds about one name.
 
-    The defaults are those of a name that it has never heard. Of an unlisted name, only the entry
-    is kept.
+    The defaults describe an unknown name. Of an unlisted name, only the entry is kept.
 
     Attributes:
         entry: its latest failure or end, which is stored and shared.
         info: its address and tags, if it is listed.
         status: its status in Serf's member list; NONE if it is not listed.
-        ltime: its status time, which is the Lamport time of the latest news about it.
+        ltime: its status time.
         gone_at: the local time at which it began to leave, left or failed.
         intent_ltime: the Lamport time of the last leave intent that came before it left.
         departure: its tags at its last leave, set aside in case the news of its return is stale.
@@ -133,7 +142,6 @@ class Standing:
         left_at: the driver's time of the last new leave intent.
         outlived: the time of the end that we held when we last heard from the member itself; -1 if
             we held none, and None if we have not heard from it.
-        effects: what the rule asks for.
     """
 
     entry: Entry | None = None

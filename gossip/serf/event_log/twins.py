@@ -1,14 +1,17 @@
 """Keeps an event from being delivered twice: once with its stamp, and once without.
 
-Serf, Consul and release 0.2.0 strip the stamp from their push/pulls. Such a copy cannot be told
-from an event that they fired. It therefore waits, while a pull looks for its stamped *twin*: the
-event with the same Lamport time, name and payload. A twin that comes later is logged as hidden.
+Serf, Consul and release 0.2.0 strip the *stamp* (sequence number) from their push/pulls, so the
+event looks like one of theirs. It waits 5 s for its stamped *twin*, which has the same Lamport time,
+name and payload. It waits only if another member, even a failed one, can answer a pull:
 
-A delivered event is remembered by a digest of its payload, so the payloads' size costs no memory.
+    A hears                                      A delivers   why
+    event 1 unstamped, by push/pull              1            all others run Serf
+    B join, then event 2 unstamped by push/pull  nothing      B answers pulls
+    nothing for 5 s                              2
+    B's stamped twin of event 2                  nothing      logged as hidden
 
-Two events without a stamp count as one if their name, payload and Lamport time are equal. An event that
-was delivered without its stamp repeats if its twin arrives after the event has expired and the member
-has restarted.
+A twin that arrives during the wait replaces the waiting event. A gossiped event never waits here.
+An event is delivered twice if its twin arrives after it has expired and the member has restarted.
 """
 
 from __future__ import annotations
@@ -29,7 +32,7 @@ __all__ = ["MAX_TWINS", "Twins", "digest_of", "payload_size"]
 WAIT = 5.0
 """Seconds that an event without a stamp from a push/pull waits for its twin."""
 MAX_TWINS = 16384
-"""Delivered events without a stamp that are remembered."""
+"""Delivered events without a stamp that are remembered, by digest to save memory."""
 
 _Key: TypeAlias = tuple[int, str, bytes]
 """An event's Lamport time and name, and its payload or the digest of that."""
@@ -62,7 +65,7 @@ class Twins:
         return next(iter(self._waiting.values()), None)
 
     def wait(self, event: UserEvent, now: float) -> None:
-        """Deliver an event later, unless its twin arrives."""
+        """Deliver an event after `WAIT`, or at once if `MAX_BUFFERED_EVENTS` already wait."""
         if len(self._waiting) >= MAX_BUFFERED_EVENTS:
             self._deliver(event, now)
             return
@@ -77,7 +80,7 @@ class Twins:
         return bool(self._waiting) and self._waiting.pop(key, None) is not None
 
     def is_repeat(self, event: UserEvent) -> bool:
-        """Note the delivery of an event. Return whether it was delivered before without its stamp."""
+        """Record a delivery. Return True for the first twin of an event delivered without a stamp."""
         delivered = self._digests
         if event.run is not None and not delivered:
             return False  # a pool without Serf and Consul hashes nothing
@@ -92,7 +95,6 @@ class Twins:
         return False
 
     def _release(self, now: float) -> None:
-        """Deliver the events whose wait is over."""
         for key in sorted(key for key, since in self._waiting.items() if since + WAIT <= now):
             del self._waiting[key]
             self._deliver(UserEvent(*key, coalesce=False), now)

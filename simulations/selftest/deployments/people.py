@@ -209,7 +209,11 @@ class Retire(Step):
 
 
 def _may_retire(stage: Stage, name: str) -> bool:
-    """Whether all others will hear of it. The model does not follow who knows of a retirement."""
+    """Whether a machine may leave or be forced to leave now. `ANCHOR` never may.
+
+    Every other machine must be up or retired, and the network must not be cut. All then hear of
+    the leave, which matters because the model does not track who knows of it.
+    """
     others = (one for one in stage.history.machines.values() if one.name != name)
     are_present = all(one.is_retired or stage.is_up(one.name) for one in others)
     return name != ANCHOR and are_present and not stage.history.is_cut(stage.fleet.now)

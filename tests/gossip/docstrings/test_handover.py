@@ -78,14 +78,15 @@ def test_confirmations():
 
 
 def test_takeover():
-    rig = rig_with("BCD")
-    cases = [("B", 15, "B"), ("C", 1, "B"), ("D", 16, "D")]
+    rig = rig_with("BCDE")
+    cases = [("B", 15, "B"), ("C", 1, "B"), ("D", 16, "D"), ("E", 1, "E's join")]
 
     with history(takeover) as row:
         for ltime, (origin, age, peer) in enumerate(cases, 1):
             stamp = Stamp(origin.encode() * 8, seq=1, fired_at=0.0, origin=origin)
             events, stamps = [(ltime, [(origin, b"")])], {(ltime, 0): (stamp, age, False)}
-            rig.merge(StateSync(1, {}, [], ltime + 1, events, 1, stamps, sender=peer))
+            state = StateSync(1, {}, [], ltime + 1, events, 1, stamps, sender=peer[0])
+            rig.merge(state, join=peer.endswith("join"))
             rig.advance(0)
             delivered = any(isinstance(event, UserEvent) for event in rig.events())
             step = f"{origin}'s event, {age} s old, from {peer}"

@@ -25,7 +25,7 @@ EXCUSED = {
     },
     "2 quick steps with a late network": {"UNLISTED": 1},
     "3 quick steps": {
-        "UNHEARD": 28,
+        "UNHEARD": 25,
         "UNWITNESSED": 2,
         "UNORDERED": 2,
         "UNLISTED": 62,
@@ -34,7 +34,7 @@ EXCUSED = {
         "BEFORE_JOIN": 27,
     },
     "3 quick steps with a past": {
-        "UNHEARD": 27,
+        "UNHEARD": 24,
         "UNWITNESSED": 2,
         "UNORDERED": 2,
         "UNLISTED": 62,

@@ -274,6 +274,7 @@ async def test_a_restart_resumes_or_ends_incidents_and_explain_knows_the_past(tm
         others.fail(*"abc", tcp=Tcp.REFUSED)
         await agent.put("/v1/event/fire/deploy")
         await agent.put("/v1/event/fire/deploy")
+        others.confirm_events("d")
         await asyncio.sleep(SETTLED)
         before = await entries(agent)
     for file in (tmp_path / "serf").iterdir():

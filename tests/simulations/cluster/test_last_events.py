@@ -4,7 +4,7 @@ import pytest
 
 from gossip.serf.user_events.handover import Handover
 from simulations.campaign.campaign import run_plan
-from simulations.cluster import experiment
+from simulations.cluster import experiment, mechanism
 from simulations.cluster.logs import LogMark
 from simulations.cluster.results.reach import undelivered
 from simulations.cluster.results.record import Record
@@ -12,6 +12,7 @@ from simulations.cluster.virtual import run_virtual
 from simulations.local.agent import LEFT
 from simulations.local.program import earlier_log
 from simulations.plans.plan import Plan
+from tests.support.prerequisites import require_own_sockets
 
 
 def cut_off(name, *steps, seconds=8, end="leave", **fields):
@@ -76,7 +77,11 @@ def test_a_kill_hands_nothing_over_and_passes(plan, monkeypatch):
 
 
 @pytest.mark.slow
-def test_a_loss_that_a_real_agent_logs_passes():
+def test_a_loss_that_a_real_agent_logs_passes(monkeypatch):
+    require_own_sockets()
+    # A namespace would take pytest's own process with it.
+    monkeypatch.setattr(mechanism, "namespace_error", lambda: OSError("refused"))
+
     record = experiment.run_processes(core(seconds=7), lambda _row: None)
 
     _, life = only_event(record)

@@ -9,7 +9,7 @@ from agent.config.settings import DECLARED
 from agent.manual import Generated, table
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Sequence
 
     from agent.config.declaration import Setting
     from agent.flags import Flag
@@ -19,18 +19,25 @@ __all__ = ["REFERENCE"]
 
 def _tables() -> Iterator[str]:
     for heading, settings in by_heading(DECLARED).items():
-        rows = (_row(setting) for setting in settings if setting.file or setting.flag)
+        shown = [setting for setting in settings if setting.file or setting.flag]
+        rows = (_row(setting, _meaning(setting, shown)) for setting in shown)
         yield f"\n### {heading}\n\n"
         yield table(("key", "flag", "default", "reload", "meaning"), rows)
 
 
-def _row(setting: Setting) -> tuple[str, ...]:
+def _meaning(setting: Setting, neighbors: Sequence[Setting]) -> str:
+    """Return a setting's text, or a pointer to an earlier row that has the same one."""
+    first = next(other for other in neighbors if other.text == setting.text)
+    return setting.text if first is setting else f"As `{first.key}`."
+
+
+def _row(setting: Setting, meaning: str) -> tuple[str, ...]:
     return (
         ", ".join(f"`{key}`" for key in setting.file_keys) if setting.file else "",
         _usage(setting.as_flag()) if setting.flag else "",
         setting.shown_default,
         "yes" if setting.reloadable else "",
-        setting.text,
+        meaning,
     )
 
 

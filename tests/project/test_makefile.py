@@ -40,7 +40,8 @@ def test_an_existing_environment_keeps_its_interpreter(tmp_path):
     assert create(tmp_path, "false").returncode == 0
 
 
-BUILT = ["build/lib/copy.py", "dist/gossip_agent-1.whl", "gossip_agent-1.whl"]
+WHEELS = ["dist/gossip_agent-1.whl", "gossip_agent-1.whl"]
+BUILT = ["build/lib/copy.py", *WHEELS]
 """What `pip install .`, `uv build` and `pip wheel` leave in a checkout."""
 
 
@@ -69,9 +70,11 @@ def test_ruff_skips_a_build_even_without_git(built):
     assert "copy.py" not in output(built, sys.executable, "-m", "ruff", "check", "--show-files")
 
 
-def test_make_clean_removes_a_build(built):
+def test_make_clean_removes_a_build_but_keeps_its_wheels(built):
+    """Users copy those to their machines, and need an old one for a downgrade."""
     require_program("make")
 
     output(built, "make", "clean", f"VENV={built / '.venv'}")
 
-    assert [name for name in BUILT if (built / name).exists()] == []
+    assert not (built / "build").exists()
+    assert [name for name in BUILT if (built / name).exists()] == WHEELS

@@ -202,3 +202,18 @@ def test_h8_a_member_that_keeps_stalling_does_its_other_duties(profile):
         assert site.failed == {"c"}
 
     play(story)
+
+
+@pytest.mark.parametrize("ending", ["leave", "kill"])
+async def test_a_stall_does_not_restart_the_time_for_which_a_member_is_gone(gossip_cluster, ending):
+    observer = gossip_cluster["node1"]
+    await getattr(gossip_cluster, ending)("node2")
+    await gossip_cluster.settled()
+    await sleep(60)
+    before = observer.gone_for("node2")
+
+    await gossip_cluster.pause("node1", 1)
+    await sleep(3)
+
+    assert before >= 60
+    assert before + 2 - 0.1 <= observer.gone_for("node2") <= before + 3

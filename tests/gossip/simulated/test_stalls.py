@@ -217,3 +217,30 @@ async def test_a_stall_does_not_restart_the_time_for_which_a_member_is_gone(goss
 
     assert before >= 60
     assert before + 2 - 0.1 <= observer.gone_for("node2") <= before + 3
+
+
+async def test_a_stall_does_not_count_as_gone_even_before_the_member_has_noticed_it(gossip_cluster):
+    """Any task can be the first to run after a stall, such as the one that ends sessions."""
+    observer = gossip_cluster["node1"]
+    await gossip_cluster.kill("node2")
+    await gossip_cluster.settled()
+    before = observer.gone_for("node2")
+
+    await gossip_cluster.pause("node1")
+    await sleep(8)
+    unnoticed = observer.gone_for("node2")
+    await gossip_cluster.resume("node1")
+
+    assert before <= unnoticed <= before + observer.config.probe_interval
+
+
+async def test_a_closed_member_is_not_taken_for_stalled(gossip_cluster):
+    observer = gossip_cluster["node1"]
+    await gossip_cluster.kill("node2")
+    await gossip_cluster.settled()
+    await observer.close()
+    before = observer.gone_for("node2")
+
+    await sleep(8)
+
+    assert observer.gone_for("node2") == pytest.approx(before + 8)

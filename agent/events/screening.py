@@ -25,6 +25,7 @@ from gossip.consul_events import (
 )
 from gossip.errors import WireError
 from gossip.wire.receipt import Receipt, ReceiptState
+from gossip.wire.user_event import NEW_LEADER
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -33,12 +34,10 @@ if TYPE_CHECKING:
     from gossip.consul_events import FiredEvent
     from gossip.events import UserEvent
 
-__all__ = ["NEW_LEADER", "Screening"]
+__all__ = ["Screening"]
 
 log = logging.getLogger(__name__)
 
-NEW_LEADER = "consul:new-leader"
-"""The event that a server fires when it becomes leader. The payload is its name."""
 _INTERNAL, _REPEAT, _FILTERED, _OTHER_TAGS = "internal", "repeat", "filtered", "other tags"
 _ID_FOR_OTHERS = failure("it skipped the event, because its ID was first fired for other members")
 

@@ -16,6 +16,7 @@ __all__ = [
     "CONSUL_PREFIX",
     "LARGE_MAX",
     "MILLISECONDS_MAX",
+    "NEW_LEADER",
     "RUN_SIZE",
     "SEQ_MAX",
     "Stamp",
@@ -26,6 +27,8 @@ __all__ = [
     "write_stamp",
 ]
 
+NEW_LEADER: Final = "consul:new-leader"
+"""The event that a server fires when it becomes leader. The payload is its name."""
 CONSUL_PREFIX: Final = "consul:event:"
 """Starts the name of an event in Consul's format; see `gossip.consul_events`."""
 LARGE_MAX: Final = MIB

@@ -9,6 +9,7 @@ import pytest
 from gossip import Cluster, Config, MemberStatus
 from tests.support.agents import eventually
 from tests.support.pages import blocks, section
+from tests.support.port_ranges import take_range
 from tests.support.processes import output_of
 
 pytestmark = pytest.mark.slow
@@ -24,6 +25,7 @@ class Pool:
             Cluster(Config.lan(name, bind="127.0.0.1", port=ports.take()))
             for name in ("one", "two", "three")
         ]
+        self.ports_of_runs = take_range(ports, 16)
         self.installed = [[] for _ in self.members]
         for member, installed in zip(self.members, self.installed, strict=True):
             member.on_event("deploy", self._handler(installed))
@@ -41,10 +43,11 @@ class Pool:
         return all(member.count(status) == count for member in self.members)
 
     async def run_script(self, version):
-        """Return the exit status and the output. Only the ports of the seeds are replaced."""
+        """Return the exit status and the output. Only the ports are replaced."""
         (script,) = blocks("python", section("guide/library", "Scripts and cron jobs"))
         for shown, seed in zip(("17946", "17947"), self.members, strict=False):
             script = script.replace(f':{shown}"', f':{seed.config.port}"')
+        script = script.replace("range(17950, 17982)", repr(self.ports_of_runs))
         child = await asyncio.create_subprocess_exec(
             *(sys.executable, "-c", script, version),
             stdout=asyncio.subprocess.PIPE,
@@ -79,9 +82,9 @@ async def test_each_of_thirty_runs_in_a_row_is_handled_everywhere_before_it_ends
 
 
 async def test_runs_may_overlap(pool):
-    versions = ["v1", "v2", "v3"]
+    versions = [f"v{number}" for number in range(6)]
 
-    assert await asyncio.gather(*map(pool.run_script, versions)) == [(0, "")] * 3
+    assert await asyncio.gather(*map(pool.run_script, versions)) == [(0, "")] * 6
     assert [sorted(installed) for installed in pool.installed] == [versions] * 3
 
 
@@ -123,7 +126,8 @@ async def test_a_killed_run_fails_later_ones_until_it_is_forced_to_leave(pool):
         await killed.join([member.local_address for member in pool.members])
         await eventually(lambda: pool.all_list(MemberStatus.ALIVE, 4))
     await eventually(lambda: pool.all_list(MemberStatus.FAILED, 1), within=30)
-    assert (await pool.run_script("v1"))[0] == 1
+    status, output = await pool.run_script("v1")
+    assert (status, "job-killed" in output) == (1, True)
 
     await seed.force_leave("job-killed")
     await eventually(lambda: pool.all_list(MemberStatus.FAILED, 0))

@@ -93,6 +93,31 @@ async def deliver(job, subject, pool):
         yield Promise("receipt of a failed member", subject, is_firm=True)
 
 
+async def succeed(_event):
+    pass
+
+
+@uses("deliver")
+async def deliver_to_a_leaver(job, subject, pool, *, retain=False):
+    """A further member's handler leaves as its first act, and then fails or succeeds."""
+    job.on_event(subject, succeed)  # receipts are complete only if some handler has run
+    async with pool.leaver(subject, job) as leaver:
+        pool.stall_a_resident()
+        receipts = await job.deliver(subject, timeout=8, handled=True, retain=retain)
+    yield Promise("event", subject)
+    state = receipts.members[leaver.name].state if leaver.name in receipts.members else None
+    if leaver.has_failed and receipts.complete:
+        yield Promise("receipt of a failed member", subject, is_firm=True)
+    if leaver.has_begun and pool.story.is_healthy and state not in {"handled", "failed"}:
+        yield Promise("outcome of a leaver", subject, is_firm=True)
+
+
+@uses("deliver")
+async def retain_for_a_leaver(job, subject, pool):
+    async for promise in deliver_to_a_leaver(job, subject, pool, retain=True):
+        yield promise
+
+
 @uses("query")
 async def query(job, subject, pool):
     is_sure = pool.can_reach_all(job)

@@ -36,6 +36,8 @@ class Story:
     loss: float = 0.0
     blocked: str = ""
     is_encrypted: bool = False
+    disk_time: float = 0.0
+    """Seconds that each write takes while jobs run."""
 
     @property
     def has_clear_network(self):
@@ -55,7 +57,7 @@ def draw(seed):
             calls=tuple(dice.choices(list(CALLS), k=dice.randint(1, 3))),
             ending=dice.choice(ENDINGS),
             seed=dice.randrange(residents),
-            has_files=dice.random() < 0.2,
+            has_files=dice.random() < 0.4,
         )
         for number in range(dice.randint(1, 5))
     )
@@ -71,4 +73,5 @@ def draw(seed):
         loss=dice.choice([0.0, 0.0, 0.0, 0.0, 0.05, 0.2]),
         blocked=dice.choice(BLOCKED_PORTS) if dice.random() < 0.25 else "",
         is_encrypted=dice.random() < 0.5,
+        disk_time=dice.choice([0.0, 0.02, 0.1]),
     )

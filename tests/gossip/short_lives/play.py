@@ -5,11 +5,13 @@ import contextlib
 import logging
 from functools import partial
 from pathlib import Path
+from random import Random
 from tempfile import TemporaryDirectory
 
 from gossip import Cluster, Config, GossipError, MemberStatus
 from simulations.virtual import VirtualLoop
 from tests.gossip.short_lives import calls, witness
+from tests.support.machines import slow_disks
 
 KEY = bytes(range(32))
 PAUSES = (2, 8, 30, 60)
@@ -68,6 +70,26 @@ def drop_connections(loop, is_dropped):
     loop.wires.connect = connect_unless_dropped
 
 
+class Leaver:
+    """A member whose handler closes it as its first act. It is its own witness."""
+
+    def __init__(self, cluster, event, *, fails):
+        self.cluster = cluster
+        self.name = cluster.config.name
+        self.has_begun = self.has_failed = False
+        self._fails = fails
+        self._closing = None
+        cluster.on_event(event, self._handle)
+
+    async def _handle(self, _event):
+        self.has_begun = True
+        self._closing = asyncio.create_task(self.cluster.close())
+        await asyncio.sleep(0.3)
+        if self._fails:
+            self.has_failed = True
+            raise RuntimeError("the deployment broke")
+
+
 class Pool:
     """The members of one story, each on a machine of its name."""
 
@@ -87,7 +109,8 @@ class Pool:
                 await self._found(listeners)
                 await self._lose_members()
                 self._disturb_network()
-                await self._run_jobs()
+                with slow_disks(self.story.disk_time):
+                    await self._run_jobs()
                 self._mend_network()
                 return await self._lasting_faults()
             finally:
@@ -113,8 +136,9 @@ class Pool:
         return self._failed_before[cluster.config.name].intersection(self.known_failures())
 
     def take_failure(self):
-        """Return one of `known_failures` for a job to remove, or None."""
-        name = next(iter(self.known_failures()), None)
+        """Return one of `known_failures` for a job to remove, or None. A job's tags must stay listed."""
+        tagged = {job.name for job in self.story.jobs if "set_tags" in job.calls}
+        name = next((one for one in self.known_failures() if one not in tagged), None)
         self._removed.add(name)
         return name
 
@@ -127,6 +151,28 @@ class Pool:
         all_run = not any(self._clusters[name].closed.done() for name in alive)
         has_company = self.story.at_once and cluster.config.name in self.lives
         return self.story.has_clear_network and all_run and not has_company
+
+    @contextlib.asynccontextmanager
+    async def leaver(self, subject, job):
+        """Start a member for one event, and wait until the job lists it. It ends with the block."""
+        name = f"leaver-{subject}"
+        dice = Random(f"{self.story.seed} {subject}")
+        seeds = [self.residents[0].cluster.local_address]
+        leaver = Leaver(self._new_cluster(name, seeds=seeds), subject, fails=dice.random() < 0.5)
+        with self._on(name):
+            await leaver.cluster.start()
+        try:
+            async with asyncio.timeout(10):
+                await until(lambda: job.member(name) and leaver.cluster.member(job.config.name))
+            yield leaver
+        finally:
+            with self._on(name):
+                await leaver.cluster.close()
+
+    def stall_a_resident(self):
+        """In half of the healthy stories, make ``retain`` wait for a paused resident."""
+        if self.story.is_healthy and not self.story.at_once and self.story.seed % 2:
+            self.loop.machine_called(self.residents[-1].name).pause(1.9)
 
     # The pool before the jobs
 

@@ -19,6 +19,10 @@ STORIES = {
     "an event before a close": alone("fire"),
     "receipts beside an old failure": alone("deliver", dead=1),
     "queries of a survivor": alone("ask", dead=8, seed=2),
+    "a leaver while retain waits for a stalled member": alone("retain_for_a_leaver", seed=1),
+    "a leaver while the job's disk writes": Story(
+        (Job("job-0", ("deliver_to_a_leaver",), "close", has_files=True),), disk_time=0.02
+    ),
     "tags before a close": alone("set_tags"),
     "a force-leave without datagrams": alone("force_leave", dead=1, blocked="UDP from jobs"),
     "a rotation while old failures are fetched": alone(

@@ -17,7 +17,10 @@ OUTDATED = "the list may be outdated"
 
 @dataclass(frozen=True)
 class Promise:
-    """The residents have a thing `times` times in the end. None has a thing "of a failed member"."""
+    """The residents have a thing `times` times in the end.
+
+    None has a thing "of a failed member" or "of a leaver", so such a promise is a fault in itself.
+    """
 
     kind: str
     subject: str

@@ -6,10 +6,11 @@ import logging
 
 import pytest
 
-from gossip import Cluster, Config, GossipError, MemberStatus, UserEvent
+from gossip import Cluster, Config, GossipError, MemberStatus, UserEvent, Workers
 from gossip.api.handlers.runner import GRACE
 from gossip.api.last_events import HANDOVER_TIMEOUT, LEAST_WAIT
 from gossip.serf.user_events.handover import ROUND
+from gossip.wire.user_event import NEW_LEADER
 from simulations.replay.replay import Replay
 from tests.gossip.short_lives.play import drop_connections
 
@@ -32,9 +33,11 @@ class Pool:
         self._caplog = caplog
         self._tasks = []
 
-    async def start(self, name, *, leaves=False, **config):
+    async def start(self, name, *, leaves=False, workers=None, **config):
         seeds = [first.local_address for first in list(self.members.values())[:1]]
-        member = Cluster(Config.lan(name, **config), seeds=seeds if leaves else None)
+        member = Cluster(
+            Config.lan(name, **config), seeds=seeds if leaves else None, workers=workers
+        )
         self.members[name], self.got[name] = member, []
         with self.fixture.on(name):
             await member.start()
@@ -508,6 +511,134 @@ async def test_a_fire_during_the_wait_is_refused(pool):
 
     await closing
     assert pool.reports() == ["count=1 names=done"]
+
+
+async def fire_beside_a_newcomer(pool, *names, **newcomer):
+    """Fire events that no peer gets, and let a member join that skips them."""
+    job = await pool.start("job")
+    await pool.stand(1)
+    await pool.close("web-0")
+    await pool.fixture.until(lambda: job.count(MemberStatus.FAILED))
+    for name in names:
+        await job.fire(name)
+    await asyncio.sleep(2)
+    await pool.start("new", **newcomer)
+    await asyncio.sleep(4)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("workers", [None, Workers(range(9000, 9002))], ids=["member", "worker"])
+async def test_a_close_does_not_wait_for_a_peer_that_has_skipped_the_event(pool, workers):
+    await fire_beside_a_newcomer(pool, "done", workers=workers)
+
+    assert await pool.close("job") < AT_ONCE
+    assert pool.reports() == ["count=1 names=done"]
+
+
+@pytest.mark.slow
+async def test_a_peer_that_has_skipped_the_event_does_not_end_the_wait_for_an_older_one(pool):
+    job = await pool.start("job", suspicion_mult=30)
+    await pool.stand(1)
+    pool.cut_off("web-0")
+    await job.fire("done")
+    await asyncio.sleep(2)
+    await pool.start("new")
+    await asyncio.sleep(4)
+    closing = asyncio.create_task(pool.close("job"))
+    await asyncio.sleep(1)
+
+    pool.network.mend("all")
+    await closing
+    await asyncio.sleep(AT_ONCE)
+
+    assert (pool.got["web-0"], pool.reports()) == (["done"], [])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("names", "reports"),
+    [
+        ([NEW_LEADER], []),
+        ([NEW_LEADER, "done"], ["count=1 names=done"]),
+        (["done", NEW_LEADER], ["count=1 names=done"]),
+    ],
+)
+async def test_no_warning_names_the_announcement_of_a_leader(pool, names, reports):
+    await fire_beside_a_newcomer(pool, *names)
+
+    assert await pool.close("job") < AT_ONCE
+    assert pool.reports() == reports
+
+
+async def test_a_leader_that_is_cut_off_does_not_wait_to_hand_its_announcement_over(pool):
+    job = await pool.start("job", event_retention=0)
+    await pool.stand(1)
+    pool.cut_off("job")
+    await job.fire(NEW_LEADER)
+    await asyncio.sleep(2.1)
+
+    assert await pool.close("job") < AT_ONCE
+    assert pool.reports() == []
+
+
+# A close long after the leave
+
+
+async def end_in_this_way(pool, name, fate):
+    observer, member = pool.members["web-0"], pool.members[name]
+    if fate == "new tags":
+        await member.set_tags({"version": "2"})
+        return
+    if fate in {"leave", "return"}:
+        await member.leave()
+    await pool.close(name)
+    if fate == "return":
+        await pool.start(name)
+    if fate in {"force-leave", "prune"}:
+        await pool.fixture.until(lambda: observer.count(MemberStatus.FAILED))
+        await observer.force_leave(name, prune=fate == "prune")
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize("seconds", [45, 5, 400])
+@pytest.mark.parametrize("fate", ["leave", "crash", "force-leave", "prune", "return", "new tags"])
+async def test_a_late_close_delivers_its_event_and_changes_no_other_member(pool, fate, seconds):
+    observer = await pool.start("web-0")
+    await pool.start("other")
+    job = await pool.start("job")
+    await asyncio.sleep(3)
+    await job.leave()
+    await asyncio.sleep(2)
+    await end_in_this_way(pool, "other", fate)
+    await asyncio.sleep(seconds + 10)
+    before, version = observer.members(), observer.members_version
+    pool.cut_udp_from("job")
+
+    await job.fire("drained")
+    took = await pool.close("job")
+    await asyncio.sleep(10)
+
+    assert (observer.members(), observer.members_version) == (before, version)
+    assert (pool.got["web-0"], pool.reports(), took < AT_ONCE) == (["drained"], [], True)
+
+
+@pytest.mark.slow
+async def test_a_late_close_hands_over_a_force_leave(pool):
+    observer = await pool.start("web-0")
+    await pool.start("dead")
+    job = await pool.start("job")
+    await pool.close("dead")
+    await pool.fixture.until(lambda: job.count(MemberStatus.FAILED))
+    await job.leave()
+    await asyncio.sleep(45)
+    pool.cut_udp_from("job")
+
+    with contextlib.suppress(TimeoutError):
+        await job.force_leave("dead")
+    await pool.close("job")
+    await asyncio.sleep(AT_ONCE)
+
+    assert observer.member("dead").status is MemberStatus.LEFT
 
 
 @pytest.mark.slow

@@ -324,3 +324,30 @@ def test_the_logged_remedy_for_sys_exit_ends_the_program():
     with program(text.format(re.search(r"ExitError: .+ call (.+) instead", errors)[1])) as process:
         assert process.communicate()[0] == ""
     assert process.returncode == 3
+
+
+@pytest.mark.parametrize("method", ["close", "members"])
+def test_a_call_while_python_finalizes_does_not_hang(method):
+    text = f"""
+        class Holder:
+            def __del__(self, write=os.write):
+                try:
+                    self.cluster.{method}()
+                except Exception as error:
+                    write(1, type(error).__name__.encode())
+                write(1, b" ended")
+
+        def start():
+            holder.cluster = SyncCluster(CONFIG)
+            holder.cluster.start()
+
+        holder = Holder()
+        atexit.register(start)
+    """
+    with program(text, within=20) as process:
+        output, _ = process.communicate()
+
+    assert (process.returncode, output) == (
+        0,
+        " ended" if method == "close" else "GossipError ended",
+    )

@@ -141,6 +141,13 @@ def test_a_serf_file_may_reap_failed_members_soon(tmp_path: Path) -> None:
     assert load(tmp_path, FULL | {"reconnect_timeout": "30s"}).reconnect_timeout == 30
 
 
+def test_no_setting_shortens_the_day_for_which_a_member_that_left_is_away(tmp_path: Path) -> None:
+    """A short tombstone timeout would also end the alarm for a missing member."""
+    config = load(tmp_path, FULL | {"tombstone_timeout": "5m", "reconnect_timeout": "30s"})
+
+    assert config.gossip_config(ID).tombstone_timeout == 24 * 3600
+
+
 def test_serfs_snapshot_flag_points_to_our_key() -> None:
     with pytest.raises(AgentConfigError, match=r"flag -snapshot: .* snapshot_file"):
         parse(["-dev", "-snapshot", "serf.snapshot"])

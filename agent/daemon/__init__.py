@@ -14,7 +14,8 @@ and these are the others:
   With short names that is 4 MiB, whatever the settings of the event log.
 * The senders of events are 16,384 process starts, of which 1,024 may be older than six days.
 * Each pool and its snapshot keep 8,192 old failures and 4,096 leaves, for twice the reconnect timeout
-  and at least 16 hours. ``failures_dropped`` counts the rest.
+  and at least 16 hours. Up to 4,096 older leaves stay for announced absences and their ends.
+  ``failures_dropped`` counts the rest.
 * The history stores 2 MiB of entries and 512 KiB of event names. That is about 30,000 members that
   join and leave, and 8,000 names.
 * A server keeps 65,536 indexes for blocking queries, of about 200 bytes each. That is about 33,000

@@ -5,7 +5,7 @@ length, because the size of a message decides which packet carries it.
 
 The replay can differ from the real run after a query whose tag filter is a pattern, a comparison of
 views, or a tied vote on a name conflict. It can also differ if members are named by their
-addresses.
+addresses, or if the failure table is full, since tags then decide which ends stay.
 """
 
 from __future__ import annotations

@@ -97,7 +97,7 @@ PULL_RUNS_MAX: Final = 16_384
 PULL_EVENTS_MAX: Final = 4096
 """Events in the answer to a pull (ours: it ends after 1 MiB, and each counts for 256 bytes)."""
 FAILURES_MAX: Final = 12_288
-"""Names in a request for failures (ours: a member stores no more)."""
+"""Names in a request for failures (ours: all failures and recent ends of a member)."""
 FILTER_NODES_MAX: Final = 65_536
 """Node names in one filter of a query (ours; a packet cannot hold more)."""
 KEY_SIZES: Final = (16, 24, 32)

@@ -7,9 +7,14 @@ import asyncio
 import pytest
 
 from gossip import Cluster, Config, MemberFailed, MemberStatus, OldFailure
+from gossip.recording.anonymous import Anonymizer
+from gossip.recording.checkpoint import capture, restore
+from gossip.serf.status import failure_table
+from gossip.serf.status.failure_table import Entry, Version
 from simulations.fixture.base import Options
 from simulations.fixture.virtual import VirtualCluster
 from simulations.replay.replay import Replay
+from tests.support.rigs import NodeRig
 from tests.support.virtual_time import in_virtual_time
 
 
@@ -42,3 +47,18 @@ def test_a_record_with_old_failures_replays_exactly(anonymous, tmp_path):
         replay.run()
         assert replay.difference is None
         assert replay.node.members.counts[MemberStatus.FAILED] == 1
+
+
+def test_a_full_table_with_tied_ends_still_works_in_an_anonymous_checkpoint(monkeypatch):
+    """The stand-ins of two names that left at one status time can sort the other way."""
+    monkeypatch.setattr(failure_table, "MAX_ENDS", 1)
+    node = NodeRig().node
+    for name in ("job-c", "job-a", "job-d", "job-b"):
+        node.failures.table.put(name, Entry.of(Version(5, ended=True), 0.0))
+    (anonymous,) = restore(capture([node], Anonymizer().field), {})
+    table = anonymous.failures.table
+
+    for name, _ in list(table):
+        table.remove(name)
+
+    assert table.shared_digest == 0

@@ -17,6 +17,7 @@ SMALL = {
     "agent.store.watch.MAX_TOPICS": 16,
     "gossip.serf.event_log.entries.LINGERING": 8,
     "gossip.serf.event_log.runs.MAX_ADVERTISED": 8,
+    "gossip.serf.status.failure_table.MAX_CANCELLATIONS": 8,
     "gossip.serf.status.failure_table.MAX_ENDS": 8,
     "gossip.swim.broadcast.MAX_TOLD": 8,
     "gossip.swim.meter.MAX_EVENT_NAMES": 1,

@@ -92,6 +92,7 @@ class Entry:
         reconnect_timeout: the seconds after which its failed members are forgotten. It is not stored.
         away: the seconds for which each restarted member was away. Release 0.9.1 kept none.
         servers: those that are listed while there is no leader. They are not stored.
+        is_of_workers: it has the joins, leaves or restarts of members that are all known to be workers.
     """
 
     id: str
@@ -118,6 +119,7 @@ class Entry:
     reconnect_timeout: float = inf
     away: dict[str, float] = field(default_factory=dict)
     servers: tuple[ListedServer, ...] = ()
+    is_of_workers: bool = False
 
     @property
     def is_lockout(self) -> bool:

@@ -20,6 +20,7 @@ from agent.monitoring.incidents.stored import (
     entry_line,
     line,
     mark_line,
+    removal_line,
 )
 from gossip.system.files import write_private
 from gossip.system.writer import Job, Writer
@@ -38,7 +39,7 @@ log = logging.getLogger(__name__)
 RETENTION = 30 * 86400.0
 """Seconds for which an entry is kept after its end."""
 MAX_ENTRY_BYTES = 2 << 20
-"""The size of all entries as they are stored. Beyond it, the oldest quarter is dropped."""
+"""The size of all entries as they are stored. Beyond it, a quarter is dropped, workers first."""
 MAX_MARK_BYTES = 512 << 10
 """The same for marks. They have their own bound, so that events never displace incidents."""
 MIN_REWRITE_BYTES = 32 << 10
@@ -142,6 +143,22 @@ class Ledger:
         self.entries[entry.number], self._lines[entry.number] = entry, text
         if entry.kind is Kind.LEFT and not entry.members:  # all of them have restarted
             self._drop(entry)
+
+    def _trim_workers(self) -> list[bytes]:
+        """Drop the oldest entries of workers if the history is full. Return the lines that say so.
+
+        The horizon stays, since all other entries are still complete. The file is not rewritten:
+        if incidents nearly fill the history, this happens at each save.
+        """
+        if self._entry_bytes <= MAX_ENTRY_BYTES:
+            return []
+        lines = []
+        of_workers = (one for one in self.entries.values() if one.is_of_workers)
+        for entry in sorted(of_workers, key=lambda one: one.end or 0):
+            if self._entry_bytes > MAX_ENTRY_BYTES * 0.75:
+                self._drop(entry)
+                lines.append(removal_line(entry))
+        return lines
 
     def _trim(self) -> None:
         if self._entry_bytes <= MAX_ENTRY_BYTES:
@@ -261,6 +278,7 @@ class Ledger:
             lines.append(entry_line(entry))
             self._keep(entry, lines[-1])
         self._unsaved, self._unsaved_marks = {}, {}
+        lines += self._trim_workers()
         self._trim()
         return b"".join(lines)
 

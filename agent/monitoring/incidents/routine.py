@@ -2,6 +2,8 @@
 
 The entry of a rolling restart lasts from the first leave to the last return. A listing for one
 member shows that member's own length.
+
+Workers share no entry with other members, because a full ledger drops the entries of workers first.
 """
 
 from __future__ import annotations
@@ -28,28 +30,44 @@ class Routine:
 
     def __init__(self, pool: str, ledger: Ledger) -> None:
         self._pool, self._ledger = pool, ledger
-        self._latest = {one.kind: one for one in ledger.entries.values() if one.pool == pool}
+        entries = (one for one in ledger.entries.values() if one.pool == pool)
+        self._latest = {(one.kind, bool(one.is_of_workers)): one for one in entries}
 
-    def left(self, name: str, at: float) -> None:
+    def left(self, name: str, at: float, *, is_worker: bool = False) -> None:
         """List a leave."""
-        self._list(Kind.LEFT, name, at)
+        self._list(Kind.LEFT, name, at, is_worker=is_worker)
 
-    def arrived(self, name: str, at: float, *, is_news: bool) -> None:
+    def arrived(self, name: str, at: float, *, is_news: bool, is_worker: bool = False) -> None:
         """Turn the member's recent leave into a restart, or else list a join if it `is_news`."""
-        left = self._latest.get(Kind.LEFT)
-        if left and at - left.members.get(name, -inf) <= NEAR:
-            left_at = left.members.pop(name)
-            if left.members:  # they are in the order of their times
-                left.start = next(iter(left.members.values()))
-                left.end = next(reversed(left.members.values()))
-            self._ledger.put(left)
-            self._list(Kind.RESTARTED, name, at, left_at)
-        elif is_news:
-            self._list(Kind.JOINED, name, at)
+        for was_worker in (False, True):
+            left = self._last(Kind.LEFT, of_workers=was_worker)
+            if left and at - left.members.get(name, -inf) <= NEAR:
+                left_at = self._unlist(left, name)
+                self._list(Kind.RESTARTED, name, at, left_at, is_worker=was_worker and is_worker)
+                return
+        if is_news:
+            self._list(Kind.JOINED, name, at, is_worker=is_worker)
 
-    def _list(self, kind: Kind, name: str, at: float, since: float = inf) -> None:
+    def _last(self, kind: Kind, *, of_workers: bool) -> Entry | None:
+        """Return the last entry of a kind, unless the ledger has dropped it."""
+        entry = self._latest.get((kind, of_workers))
+        return entry if entry and entry.number in self._ledger.entries else None
+
+    def _unlist(self, left: Entry, name: str) -> float:
+        """Take a member out of an entry of leaves, and return when it left."""
+        left_at = left.members.pop(name)
+        if left.members:  # they are in the order of their times
+            left.start = next(iter(left.members.values()))
+            left.end = next(reversed(left.members.values()))
+        self._ledger.put(left)
+        return left_at
+
+    def _list(
+        self, kind: Kind, name: str, at: float, since: float = inf, *, is_worker: bool
+    ) -> None:
         """Add a routine change to the last entry of its kind, or begin a new entry."""
-        entry, since = self._latest.get(kind), min(since, at)
+        entry = self._last(kind, of_workers=is_worker)
+        since = min(since, at)
         if (
             entry is None
             or not 0 < len(entry.members) < MAX_MEMBERS
@@ -57,8 +75,9 @@ class Routine:
             or since - (entry.end or 0) > NEAR
             or not 0 <= at - entry.start <= MAX_SPAN
         ):
-            entry = Entry(identify(kind, name, at), kind, self._pool, since, at)
-            self._latest[kind] = entry
+            key = identify(kind, name, at)
+            entry = Entry(key, kind, self._pool, since, at, is_of_workers=is_worker)
+            self._latest[kind, is_worker] = entry
         entry.members[name] = round(at, 3)
         if kind is Kind.RESTARTED:
             entry.away[name] = round(at - since, 1)

@@ -247,15 +247,16 @@ class Grouping:
     def _list_routine(self, change: Change, *, was_down: bool, is_planned: bool) -> None:
         at = self.entries.wall_time(change.at)
         was_away = is_planned or change.before in {State.NONE, State.LEFT}
+        is_worker = self._cluster.internals.is_worker(change.member)
         if change.after is State.LEFT and change.before not in {State.NONE, State.LEFT}:
-            self._routine.left(change.member, at)
+            self._routine.left(change.member, at, is_worker=is_worker)
         elif change.after in RUNNING and was_away and not was_down:
             # After a restart, the pool that this agent finds again is no news.
             is_restart = (
                 self.entries.ledger.has_past and change.at < self._started_at + RESUME_TIMEOUT
             )
             is_news = not (is_restart and self._is_first_contact(change))
-            self._routine.arrived(change.member, at, is_news=is_news)
+            self._routine.arrived(change.member, at, is_news=is_news, is_worker=is_worker)
 
     def _is_first_contact(self, change: Change) -> bool:
         return self._met_at is None or change.at <= self._met_at + SETTLING
@@ -345,7 +346,9 @@ class Grouping:
     def _mark_planned(self, failure: _Failure) -> None:
         failure.stage = _Stage.PLANNED
         if not failure.change.is_old_failure:
-            self._routine.left(failure.change.member, self.entries.wall_time(failure.change.at))
+            at = self.entries.wall_time(failure.change.at)
+            # An announced absence is no job's leave, so the history keeps it like any other entry.
+            self._routine.left(failure.change.member, at, is_worker=False)
 
     def _follow_roll_call(self, schedule: Schedule) -> None:
         waiting = [f for f in self._lasting.values() if f.stage is _Stage.WAITING]

@@ -33,11 +33,11 @@ class Routine:
         entries = (one for one in ledger.entries.values() if one.pool == pool)
         self._latest = {(one.kind, bool(one.is_of_workers)): one for one in entries}
 
-    def left(self, name: str, at: float, *, is_worker: bool = False) -> None:
+    def left(self, name: str, at: float, *, is_worker: bool) -> None:
         """List a leave."""
         self._list(Kind.LEFT, name, at, is_worker=is_worker)
 
-    def arrived(self, name: str, at: float, *, is_news: bool, is_worker: bool = False) -> None:
+    def arrived(self, name: str, at: float, *, is_news: bool, is_worker: bool) -> None:
         """Turn the member's recent leave into a restart, or else list a join if it `is_news`."""
         for was_worker in (False, True):
             left = self._last(Kind.LEFT, of_workers=was_worker)

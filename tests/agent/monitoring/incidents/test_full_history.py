@@ -9,8 +9,10 @@ from agent.monitoring.incidents.entry import Entry, Gap
 from agent.monitoring.incidents.incident import Kind
 from agent.monitoring.incidents.routine import Routine
 from agent.monitoring.incidents.stored import entry_line
+from gossip import Cluster, Config, Workers
 from gossip.system.records import read_line
 from tests.agent.monitoring.incidents.test_ledger import add, now, opened
+from tests.support.agents import eventually, running
 
 pytestmark = pytest.mark.virtual_time
 ROOM = 4000
@@ -139,3 +141,22 @@ async def test_the_file_differs_from_that_of_0_9_7_in_one_field(path):
     released = {"id", "kind", "pool", "start", "end", "members", "down", "evidence", "number"}
     assert fields - released == {"is_of_workers"}
     assert {kind for kind, _ in records} == {"horizon", "entry", "seen"}
+
+
+async def test_an_agent_tells_workers_by_their_mark():
+    async with running() as agent:
+        await agent.monitor.start()
+        ledger = agent.monitor.incidents.ledger
+        for name, workers in (("job", Workers(range(17990, 17992))), ("web", None)):
+            config = Config.lan(name, bind="127.0.0.1", port=0)
+            async with Cluster(config, seeds=[agent.gossip], workers=workers) as member:
+                await member.leave()
+
+        await eventually(lambda: len(listed(ledger)) == 4, within=30)
+
+    assert listed(ledger) == [
+        (Kind.JOINED, ["job"], True),
+        (Kind.LEFT, ["job"], True),
+        (Kind.JOINED, ["web"], False),
+        (Kind.LEFT, ["web"], False),
+    ]

@@ -70,3 +70,23 @@ def test_a_worker_that_has_left_does_not_answer_a_stranger():
     rig.hear_serf(ReceiptQuestion("stranger", (b"series12", 1, True)))
 
     assert (rig.sent(), rig.node.stats["receipt_questions_refused"]) == ([], 1)
+
+
+@pytest.mark.virtual_time
+@pytest.mark.slow
+@pytest.mark.parametrize(("stall", "waits"), [(2.5, 1.5), (60, 5)])
+async def test_runs_that_meet_each_other_first_wait_for_a_slow_seed(stall, waits):
+    async def install(_event):
+        pass
+
+    async with machines() as pool:
+        await pool.start("web", install)
+        pool.machine("web").pause(stall)
+        one_host = {"settings": {"bind": "10.9.0.1"}, "workers": WORKERS}
+        await asyncio.gather(pool.start("job-1", **one_host), pool.start("job-2", **one_host))
+        began = pool.loop.time()
+
+        receipts = await pool.call("job-1", "deliver", "deploy", handled=True)
+
+        assert (receipts.complete, "web" in receipts.members) == (stall < 10, stall < 10)
+        assert pool.loop.time() - began == pytest.approx(waits, abs=0.2)

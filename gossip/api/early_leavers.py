@@ -67,6 +67,11 @@ class _Inquiry:
                 self._subject, ASKING_TIME, now, on_done=lambda _now: None, asked=self._asked
             )
 
+    @property
+    def is_asking(self) -> bool:
+        """Whether its tally is open."""
+        return self._tally is not None and not self._tally.done
+
     def stop(self, now: float) -> None:
         """End the questions, and keep their results."""
         tally, self._tally = self._tally, None
@@ -111,6 +116,11 @@ class EarlyLeavers:
         self._alive: list[str] = []
         self._leavers: list[str] = []
         self._inquiries: dict[Subject, _Inquiry] = {}
+
+    @property
+    def unused_slots(self) -> int:
+        """The slots that are reserved for the request, and that no tally fills now."""
+        return self._events - sum(inquiry.is_asking for inquiry in self._inquiries.values())
 
     def note_firing(self, series: bytes, seq: int) -> None:
         """Note an event of the request, at the instant of its firing."""

@@ -143,3 +143,33 @@ async def test_a_repeat_counts_a_worker_that_left_in_its_handler(pool):
     repeat = await pool.states(f"id={ID}&wait=4s")
 
     assert first == repeat == (False, {"agent": "received", "job": "left", "web": "handled"})
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("selector", ["where=app=web", "member=job"])
+async def test_a_repeat_selects_as_the_first_did_although_a_worker_has_left(pool, selector):
+    await (await pool.start("earlier", workers=WORKERS)).close()
+    job = await pool.start("job", workers=WORKERS)
+    first = await fire(pool.agent, f"deploy?id={ID}&{selector}")
+    await asyncio.sleep(3)
+    await job.close()
+
+    repeat = await fire(pool.agent, f"deploy?id={ID}&{selector}")
+
+    assert (repeat["Differs"], repeat["Selection"]) == ([], first["Selection"])
+
+
+@pytest.mark.slow
+async def test_a_worker_that_has_left_is_away_for_a_request_that_names_it(pool):
+    await (await pool.start("job", workers=WORKERS)).close()
+
+    answer = await fire(pool.agent, "deploy?member=job")
+    last_runs = (await pool.agent.get("/v1/event/receipts/deploy?member=job")).json
+    plan = (await pool.agent.get("/v1/internal/rollout/plan/deploy?member=job")).json
+
+    assert (
+        answer["Selection"]["Away"]
+        == list(last_runs["Members"])
+        == list(plan["Members"])
+        == ["job"]
+    )

@@ -90,3 +90,24 @@ async def test_runs_that_meet_each_other_first_wait_for_a_slow_seed(stall, waits
 
         assert (receipts.complete, "web" in receipts.members) == (stall < 10, stall < 10)
         assert pool.loop.time() - began == pytest.approx(waits, abs=0.2)
+
+
+@pytest.mark.virtual_time
+@pytest.mark.slow
+async def test_the_wait_for_a_slow_seed_neither_reorders_nor_loses_an_event():
+    ran = []
+
+    async def install(event):
+        ran.append(event.payload)
+
+    async with machines() as pool:
+        await pool.start("web")
+        pool.machine("web").pause(5)
+        one_host = {"settings": {"bind": "10.9.0.1"}, "workers": WORKERS}
+        await asyncio.gather(pool.start("a", **one_host), pool.start("b", install, **one_host))
+        delivery = pool.call("a", "deliver", "deploy", b"v1")
+        await asyncio.sleep(0.5)
+        await pool.call("a", "fire", "deploy", b"v2", coalesce=False)
+        await pool.call("a", "close")
+
+        assert (ran, (await delivery).complete) == ([b"v1", b"v2"], False)

@@ -181,6 +181,19 @@ async def test_a_cancelled_delivery_asks_no_further(pool):
 
 
 @pytest.mark.slow
+async def test_asking_a_leaver_takes_no_slot_from_another_delivery(pool, monkeypatch):
+    monkeypatch.setattr("gossip.serf.event_log.receipts.MAX_TALLIES", 2)
+    await start_three(pool, leaving(pool, fails=False, runs=4))
+    pool.machine("slow").pause(MAX_WAIT)
+    first = asyncio.create_task(deliver(pool, retain=True))
+    await until(lambda: pool["sender"].node.receipts.tallies)
+
+    await pool.call("sender", "deliver", "other")
+
+    assert await first == (True, "handled")
+
+
+@pytest.mark.slow
 async def test_the_senders_flight_record_replays_exactly(pool):
     sender = {"settings": {"record_size": 1 << 20}}
     await start_three(pool, leaving(pool, fails=True), sender=sender)

@@ -97,3 +97,22 @@ def test_a_table_with_more_names_than_a_request_holds_is_restored_and_still_fetc
 
     assert b.node.failures.digest == a.node.failures.digest
     assert not b.node.stats["failure_fetches_failed"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_retired", [True, False])
+def test_a_member_that_missed_a_whole_table_keeps_only_the_absences_that_the_pool_confirms(
+    monkeypatch, is_retired
+):
+    monkeypatch.setattr(failure_table, "MAX_CANCELLATIONS", 0)  # as at 0.9.7, or at a newcomer
+    world = pool_without_c("abc")
+    stop(world, "b")
+    world.run(40)
+    if is_retired:
+        world.force_leave(world.hosts["a"], "c")
+    run_jobs(world)
+
+    b = start(world, "b")
+    world.run(SYNC)
+
+    assert (b.node.failures.table.get("c") is None) == is_retired

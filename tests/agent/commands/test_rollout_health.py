@@ -13,8 +13,9 @@ from agent.commands.rollout import recheck
 from agent.commands.rollout.effects import LineKind
 from agent.commands.rollout.machine import Phase, RolloutMachine
 from agent.commands.support.client import ApiError
+from agent.deploy.rollouts.steps import Steps
 from agent.flags import parse_flags
-from gossip import MemberStatus
+from gossip import Cluster, Config, MemberStatus, Workers
 from tests.agent.http.api.test_fire import ID
 from tests.agent.watches.test_event_handlers import handling
 from tests.support.agents import eventually, running
@@ -96,8 +97,8 @@ class Fleet:
         await asyncio.sleep(0.1)
         return 0
 
-    async def roll_out(self, words):
-        line = f"-where=app=w -batch=1 -id={ID} {words} deploy v2"
+    async def roll_out(self, words, selector="-where=app=w"):
+        line = f"{selector} -batch=1 -id={ID} {words} deploy v2"
         flags = parse_flags(COMMAND.flags, line.split())
         clock = asyncio.get_running_loop().time
         rollout = RolloutMachine(flags, query_of(flags), "deploy", b"v2", new_id="", now=clock())
@@ -510,3 +511,62 @@ async def test_an_expectation_counts_a_member_that_is_not_back_from_a_power_cut(
 
     wrong = [name for name, last in answer["Members"].items() if not last["Right"]]
     assert (answer["Complete"], wrong) == (False, ["w3"])
+
+
+# Jobs that run during a rollout without a selector
+
+
+async def start_job(fleet, name, handler=None):
+    config = Config.lan(name, bind="127.0.0.1")
+    job = Cluster(config, seeds=[fleet.agents["ci"].gossip], workers=Workers(range(17950, 17954)))
+    if handler:
+        job.on_event("deploy", handler)
+    await fleet.stack.enter_async_context(job)
+    await asyncio.sleep(1)
+    return job
+
+
+async def test_a_job_that_ends_before_its_step_is_not_expected_back(bare):
+    job = await start_job(bare, "x-job")
+    bare.on_deploy["w1"] = job.close
+
+    status, text, _ = await bare.roll_out("-retain", selector="")
+
+    assert (status, text.splitlines()[-1]) == (0, "Done: 3 handled, 1 received.")
+    assert "return" not in text
+
+
+async def test_a_job_that_leaves_as_its_step_begins_is_not_waited_for(bare, monkeypatch):
+    job = await start_job(bare, "job")
+    send = Steps.send
+
+    async def send_after_the_leave(steps, members, *rest):
+        if "job" in members:
+            bare.stack.push_async_callback(asyncio.wait, [asyncio.create_task(job.close())])
+            await asyncio.sleep(0.1)
+        return await send(steps, members, *rest)
+
+    monkeypatch.setattr(Steps, "send", send_after_the_leave)
+
+    status, _, document = await bare.roll_out("-retain", selector="")
+
+    assert (status, document["Retained"], bare.ran) == (0, True, ALL)
+
+
+@pytest.mark.parametrize("has_handler", [False, True])
+async def test_a_resume_waits_only_for_a_worker_that_may_have_left_in_its_handler(
+    bare, has_handler
+):
+    async def hang(_event):
+        await asyncio.sleep(600)
+
+    job = await start_job(bare, "job", hang if has_handler else None)
+    bare.on_deploy["w1"] = lambda: asyncio.sleep(5)
+    first = asyncio.create_task(bare.roll_out("-retain", selector=""))
+    await asyncio.sleep(3)
+    first.cancel()
+    await job.close()
+
+    status, _, _ = await bare.roll_out("-retain", selector="")
+
+    assert (status, bare.ran) == ((2, []) if has_handler else (0, ALL))

@@ -1,6 +1,7 @@
 """Runs of the guide's script, which are workers, overlap on several machines."""
 
 import asyncio
+import logging
 from random import Random
 
 import pytest
@@ -111,3 +112,20 @@ async def test_the_wait_for_a_slow_seed_neither_reorders_nor_loses_an_event():
         await pool.call("a", "close")
 
         assert (ran, (await delivery).complete) == ([b"v1", b"v2"], False)
+
+
+@pytest.mark.virtual_time
+@pytest.mark.slow
+async def test_runs_that_meet_each_other_first_skip_earlier_events_without_a_warning(caplog):
+    caplog.set_level(logging.INFO)
+    async with machines() as pool:
+        await (await pool.start("web")).fire("yesterday")
+        await asyncio.sleep(5)
+        one_host = {"settings": {"bind": "10.9.0.1"}, "workers": WORKERS}
+        await pool.start("job-1", seeds=None, **one_host)
+        await pool.start("job-2", seeds=None, **one_host)
+        await pool.call("web", "join", pool["job-1"].local_address)
+        await asyncio.sleep(3)
+
+    levels = {one.levelname for one in caplog.records if "skipping events" in one.getMessage()}
+    assert levels == {"INFO"}

@@ -18,11 +18,13 @@ from tests.gossip.simulated.test_old_failures import (
 )
 
 PROMISE = {"gback": "600.ab12"}
+ENDS = 8
+"""More than the joins and restarts of a test add to the clock, which would look like missed ends."""
 
 
 @pytest.fixture(autouse=True)
 def few_ends(monkeypatch):
-    monkeypatch.setattr(failure_table, "MAX_ENDS", 2)
+    monkeypatch.setattr(failure_table, "MAX_ENDS", ENDS)
 
 
 def pool_without_c(names):
@@ -34,7 +36,7 @@ def pool_without_c(names):
 
 
 def run_jobs(world):
-    for _ in range(3):
+    for _ in range(ENDS + 1):
         job = joined(world, f"job-{len(world.hosts)}", world.hosts["a"])
         stop(world, job.name, graceful=True)
 
@@ -51,7 +53,7 @@ def test_an_absence_outlives_jobs_and_a_restart_and_reaches_a_newcomer():
 
     d = joined(world, "d", a)
     assert left_at(d) == expected
-    assert len(d.node.failures.table) == 3
+    assert len(d.node.failures.table) == ENDS + 1
     assert d.node.failures.digest == a.node.failures.digest
 
 
@@ -106,13 +108,46 @@ def test_a_member_that_missed_a_whole_table_keeps_only_the_absences_that_the_poo
 ):
     monkeypatch.setattr(failure_table, "MAX_CANCELLATIONS", 0)  # as at 0.9.7, or at a newcomer
     world = pool_without_c("abc")
-    stop(world, "b")
+    stop(world, "b", graceful=True)
     world.run(40)
     if is_retired:
         world.force_leave(world.hosts["a"], "c")
     run_jobs(world)
 
     b = start(world, "b")
+    world.join(b, world.hosts["a"])
     world.run(SYNC)
 
     assert (b.node.failures.table.get("c") is None) == is_retired
+
+
+def test_a_doubtful_absence_is_not_passed_on_while_it_awaits_its_confirmation(monkeypatch):
+    monkeypatch.setattr(failure_table, "MAX_CANCELLATIONS", 0)
+    world = pool_without_c("abc")
+    stop(world, "b", graceful=True)
+    world.run(40)
+    world.force_leave(world.hosts["a"], "c")
+    run_jobs(world)
+    b = start(world, "b")
+    monkeypatch.setattr(b.node.failures, "_fetching", True)  # a long fetch, of many pages
+
+    world.join(world.hosts["a"], b)
+    world.run(2)
+
+    assert b.node.failures.table.get("c")
+    assert world.hosts["a"].node.failures.table.get("c") is None
+
+
+@pytest.mark.slow
+def test_a_jump_of_the_clock_raises_a_doubt_only_once():
+    """A restart after a crash advances the pool's clock by hundreds, without any end."""
+    world = pool_without_c("abc")
+    stop(world, "b")
+    start(world, "b")
+    world.run(SYNC)
+    fetches = world.hosts["a"].node.stats["failure_fetches"]
+
+    world.run(SYNC)
+
+    assert world.hosts["a"].node.stats["failure_fetches"] == fetches
+    assert left_at(joined(world, "d", world.hosts["b"]))

@@ -242,6 +242,8 @@ def _pull(message: PullMessage) -> dict[str, Any]:
             name, body = "pullRequest", {"To": message.to, "Floor": message.floor, "Heads": heads}
         case Announce():
             name, body = "announce", {"From": message.sender, "Digest": message.digest}
+            if message.uptime:
+                body |= {"Outage": message.outage, "Uptime": message.uptime}
         case ReceiptQuestion(sender, (run, seq, handled)) | ReceiptAnswer(
             sender, (run, seq, handled)
         ):

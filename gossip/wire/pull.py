@@ -141,14 +141,28 @@ class PullAnswer:
 
 @dataclass(slots=True)
 class Announce:
-    """The sender has an event that is too large for gossip. `digest` is that of its heads."""
+    """The sender has events that gossip may not have brought. `digest` is that of its heads.
+
+    The other two fields are for `gossip.serf.survivors`, and are left out if they are 0.
+
+    Attributes:
+        outage: the seconds for which an outage still lasts. It asks for an answer.
+        uptime: the milliseconds for which the sender's process has run, at least.
+    """
 
     sender: str
     digest: int
+    outage: int = 0
+    uptime: int = 0
 
     def encode(self) -> bytes:
         """Write the message with its Serf type byte."""
-        return b"\x40\x02" + pack({"Digest": self.digest, "From": self.sender})
+        fields = {"Digest": self.digest, "From": self.sender}
+        if self.outage:
+            fields["Outage"] = self.outage
+        if self.uptime:
+            fields["Uptime"] = self.uptime
+        return b"\x40\x02" + pack(fields)
 
 
 PullMessage: TypeAlias = PullRequest | PullAnswer | Announce | ReceiptQuestion | ReceiptAnswer
@@ -186,7 +200,7 @@ def _request_from(f: Fields) -> PullRequest:
 
 
 def _announce_from(f: Fields) -> Announce:
-    return Announce(name(f, b"From"), u64(f, b"Digest"))
+    return Announce(name(f, b"From"), u64(f, b"Digest"), u32(f, b"Outage"), u32(f, b"Uptime"))
 
 
 def _answer_from(scanner: StateScanner) -> PullAnswer:

@@ -165,7 +165,7 @@ pull_messages = st.one_of(
         PullAnswer, st.lists(run_states, max_size=3), st.lists(pulled_events, max_size=3), u64,
         st.booleans(), st.booleans(), st.booleans(),
     ),
-    st.builds(Announce, names, u64),
+    st.builds(Announce, names, u64, u32, u32),
     st.builds(ReceiptQuestion, names, subjects),
     st.builds(ReceiptAnswer, names, subjects, receipts),
 )  # fmt: skip

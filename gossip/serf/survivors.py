@@ -1,0 +1,225 @@
+"""Finds the survivors of an outage, and gives them the news that gossip wastes on the dead.
+
+The dead count as alive until probes have met them, which can take minutes, and meanwhile they get
+most copies of each broadcast. So a node that sees signs of an outage (`gossip.swim.detection.outage`)
+*calls* up to 64 members, and each that answers is a *survivor*. Calls and answers are an `Announce`,
+whose digest makes the receiver pull the events that it lacks. For two minutes, a node calls some
+survivors again whenever it has news. Here only B still runs:
+
+    A sees                       A sends to B    A sends to C
+    signs of an outage           a call          a call
+    B's answer                   nothing         nothing
+    its own new tags             a call          nothing
+    B's answer                   A's tags        nothing
+    an event                     a call          nothing
+    an event, 2 minutes later    nothing         nothing
+
+Gossip goes on as ever, and silence here accuses nobody. These rules keep the news from doing harm:
+
+* A call has no news. That follows only a message that has just come from the member, which sends none
+  unless it lists us. So neither another pool at its address gets any, nor a process that has not joined.
+* No suspicion and no verdict is passed on. From inside, a few members that are cut off look like
+  survivors, and would confirm each other's suspicions.
+* A member's alive message is passed on only if that member has answered too, so nobody is revived.
+* A query is repeated only to a process that is older than the query. A younger one may have run it
+  before a restart.
+* A call says how long the outage still lasts, and never renews it. So calls cannot keep each other going.
+
+Serf, Consul and releases up to 0.9.7 answer no call. Intents are not passed on, so a force-leave
+spreads only by gossip and push/pull.
+
+The statistics count ``survivor_searches`` and ``survivor_calls``.
+"""
+
+from __future__ import annotations
+
+from math import floor, inf
+from typing import TYPE_CHECKING
+
+from gossip.serf.tags import is_capable
+from gossip.swim.addresses.recipient_check import addressed_to
+from gossip.swim.members import Status
+from gossip.wire.limits import U32_MAX
+from gossip.wire.messages import Dead, UserMessage
+from gossip.wire.pull import Announce
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from gossip.serf.event_log.runs import Runs
+    from gossip.serf.queries.outgoing import QueryManager
+    from gossip.swim.members import Record
+    from gossip.swim.membership import Membership
+
+__all__ = ["Survivors"]
+
+SEARCHED = 64
+"""Members that a search calls. If nine in ten are dead, about six answer, and as many call us."""
+FEW = 4
+"""With fewer survivors than this, a node may be in a group that knows no others."""
+SEARCHED_WIDELY = 1024
+"""Members that are then called. So are they for a query, which only its sender can repeat."""
+FANOUT = 12
+"""Survivors that are called for news."""
+MAX_CHANGES = 64
+"""The latest changes of members that are passed on."""
+
+# These durations are multiples of the probe interval.
+LASTS = 120
+"""How long an outage lasts after its last sign: the longest suspicion, and the gossip to the dead."""
+RECENT = 10
+"""How long a change of a member is news, and the pause between two searches for queries."""
+GOSSIP_FIRST = 0.05
+"""The wait between news and its calls, in which gossip may bring it and spare a pull."""
+CALL_PAUSE = 0.2
+"""The pause between two rounds of calls."""
+
+
+class Survivors:
+    """The survivors that one node knows. It sends nothing unless there is an outage."""
+
+    def __init__(
+        self, membership: Membership, runs: Runs, queries: QueryManager, now: float
+    ) -> None:
+        self._local = membership.local
+        self._sender = membership.sender
+        self._interval = membership.config.probe_interval
+        self._runs = runs
+        self._queries = queries
+        self._started_at = now
+        self._ends_at = -inf
+        self._shared_at: dict[str, float] = {}  # when each survivor was last sent the changes
+        self._changed_at: dict[str, float] = {}  # by member, the latest last
+        self._called_at = -inf
+        self._searched_for_query_at = -inf
+        self._is_round_due = False
+
+    def known(self, now: float) -> list[Record]:
+        """Return the survivors that are still listed as running. Without an outage, there are none."""
+        return self._callable(self._shared_at) if now < self._ends_at else []
+
+    # The outage
+
+    def search(self, now: float) -> None:
+        """Begin or prolong an outage, and call some members to find its survivors."""
+        if not is_capable(self._local.own.info.meta):
+            return
+        self._local.stats["survivor_searches"] += 1
+        former = self.known(now)
+        self._shared_at.clear()  # they may have died since
+        self._prolong(inf, now)
+        self._call([*former, *self._local.table.choose(SEARCHED, self._may_answer)], now)
+        if len(self._local.table) > SEARCHED:
+            self._local.timers.call_at(now + CALL_PAUSE * self._interval, self._widen)
+
+    def _widen(self, now: float) -> None:
+        if len(self.known(now)) < FEW:
+            self._call(self._local.table.choose(SEARCHED_WIDELY, self._may_answer), now)
+
+    def _prolong(self, seconds: float, now: float) -> None:
+        is_new = now >= self._ends_at
+        longest = LASTS * self._interval + self._local.config.silence_grace
+        self._ends_at = max(self._ends_at, now + min(seconds, longest))
+        if is_new:
+            self._shared_at.clear()
+            self.note_news(now)
+
+    def hear(self, message: Announce, now: float) -> None:
+        """Note a call or an answer, and send its sender the news."""
+        record = self._local.table.get(message.sender)
+        if not message.uptime or record is None or not self._may_answer(record):
+            return
+        if message.outage:
+            self._prolong(message.outage, now)
+            self._announce(record, 0, now)
+        if now >= self._ends_at:
+            return
+        is_new = message.sender not in self._shared_at
+        self._send_changes(record, now)
+        self._queries.repeat_to(record, message.uptime / 1000, now)
+        if is_new and message.sender in self._changes(now):
+            self.note_change(record, now)  # only now may its alive message be passed on
+
+    # News
+
+    def note_change(self, record: Record, now: float) -> None:
+        """Note that a member has joined, returned, left or changed its tags."""
+        name = record.info.name
+        self._changed_at.pop(name, None)
+        self._changed_at[name] = now
+        if len(self._changed_at) > MAX_CHANGES:
+            del self._changed_at[next(iter(self._changed_at))]
+        self.note_news(now)
+
+    def note_news(self, now: float) -> None:
+        """Call some survivors soon, if there is an outage."""
+        if now < self._ends_at and not self._is_round_due:
+            self._is_round_due = True
+            after_pause = self._called_at + CALL_PAUSE * self._interval
+            at = max(now + GOSSIP_FIRST * self._interval, after_pause)
+            self._local.timers.call_at(at, self._call_for_news)
+
+    def _call_for_news(self, now: float) -> None:
+        self._is_round_due = False
+        known = self.known(now)
+        called = self._local.rng.sample(known, min(FANOUT, len(known)))
+        unheard = (
+            name
+            for name, changed_at in self._changes(now).items()
+            if name not in self._shared_at and changed_at >= self._called_at
+        )
+        called += self._callable(unheard)
+        called += self._lacking_queries(known, now)
+        self._called_at = now
+        self._call(called, now)
+
+    def _lacking_queries(self, known: list[Record], now: float) -> list[Record]:
+        """Return the members to call because they may lack a query of ours."""
+        owes_ack = self._queries.owes_ack
+        if (
+            self._queries.awaits_acks
+            and now >= self._searched_for_query_at + RECENT * self._interval
+        ):
+            self._searched_for_query_at = now
+            known = self._local.table.choose(SEARCHED_WIDELY, self._may_answer)
+        return [record for record in known if owes_ack(record.info.name)]
+
+    def _changes(self, now: float) -> dict[str, float]:
+        oldest = now - RECENT * self._interval
+        return {name: at for name, at in self._changed_at.items() if at >= oldest}
+
+    # Sending
+
+    def _may_answer(self, record: Record) -> bool:
+        return not record.gone and record is not self._local.own and is_capable(record.info.meta)
+
+    def _callable(self, names: Iterable[str]) -> list[Record]:
+        records = map(self._local.table.get, names)
+        return [record for record in records if record and self._may_answer(record)]
+
+    def _call(self, records: Iterable[Record], now: float) -> None:
+        if now + 1 <= self._ends_at:
+            for record in dict.fromkeys(records):
+                self._local.stats["survivor_calls"] += 1
+                self._announce(record, floor(self._ends_at - now), now)
+
+    def _announce(self, record: Record, outage: int, now: float) -> None:
+        uptime = min(max(floor(1000 * (now - self._started_at)), 1), U32_MAX)
+        message = Announce(self._local.config.name, self._runs.digest, outage, uptime)
+        parts = [addressed_to(record.info.name), UserMessage(message.encode()).encode()]
+        self._sender.send_to(record, parts)
+
+    def _send_changes(self, survivor: Record, now: float) -> None:
+        """Send a survivor the changes that it has not been sent yet, the latest first."""
+        since = self._shared_at.get(survivor.info.name, -inf)
+        self._shared_at[survivor.info.name] = now
+        names = [name for name, at in reversed(self._changes(now).items()) if at >= since]
+        records = (one for one in map(self._local.table.get, names) if one and one is not survivor)
+        self._sender.send_named(survivor, list(filter(None, map(self._news_of, records))))
+
+    def _news_of(self, record: Record) -> bytes:
+        name = record.info.name
+        if record.status is Status.LEFT:
+            return Dead(record.incarnation, name, name).encode()
+        runs = record is self._local.own or name in self._shared_at
+        return self._sender.alive_of(record) if runs and record.status is Status.ALIVE else b""

@@ -1,9 +1,9 @@
-"""Runs in its own network namespace, whose firewall can refuse every outgoing packet."""
+"""Runs in its own network namespace, whose firewall and routes can refuse outgoing packets."""
 
 import asyncio
 import socket
 from collections import Counter
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 
 import pytest
 
@@ -18,6 +18,7 @@ from simulations.local.nftables import (
     nest,
     number,
 )
+from tests.support.own_network import ip
 
 OUTPUT_HOOK, DROP = 3, 0
 
@@ -61,6 +62,20 @@ async def test_each_refused_packet_is_counted_once(datagrams):
 
     assert await echo(datagrams) == [b"last"]
     assert datagrams.stats == {"socket_errors": 100, "sends_blocked": 100}
+
+
+@pytest.mark.parametrize("route", ["blackhole", "unreachable", "prohibit", "throw"])
+@pytest.mark.parametrize("target", ["10.9.0.7", "fd09::7"])
+async def test_each_packet_that_a_route_refuses_is_counted_once(route, target):
+    ip(f"route replace {route} {target}")
+    datagrams = Datagrams(Counter())
+    await datagrams.open(Machine(), "::", 0)
+
+    with closing(datagrams):
+        datagrams.send([(b"refused", (target, 7946))] * 150)
+
+        assert await echo(datagrams) == [b"last"]
+    assert datagrams.stats == {"socket_errors": 150, "send_errors": 150}
 
 
 async def test_a_packet_to_a_closed_port_is_no_failed_send(datagrams):

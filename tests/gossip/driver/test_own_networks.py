@@ -31,6 +31,6 @@ def test_h1_h3_h11_bad_addresses_do_not_harm_the_socket() -> None:
     run_in_own_network("empty", "tests/gossip/driver/bad_address_cases.py", within=110)
 
 
-def test_packets_that_the_local_firewall_refuses_are_counted() -> None:
+def test_packets_that_the_local_firewall_or_a_route_refuses_are_counted() -> None:
     require_machines()  # for nftables
     run_in_own_network("empty", "tests/gossip/driver/blocked_send_cases.py", within=110)

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from ipaddress import IPv4Address, IPv6Address
 
-__all__ = ["DUMP", "ROUTING", "Route", "ask", "attributes", "route_to"]
+__all__ = ["DUMP", "ROUTING", "Route", "ask", "attributes", "neighbor_state", "route_to"]
 
 ROUTING = 0
 """The socket's protocol, NETLINK_ROUTE."""
@@ -23,10 +23,13 @@ DUMP = 0x301
 _ONE = 0x1  # the flags of a request for one entry
 _ERROR, _DONE = 2, 3
 _NEW_ROUTE, _GET_ROUTE = 24, 26
+_NEW_NEIGHBOR, _GET_NEIGHBOR = 28, 30
 _HEADER = struct.Struct("=IHHII")  # length, type, flags, sequence, port
 _ROUTE = struct.Struct("=BBBBBBBBI")  # family, lengths of the two prefixes, ..., type, flags
+_NEIGHBOR = struct.Struct("=BxxxiHBB")  # family, interface, state, flags, type
+_INDEX = struct.Struct("=i")  # of an interface
 _ATTRIBUTE = struct.Struct("=HH")  # length, type
-_TARGET = 1
+_TARGET, _SOURCE, _INTERFACE, _GATEWAY, _VIA = 1, 2, 4, 5, 18  # types of attributes
 _LOCAL = 2  # type of the routes to our own addresses
 _TIMEOUT = 5.0  # seconds
 
@@ -36,18 +39,56 @@ class Route(NamedTuple):
 
     Attributes:
         is_local: the address is one of this machine's.
+        interface: the index of the interface by which packets leave.
+        next_hop: the packed address of the gateway, or without one the address itself.
     """
 
     is_local: bool
+    interface: int
+    next_hop: bytes
 
 
-def route_to(ip: IPv4Address | IPv6Address) -> Route:
-    """Look up the route that a packet would take. Raise `OSError` if there is none."""
-    family = socket.AF_INET if ip.version == 4 else socket.AF_INET6
-    request = _ROUTE.pack(family, ip.max_prefixlen, 0, 0, 0, 0, 0, 0, 0)
-    request += _attribute(_TARGET, ip.packed)
-    answer = _ask_one(_GET_ROUTE, _NEW_ROUTE, request)
-    return Route(is_local=_ROUTE.unpack_from(answer)[7] == _LOCAL)
+def route_to(
+    ip: IPv4Address | IPv6Address, source: IPv4Address | IPv6Address | None = None, zone: int = 0
+) -> Route:
+    """Look up the route that a packet would take. Raise `OSError` if there is none.
+
+    Args:
+        ip: the packet's destination.
+        source: its source, by which a rule may choose another table.
+        zone: the interface of a link-local destination.
+    """
+    source_length = 0
+    details = _attribute(_TARGET, ip.packed)
+    if source is not None:
+        source_length = source.max_prefixlen
+        details += _attribute(_SOURCE, source.packed)
+    if zone:
+        details += _attribute(_INTERFACE, _INDEX.pack(zone))
+    request = _ROUTE.pack(_family(ip.packed), ip.max_prefixlen, source_length, 0, 0, 0, 0, 0, 0)
+    answer = _ask_one(_GET_ROUTE, _NEW_ROUTE, request + details)
+    found = attributes(answer[_ROUTE.size :])
+    via = found.get(_VIA, b"")[2:]  # a gateway of the other family, after that family's number
+    return Route(
+        is_local=_ROUTE.unpack_from(answer)[7] == _LOCAL,
+        interface=_INDEX.unpack(found[_INTERFACE])[0] if _INTERFACE in found else 0,
+        next_hop=found.get(_GATEWAY) or via or ip.packed,
+    )
+
+
+def neighbor_state(route: Route) -> int:
+    """Return the NUD flags of the next hop's entry in the neighbor table; 0 if it has none.
+
+    Linux before 5.0 cannot look up one entry, and raises `OSError`.
+    """
+    request = _NEIGHBOR.pack(_family(route.next_hop), route.interface, 0, 0, 0)
+    request += _attribute(_TARGET, route.next_hop)
+    try:
+        answer = _ask_one(_GET_NEIGHBOR, _NEW_NEIGHBOR, request)
+    except FileNotFoundError:
+        return 0
+    state: int = _NEIGHBOR.unpack_from(answer)[2]
+    return state
 
 
 def ask(request: int, wanted: int, flags: int, body: bytes) -> Iterator[bytes]:
@@ -84,6 +125,10 @@ def _ask_one(request: int, wanted: int, body: bytes) -> bytes:
     for answer in ask(request, wanted, _ONE, body):
         return answer
     raise OSError("netlink gave no answer")
+
+
+def _family(packed: bytes) -> int:
+    return socket.AF_INET if len(packed) == 4 else socket.AF_INET6
 
 
 def _attribute(kind: int, value: bytes) -> bytes:

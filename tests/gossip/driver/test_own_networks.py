@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.support.own_network import run_in_own_network
-from tests.support.prerequisites import require_machines
+from tests.support.prerequisites import require_machines, require_program, require_tun
 
 pytestmark = pytest.mark.system
 
@@ -34,3 +34,15 @@ def test_h1_h3_h11_bad_addresses_do_not_harm_the_socket() -> None:
 def test_packets_that_the_local_firewall_or_a_route_refuses_are_counted() -> None:
     require_machines()  # for nftables
     run_in_own_network("empty", "tests/gossip/driver/blocked_send_cases.py", within=110)
+
+
+def test_packets_for_dead_neighbors_do_not_stop_those_for_live_ones() -> None:
+    require_machines()  # for veth
+    require_program("tc")
+    require_tun()
+    run_in_own_network("empty", "tests/gossip/driver/segment_cases.py", within=110)
+
+
+def test_survivors_reach_each_other_after_200_members_of_their_segment_lose_power() -> None:
+    require_machines()  # for veth
+    run_in_own_network("empty", "tests/gossip/driver/segment_outage_cases.py", within=110)

@@ -230,6 +230,7 @@ async def test_a_packet_with_another_key_counts_as_undecryptable():
         ("send_errors", "send_failed"),
         ("sends_timed_out", "send_failed"),
         ("send_timeouts", None),
+        ("packets_unresolved", "unresolved"),
         ("socket_errors", None),
         ("nacks_unexpected", "late"),
         ("messages_unexpected_7", "unexpected"),

@@ -82,7 +82,7 @@ class Unresolved:
 
     def hold(self, data: bytes, address: Address) -> bool:
         """Keep a packet if it must wait. Return False if the caller is to send it now."""
-        if address not in self._queues:
+        if not self._queues or address not in self._queues:
             # Assume that no packet leaves the buffer, and ask the kernel only when that would reach
             # the limit. A healthy member so makes one system call for dozens of packets.
             self._room -= 2 * len(data) + _PACKET_OVERHEAD

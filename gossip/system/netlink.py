@@ -1,0 +1,140 @@
+"""Asks Linux about its network through a netlink socket (rtnetlink(7)).
+
+No request here needs a privilege, but a sandbox may forbid the socket. Each then raises `OSError`.
+"""
+
+from __future__ import annotations
+
+import socket
+import struct
+from typing import TYPE_CHECKING, NamedTuple
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from ipaddress import IPv4Address, IPv6Address
+
+__all__ = ["DUMP", "ROUTING", "Route", "ask", "attributes", "neighbor_state", "route_to"]
+
+ROUTING = 0
+"""The socket's protocol, NETLINK_ROUTE."""
+DUMP = 0x301
+"""The flags of a request for a whole table."""
+
+_ONE = 0x1  # the flags of a request for one entry
+_ERROR, _DONE = 2, 3
+_NEW_ROUTE, _GET_ROUTE = 24, 26
+_NEW_NEIGHBOR, _GET_NEIGHBOR = 28, 30
+_HEADER = struct.Struct("=IHHII")  # length, type, flags, sequence, port
+_ROUTE = struct.Struct("=BBBBBBBBI")  # family, lengths of the two prefixes, ..., type, flags
+_NEIGHBOR = struct.Struct("=BxxxiHBB")  # family, interface, state, flags, type
+_INDEX = struct.Struct("=i")  # of an interface
+_ATTRIBUTE = struct.Struct("=HH")  # length, type
+_TARGET, _SOURCE, _INTERFACE, _GATEWAY, _VIA = 1, 2, 4, 5, 18  # types of attributes
+_LOCAL = 2  # type of the routes to our own addresses
+_TIMEOUT = 5.0  # seconds
+
+
+class Route(NamedTuple):
+    """The way to one address.
+
+    Attributes:
+        is_local: the address is one of this machine's.
+        interface: the index of the interface by which packets leave.
+        next_hop: the packed address of the gateway, or without one the address itself.
+    """
+
+    is_local: bool
+    interface: int
+    next_hop: bytes
+
+
+def route_to(
+    ip: IPv4Address | IPv6Address, source: IPv4Address | IPv6Address | None = None, zone: int = 0
+) -> Route:
+    """Look up the route that a packet would take. Raise `OSError` if there is none.
+
+    Args:
+        ip: the packet's destination.
+        source: its source, by which a rule may choose another table.
+        zone: the interface of a link-local destination.
+    """
+    source_length = 0
+    details = _attribute(_TARGET, ip.packed)
+    if source is not None:
+        source_length = source.max_prefixlen
+        details += _attribute(_SOURCE, source.packed)
+    if zone:
+        details += _attribute(_INTERFACE, _INDEX.pack(zone))
+    request = _ROUTE.pack(_family(ip.packed), ip.max_prefixlen, source_length, 0, 0, 0, 0, 0, 0)
+    answer = _ask_one(_GET_ROUTE, _NEW_ROUTE, request + details)
+    found = attributes(answer[_ROUTE.size :])
+    via = found.get(_VIA, b"")[2:]  # a gateway of the other family, after that family's number
+    return Route(
+        is_local=_ROUTE.unpack_from(answer)[7] == _LOCAL,
+        interface=_INDEX.unpack(found[_INTERFACE])[0] if _INTERFACE in found else 0,
+        next_hop=found.get(_GATEWAY) or via or ip.packed,
+    )
+
+
+def neighbor_state(route: Route) -> int:
+    """Return the NUD flags of the next hop's entry in the neighbor table; 0 if it has none.
+
+    Linux before 5.0 cannot look up one entry, and raises `OSError`.
+    """
+    request = _NEIGHBOR.pack(_family(route.next_hop), route.interface, 0, 0, 0)
+    request += _attribute(_TARGET, route.next_hop)
+    try:
+        answer = _ask_one(_GET_NEIGHBOR, _NEW_NEIGHBOR, request)
+    except FileNotFoundError:
+        return 0
+    state: int = _NEIGHBOR.unpack_from(answer)[2]
+    return state
+
+
+def ask(request: int, wanted: int, flags: int, body: bytes) -> Iterator[bytes]:
+    """Send a request and yield the replies of type `wanted`."""
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, ROUTING) as sock:
+        sock.settimeout(_TIMEOUT)
+        sock.sendto(_HEADER.pack(_HEADER.size + len(body), request, flags, 1, 0) + body, (0, 0))
+        while True:
+            data = sock.recv(65536)
+            while data:
+                length, kind, _, _, _ = _HEADER.unpack_from(data)
+                message = data[_HEADER.size : length]
+                if kind == _DONE:
+                    return
+                if kind == _ERROR:
+                    code = -struct.unpack_from("=i", message)[0]
+                    raise OSError(code, "netlink request failed")
+                if kind == wanted:
+                    yield message
+                data = data[_aligned(length) :]
+
+
+def attributes(data: bytes) -> dict[int, bytes]:
+    """Return the values of a reply's attributes by their types."""
+    found = {}
+    while len(data) >= _ATTRIBUTE.size:
+        length, kind = _ATTRIBUTE.unpack_from(data)
+        found[kind] = data[_ATTRIBUTE.size : length]
+        data = data[max(_aligned(length), _ATTRIBUTE.size) :]
+    return found
+
+
+def _ask_one(request: int, wanted: int, body: bytes) -> bytes:
+    for answer in ask(request, wanted, _ONE, body):
+        return answer
+    raise OSError("netlink gave no answer")
+
+
+def _family(packed: bytes) -> int:
+    return socket.AF_INET if len(packed) == 4 else socket.AF_INET6
+
+
+def _attribute(kind: int, value: bytes) -> bytes:
+    """Encode an attribute whose length is a multiple of four, so that it needs no padding."""
+    return _ATTRIBUTE.pack(_ATTRIBUTE.size + len(value), kind) + value
+
+
+def _aligned(length: int) -> int:
+    return (length + 3) & ~3

@@ -31,4 +31,4 @@ FIGURES: dict[str, Figure] = {
         start, restart, idle, join, event, rate, watch, burst, leave, detect, pause, mixed, small,
         healthy, stalled,
     )
-} | {figure.name: figure for figure in (outage.POWER, outage.CUT)}  # fmt: skip
+} | {figure.name: figure for figure in (outage.POWER, outage.BLACKOUT, outage.CUT)}  # fmt: skip

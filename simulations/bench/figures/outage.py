@@ -1,4 +1,4 @@
-"""Outages that make members silent: a machine without power, and a partition that heals.
+"""Outages that make members silent: machines without power, and a partition that heals.
 
 Each agent has a network namespace of its own here. On a shared loopback, a firewall could not tell
 which agent opened a TCP connection.
@@ -6,6 +6,7 @@ which agent opened a TCP connection.
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import time
 from dataclasses import replace
@@ -14,7 +15,7 @@ from typing import TYPE_CHECKING
 from simulations.bench.figure import Figure, Goal, Quantity, Samples
 from simulations.bench.figures.detect import kill
 from simulations.bench.news import Kind
-from simulations.bench.participant import RELEASE
+from simulations.bench.participant import OBSERVED, RELEASE
 from simulations.cluster.network.machines import GATEWAY
 from simulations.cluster.network.nftables import Among, Rule, packet_counts, replace_rules
 
@@ -30,12 +31,18 @@ CUTS = (6.0, 8.0, 10.0, 12.0, 14.0, 16.0)
 """Seconds that the partitions last, in turn. Each is long enough for a suspicion to end."""
 AFTERMATH = 5.0
 """Seconds after a repair in which the verdicts of each side can spread to the other."""
+SURVIVING = 0.2
+"""The share of the pool that keeps its power in a blackout."""
+EVENTS = 8
+"""Events that the survivors fire in turn, from the moment of the blackout to the window's end."""
+EVENT_WITHIN = 200.0
+"""Seconds after which an event counts as never delivered. Serf has needed more than 100."""
 
 
 @contextlib.asynccontextmanager
-async def _pool(lab: Lab, system: str) -> AsyncIterator[Pool]:
+async def _pool(lab: Lab, system: str, *arguments: str) -> AsyncIterator[Pool]:
     # This process asks for the joins, and it is not on an agent's own machine.
-    lab = replace(lab, arguments=[f"-allow-write-http-from={GATEWAY}/32"], by_rpc=False)
+    lab = replace(lab, arguments=[f"-allow-write-http-from={GATEWAY}/32", *arguments], by_rpc=False)
     async with lab.pool(system, machines=True) as pool:
         try:
             yield pool
@@ -68,6 +75,36 @@ async def _power(lab: Lab, system: str) -> Samples:
             samples["first"].append(first)
             samples["all"].append(everybody)
     return samples
+
+
+async def _blackout(lab: Lab, system: str) -> Samples:
+    """Cut off and kill most agents at once, and time the events of the others."""
+    if system not in SYSTEMS:
+        return {}
+    async with _pool(lab, system, *OBSERVED) as pool:
+        await pool.quiet(lab.seconds, "the news of the joins ends")
+        survivors = pool.agents[: max(2, round(SURVIVING * lab.size))]
+        victims = pool.others(*survivors)
+        lab.say(f"{system}: {len(victims)} of {lab.size} lose power, and the others fire events")
+        _cut_off(victims)
+        await asyncio.gather(*(victim.process.kill() for victim in victims))
+        samples = await time_events(pool, survivors)
+        if not any(packet_counts()):
+            raise RuntimeError("the blackout dropped no packet")
+    return samples
+
+
+async def time_events(pool: Pool, survivors: Sequence[Participant]) -> Samples:
+    """Fire `EVENTS`, and time each until the last survivor has it. A missing one takes infinity."""
+
+    async def time_event(number: int) -> float:
+        await asyncio.sleep(pool.lab.seconds * number / (EVENTS - 1))
+        sender = survivors[number % len(survivors)]
+        delays = await pool.spread(sender, f"failover-{number}", survivors, EVENT_WITHIN)
+        return max(delays)
+
+    times = await asyncio.gather(*map(time_event, range(EVENTS)))
+    return {"all": times, "slowest": [max(times)]}
 
 
 async def _cut(lab: Lab, system: str) -> Samples:
@@ -110,6 +147,16 @@ POWER = Figure(
         Quantity("all", "all announce it failed", "s", Goal(1.0, least=1.2)),
     ),
     _power,
+    machines=True,
+)
+BLACKOUT = Figure(
+    "blackout",
+    "four fifths of the pool lose power, and the survivors fire events",
+    (
+        Quantity("all", "an event reaches all survivors", "s", Goal(0.05)),
+        Quantity("slowest", "the slowest event does", "s", Goal(2, against=None)),
+    ),
+    _blackout,
     machines=True,
 )
 CUT = Figure(

@@ -18,8 +18,8 @@ if TYPE_CHECKING:
 __all__ = ["ALIASES", "PARTS", "Part"]
 
 WITHIN = 400.0
-"""Seconds after which a part counts as hung. The longest takes less than half of that, unless it
-sets `Part.patience`."""
+"""Seconds after which a part counts as hung. The longest takes at most two thirds of that, unless
+it sets `Part.patience`."""
 
 
 @dataclass(frozen=True)
@@ -101,6 +101,9 @@ PARTS = {
         "peers -figures detect -rpc -n 20 -trials 7", _GOSSIP, "-trials 3", together=True
     ),
     "power": Part("peers -figures power -n 20 -trials 5", "agent,serf", "-trials 1", together=True),
+    "blackout": Part(
+        "peers -figures blackout -n 30 -seconds 15", "agent,serf", together=True, separate=True
+    ),
     "cut": Part("peers -figures cut -n 9 -trials 6", "agent,serf", "-trials 1", together=True),
     "stalled": Part(
         "peers -figures stalled -rpc -n 3 -trials 7",

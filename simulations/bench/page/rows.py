@@ -95,6 +95,8 @@ _OUTAGES = (
     Row("healed partitions that caused a false failure, %", "cut", "cut.cuts"),
     Row("false failures, summed over all members and partitions", "cut", "cut.false"),
 )
+_SLOWEST = Row("the slowest of eight events does, s", "blackout", "blackout.slowest")
+_BLACKOUT = (Row("an event reaches all survivors, s", "blackout", "blackout.all"), _SLOWEST)
 _STALLED = (Row("it announces a killed process, s", "stalled", "stalled.announced"),)
 _SILENCE = tuple(
     Row(label, "silence", f"silence at {size}.{quantity}", above=quantity == "tolerated")
@@ -176,6 +178,11 @@ _HEADLINES = (
     _BURST,
     _DETECT,
     replace(_POWER, without=("node",)),
+    replace(
+        _SLOWEST,
+        label="24 of 30 lose power: the slowest event reaches all survivors, s",
+        without=("node",),
+    ),
     replace(_MEMORY, label="resident memory of an idle member, MiB"),
     replace(_CPU, label="CPU of an idle member, ms per minute"),
 )
@@ -185,6 +192,7 @@ TABLES = {
     "news": Table("in a healthy pool", _GOSSIP, _NEWS),
     "stress": Table("under stress", _GOSSIP, _STRESS),
     "outages": Table("in an outage", ("agent", "serf"), _OUTAGES),
+    "blackout": Table("24 of 30 members lose power", ("agent", "serf"), _BLACKOUT),
     "stalled": Table("one of three members keeps stalling", ("agent", "serf"), _STALLED),
     "silence": Table("one machine loses power", ("grace", "lifeguard"), _SILENCE),
     "requests": Table("answers per CPU second", _API, PER_CPU),

@@ -14,7 +14,13 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
-from gossip.errors import AskError, AskUnsupportedError, MemberUnavailableError, NoHandlerError
+from gossip.errors import (
+    AskError,
+    AskTimeoutError,
+    AskUnsupportedError,
+    MemberUnavailableError,
+    NoHandlerError,
+)
 from gossip.events import MemberStatus
 
 if TYPE_CHECKING:
@@ -43,6 +49,7 @@ async def ask_owner(
     """Return the owner's answer. `ask` takes a member's name and the seconds that are left."""
     clock = asyncio.get_running_loop().time
     deadline = clock() + seconds
+    left = seconds
     pause = FIRST_PAUSE
     gone: set[str] = set()
     while True:
@@ -55,11 +62,16 @@ async def ask_owner(
             gone.clear()  # one of them may restart
         else:
             try:
-                return await ask(owner.name, seconds)
+                return await ask(owner.name, left)
             except (MemberUnavailableError, NoHandlerError) as error:
                 refusal = error
             except AskUnsupportedError as error:
                 raise AskUnsupportedError(f"{error}; select the owners with tags") from None
+            except AskTimeoutError as error:
+                # Its text ends with the time of this attempt, but the caller has waited for all.
+                unanswered, _, _ = str(error).rpartition(" within ")
+                error.args = (f"{unanswered} within {round(seconds, 3):g} s",)
+                raise
         if clock() + 2 * pause >= deadline:  # a hasty attempt could end with "perhaps"
             raise refusal
         if owner is not None and _is_gone(view, owner, refusal):
@@ -67,8 +79,8 @@ async def ask_owner(
         else:
             await asyncio.sleep(pause)
             pause = min(2 * pause, LAST_PAUSE)
-        seconds = deadline - clock()
-        if seconds <= 0:
+        left = deadline - clock()
+        if left <= 0:
             raise refusal
         stats["asks_retried"] += 1
 

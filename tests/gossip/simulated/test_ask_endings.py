@@ -239,3 +239,16 @@ async def test_an_owner_and_its_handler_are_awaited_until_the_timeout(gossip_clu
     serve(member)
 
     assert await patient == b"x"
+
+
+@pytest.mark.slow
+async def test_the_timeout_of_ask_owner_names_the_time_of_all_attempts(gossip_cluster):
+    caller, member = gossip_cluster["node1"], gossip_cluster["node2"]
+    began = now()
+    asyncio.get_running_loop().call_later(8, serve, member, 500)
+
+    with pytest.raises(gossip.AskTimeoutError) as raised:
+        await caller.ask_owner(key_of(caller, "node2"), "echo", timeout=10)
+
+    assert str(raised.value) == "member 'node2' did not answer 'echo' within 10 s"
+    assert now() - began == pytest.approx(10, abs=0.01)

@@ -9,6 +9,10 @@ unreachable or refused it. An unanswered write may have been processed, and repe
 worse than an error. Reads and session renewals are always retried, and at once when their server is
 declared failed or replaced as leader. Servers that failed recently are tried last.
 
+A dead server stays listed until gossip declares it failed, and trying several in turn would use up
+the deadline. So after one server was unreachable, the others are dialed together, and the request
+goes to the first that accepts.
+
 Cancelling a request resets its connection, which cancels the work on the server. A client that
 abandons a blocking query thus frees the whole chain.
 """
@@ -72,7 +76,7 @@ K = TypeVar("K")
 T = TypeVar("T")
 
 ATTEMPTS = 3
-"""Maximum number of servers tried for one request."""
+"""Maximum number of attempts for one request. Each sends it to at most one server."""
 CHALLENGED = 2
 """Maximum number of retries with a new challenge, per server."""
 AVOID = 30.0
@@ -267,7 +271,8 @@ class Forwarder:
             wait_ends=asyncio.get_running_loop().time() + wait if wait else 0.0,
         )
         if not delivery.repeatable and len(candidates) > 1:
-            delivery.patience = wait / len(candidates)  # a dead one must not use up an event's wait
+            # A dead server must not use up an event's wait.
+            delivery.patience = wait / min(len(candidates), ATTEMPTS)
         try:
             async with asyncio.timeout_at(deadline):
                 with self._file_for_watch() if wait else nullcontext():
@@ -307,7 +312,7 @@ class Forwarder:
             failed = self._failed_at.get(server.address, since) > since
             return failed, leader and server is not first
 
-        return sorted(ours, key=rank)[:ATTEMPTS]
+        return sorted(ours, key=rank)
 
     def _warn_of_foreign(self, datacenter: str) -> None:
         now = asyncio.get_running_loop().time()
@@ -325,12 +330,19 @@ class Forwarder:
     ) -> Answer | None:
         """Try the servers in turn. Return None if one is superseded: the choice is out of date."""
         known = self.servers.of(candidates[0].dc)
-        if delivery.wait_ends and len(candidates) == 1:
-            candidates = candidates * 2  # a server drops some connections of a large burst
-        for left, server in zip(range(len(candidates) - 1, -1, -1), candidates, strict=True):
-            if server in known and server not in self.servers.of(server.dc):
-                return None  # it failed while an earlier one was tried
+        untried = list(candidates)
+        if delivery.wait_ends and len(untried) == 1:
+            untried *= 2  # a server drops some connections of a large burst
+        # Blocking reads fail by the thousand, and their dials would fill a server's listen backlog.
+        may_search = not (delivery.wait_ends and delivery.repeatable)
+        must_search = False
+        for left in reversed(range(min(len(untried), ATTEMPTS))):
+            server = untried[0]
             try:
+                if must_search and len(untried) > 1:
+                    server = await self._first_reachable(untried, delivery)
+                if server in known and server not in self.servers.of(server.dc):
+                    return None  # it failed while an earlier one was tried
                 async with self._held_by(server, delivery):
                     answer = await self._ask(
                         server, _with_rest_of_wait(request, delivery), delivery
@@ -345,13 +357,27 @@ class Forwarder:
                 if not left or (error.processed and not delivery.repeatable):
                     kind = UnansweredError if error.processed else NotSentError
                     raise kind(str(error)) from None
+                must_search = may_search and not error.processed
             else:
                 # A server that has lost etcd did nothing, and the next one may still reach it.
                 if not (left and server.is_elected and is_leaderless(answer)):
                     return answer
             finally:
                 delivery.retried = True
+                untried.remove(server)
         raise AssertionError("there is a candidate")
+
+    async def _first_reachable(self, servers: list[Server], delivery: _Delivery) -> Server:
+        """Return the first server that accepts a connection, or fail in the name of the first."""
+        addresses = [server.address for server in servers]
+        try:
+            index = await self._poster.first_reachable(
+                addresses, blocks=bool(delivery.wait_ends), patience=delivery.patience
+            )
+        except UnreachedError as error:
+            where = join_host_port(*addresses[0])
+            raise _FailedError(f"{UNREACHED}{where}: {error}", processed=False) from None
+        return servers[index]
 
     def _held_by(self, server: Server, delivery: _Delivery) -> AbstractAsyncContextManager[None]:
         if not delivery.repeatable:

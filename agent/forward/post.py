@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 import ssl
 from functools import lru_cache
 from math import inf
 from typing import TYPE_CHECKING, Any
 
 import aiohttp
+from aiohappyeyeballs import start_connection
 
 from agent.forward.post_errors import PostError, PostRefusedError, UnreachedError
+from agent.net.dial import NEXT_ADDRESS
 from agent.net.posting import TcpPool, new_session, post
 from agent.net.tcp_options import drop_unsent_at_close, notice_dead_peer
 from agent.net.unreachable import why_unreachable
@@ -20,8 +23,9 @@ from gossip.system.zones import LINK_LOCAL
 from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:
-    import socket
+    from collections.abc import Sequence
 
+    from aiohappyeyeballs import AddrInfoType
     from aiohttp.connector import Connection
 
     from agent.tls.contexts import Tls
@@ -134,7 +138,6 @@ class Poster:
             GossipError: the poster is closed.
         """
         pool, name, context = self._open(blocks=blocks, repeatable=repeatable), None, None
-        patience = min(patience, WATCH_CONNECT_TIMEOUT) if blocks else 0.0
         if tls is not None and tls.outgoing is not None:
             name, context = server_name(datacenter, tls.domain), tls.outgoing
             if not _is_dns_name(name):  # the datacenter name comes from gossip
@@ -146,7 +149,7 @@ class Poster:
             headers=_HEADERS,
             ssl=context or True,
             server_hostname=name,
-            timeout=aiohttp.ClientTimeout(sock_connect=max(patience, CONNECT_TIMEOUT)),
+            timeout=aiohttp.ClientTimeout(sock_connect=_connect_timeout(patience, blocks=blocks)),
         )
         try:
             async with request as response:
@@ -160,10 +163,56 @@ class Poster:
             kind = UnreachedError if _is_alert(error) else PostError
             raise kind(_reason(error, tls)) from None
 
+    async def first_reachable(
+        self, addresses: Sequence[Address], *, blocks: bool, patience: float
+    ) -> int:
+        """Return the index of the first address that accepts a connection. Nothing is sent.
+
+        The next address is dialed beside a silent one, so all share one timeout, that of `post`.
+
+        Raises:
+            UnreachedError: none accepted in time.
+        """
+        targets: list[AddrInfoType] = [
+            (_family(ip), socket.SOCK_STREAM, 0, "", (self._with_zone(ip), port))
+            for ip, port in addresses
+        ]
+        indexes: dict[socket.socket, int] = {}
+
+        def new_socket(target: AddrInfoType) -> socket.socket:
+            sock = socket.socket(target[0], target[1])
+            indexes[sock] = targets.index(target)
+            return sock
+
+        sources: list[AddrInfoType] | None = None
+        if local := self._local_address:
+            sources = [(_family(local[0]), socket.SOCK_STREAM, 0, "", local)]
+        try:
+            async with asyncio.timeout(_connect_timeout(patience, blocks=blocks)):
+                sock = await start_connection(
+                    targets,
+                    local_addr_infos=sources,
+                    happy_eyeballs_delay=NEXT_ADDRESS,
+                    socket_factory=new_socket,
+                )
+        except TimeoutError:
+            raise UnreachedError("connect: timed out") from None
+        except OSError as error:
+            raise UnreachedError(why_unreachable(error)) from None
+        sock.close()
+        return indexes[sock]
+
+    @property
+    def _local_address(self) -> Address | None:
+        # aiohttp cannot bind to a zone. The system picks the address from the target.
+        return (self._source, 0) if self._source and not self._zone else None
+
+    def _with_zone(self, ip: str) -> str:
+        return f"{ip}%{self._zone}" if self._zone and ip.startswith(LINK_LOCAL) else ip
+
     def _url(self, address: Address, *, secure: bool) -> str:
         ip, port = address
-        in_zone = self._zone and ip.startswith(LINK_LOCAL)
-        host = join_host_port(f"{ip}%{self._zone}" if in_zone else ip, port)
+        host = join_host_port(self._with_zone(ip), port)
         return f"{'https' if secure else 'http'}://{host}{FORWARD_PATH}"
 
     def _open(self, *, blocks: bool, repeatable: bool) -> aiohttp.ClientSession:
@@ -176,11 +225,20 @@ class Poster:
             pool = kind(
                 limit=0 if blocks else MAX_CONNECTIONS,
                 keepalive_timeout=KEEP_ALIVE,
-                # aiohttp cannot bind to a zone. The system picks the address from the target.
-                local_addr=(self._source, 0) if self._source and not self._zone else None,
+                local_addr=self._local_address,
             )
             self._pools[kind] = new_session(pool)
         return self._pools[kind]
+
+
+def _connect_timeout(patience: float, *, blocks: bool) -> float:
+    if not blocks:
+        return CONNECT_TIMEOUT
+    return max(min(patience, WATCH_CONNECT_TIMEOUT), CONNECT_TIMEOUT)
+
+
+def _family(ip: str) -> socket.AddressFamily:
+    return socket.AF_INET6 if ":" in ip else socket.AF_INET
 
 
 async def _body(content: aiohttp.StreamReader) -> bytes:

@@ -13,6 +13,11 @@ A dead server stays listed until gossip declares it failed, and trying several i
 the deadline. So after one server was unreachable, the others are dialed together, and the request
 goes to the first that accepts.
 
+A connection to a machine that has lost power looks open, and a write that was sent on it cannot be
+taken back. So after a request for another datacenter, the kernel probes the idle connection, and a
+server that misses a probe is tried last. It is not skipped, because a cut may end in time. A request
+in the first 1.25 s of the silence can still be lost: only a round trip before each would prevent that.
+
 Cancelling a request resets its connection, which cancels the work on the server. A client that
 abandons a blocking query thus frees the whole chain.
 """
@@ -119,6 +124,7 @@ class _Delivery:
     repeatable: bool
     leader: bool
     only_leader: bool
+    other_datacenter: bool
     wait_ends: float
     patience: float = inf  # seconds to connect to each server
     retried: bool = False
@@ -268,6 +274,7 @@ class Forwarder:
             repeatable=method in {"GET", "HEAD"} if repeatable is None else repeatable,
             leader=leader,
             only_leader=only and not server,
+            other_datacenter=dc != self.servers.datacenter,
             wait_ends=asyncio.get_running_loop().time() + wait if wait else 0.0,
         )
         if not delivery.repeatable and len(candidates) > 1:
@@ -305,12 +312,14 @@ class Forwarder:
         first = leader_of(ours)
         if only:
             ours = [] if first is None else [first]
+        if len(ours) < 2:
+            return ours
         random.shuffle(ours)
         since = asyncio.get_running_loop().time() - AVOID
 
-        def rank(server: Server) -> tuple[bool, bool]:
+        def rank(server: Server) -> tuple[bool, bool, bool]:
             failed = self._failed_at.get(server.address, since) > since
-            return failed, leader and server is not first
+            return self._poster.is_silent(server.address), failed, leader and server is not first
 
         return sorted(ours, key=rank)
 
@@ -420,6 +429,8 @@ class Forwarder:
                 reason = explain_refusal(str(error), cluster) if refused else str(error)
                 raise _FailedError(f"{ACROSS}{where}: {reason}", processed=not refused) from None
             if isinstance(received, Answer):
+                if delivery.other_datacenter:
+                    self._poster.probe(server.address)
                 return received
             _remember(self._challenges, server.address, received.value)
         raise _FailedError(f"{ACROSS}{where}: too many challenges", processed=False)

@@ -15,7 +15,13 @@ from aiohappyeyeballs import start_connection
 from agent.forward.post_errors import PostError, PostRefusedError, UnreachedError
 from agent.net.dial import NEXT_ADDRESS
 from agent.net.posting import TcpPool, new_session, post
-from agent.net.tcp_options import drop_unsent_at_close, notice_dead_peer
+from agent.net.tcp_options import (
+    drop_unsent_at_close,
+    is_silent,
+    notice_dead_peer,
+    start_probes,
+    stop_probes,
+)
 from agent.net.unreachable import why_unreachable
 from agent.tls.verification import server_name
 from gossip.errors import GossipError
@@ -23,7 +29,7 @@ from gossip.system.zones import LINK_LOCAL
 from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterator, Sequence
 
     from aiohappyeyeballs import AddrInfoType
     from aiohttp.connector import Connection
@@ -68,6 +74,15 @@ class _ServerPool(TcpPool):
 
     def _prepare(self, sock: socket.socket) -> None:
         drop_unsent_at_close(sock)
+        stop_probes(sock)
+
+    def newest_idle(self, host: str, port: int) -> Iterator[socket.socket]:
+        """Yield the socket of the connection to a server that became idle last, if there is one."""
+        for key, idle in self._conns.items():
+            if idle and (key.host, key.port) == (host, port):
+                protocol, _ = idle[-1]
+                if protocol.transport and (sock := protocol.transport.get_extra_info("socket")):
+                    yield sock
 
 
 class _WaitPool(_ServerPool):
@@ -162,6 +177,21 @@ class Poster:
         except (aiohttp.ClientError, OSError) as error:
             kind = UnreachedError if _is_alert(error) else PostError
             raise kind(_reason(error, tls)) from None
+
+    def probe(self, address: Address) -> None:
+        """Probe a server on the connection that its answer has left idle, until that is reused."""
+        for sock in self._idle_sockets(address):
+            start_probes(sock)
+
+    def is_silent(self, address: Address) -> bool:
+        """Whether a server's machine has stopped answering the probes that `probe` started."""
+        return any(map(is_silent, self._idle_sockets(address)))
+
+    def _idle_sockets(self, address: Address) -> Iterator[socket.socket]:
+        ip, port = address
+        for session in self._pools.values():
+            if isinstance(session.connector, _ServerPool):  # a closed session has none
+                yield from session.connector.newest_idle(self._with_zone(ip), port)
 
     async def first_reachable(
         self, addresses: Sequence[Address], *, blocks: bool, patience: float

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import socket
 import struct
+import sys
 from contextlib import suppress
 
-__all__ = ["drop_unsent_at_close", "notice_dead_peer"]
+__all__ = ["drop_unsent_at_close", "is_silent", "notice_dead_peer", "start_probes", "stop_probes"]
 
 KEEPALIVE = {
     "TCP_KEEPIDLE": 8,
@@ -16,6 +17,12 @@ KEEPALIVE = {
     "TCP_USER_TIMEOUT": 30_000,
 }
 """By name, because only Linux has them all."""
+PROBES = {"TCP_KEEPIDLE": 1, "TCP_KEEPINTVL": 1, "TCP_KEEPCNT": 60}
+"""As often as the kernel allows. They only collect evidence, and outlast an idle connection."""
+SILENT_AFTER_MS = 1250
+"""The interval of `PROBES`, and time for an answer from another continent."""
+_TCP_INFO = struct.Struct("=3xB48xII")
+"""Linux's ``tcpi_probes``, ``tcpi_last_data_recv`` and ``tcpi_last_ack_recv``."""
 
 
 def drop_unsent_at_close(sock: socket.socket) -> None:
@@ -29,8 +36,33 @@ def notice_dead_peer(sock: socket.socket) -> None:
 
     A cut of just over 20 s can swallow all probes, so this suits only requests that can be repeated.
     """
+    _keep_alive(sock, KEEPALIVE)
+
+
+def start_probes(sock: socket.socket) -> None:
+    """Have the kernel probe the peer of an idle connection every second, for `is_silent`."""
+    _keep_alive(sock, PROBES)
+
+
+def stop_probes(sock: socket.socket) -> None:
+    """Turn keepalive off, so that no cut ends the connection."""
+    with suppress(OSError):  # as above
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 0)
+
+
+def is_silent(sock: socket.socket) -> bool:
+    """Whether the answer to a probe is overdue. False without probes, and on other systems."""
+    if sys.platform == "linux":
+        with suppress(OSError, struct.error):
+            info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
+            unanswered, since_data_ms, since_ack_ms = _TCP_INFO.unpack(info)
+            return bool(unanswered and min(since_data_ms, since_ack_ms) > SILENT_AFTER_MS)
+    return False
+
+
+def _keep_alive(sock: socket.socket, options: dict[str, int]) -> None:
     with suppress(OSError):  # as above
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-        for name, value in KEEPALIVE.items():
+        for name, value in options.items():
             if hasattr(socket, name):
                 sock.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)

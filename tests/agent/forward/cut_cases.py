@@ -1,9 +1,10 @@
 """Connections through a cut, on a real kernel. `test_cuts.py` runs these in a namespace."""
 
 import asyncio
+import re
 import socket
 import subprocess
-from contextlib import contextmanager, suppress
+from contextlib import AsyncExitStack, contextmanager, suppress
 from types import SimpleNamespace
 
 import pytest
@@ -14,7 +15,7 @@ from agent.forward.post import Poster
 from agent.http.endpoint import Reply
 from simulations.cluster.network.nftables import Rule, replace_rules
 from tests.support.agents import eventually, running
-from tests.support.forwarding import join, join_wan, serve, server
+from tests.support.forwarding import join, join_wan, serve, server, stats
 
 NOTICED_WITHIN = 35
 
@@ -29,11 +30,21 @@ def dropped(*ports):
         replace_rules([], local=True)
 
 
-def forgotten(*ports):
-    """The present connections to these ports get no more packets. New ones work."""
+def near_ends(*ports):
+    """Return the local ports of the present connections to these ports."""
     sockets = subprocess.check_output(["ss", "-Htn"], text=True).splitlines()
     ends = [[int(end.rpartition(":")[2]) for end in line.split()[3:5]] for line in sockets]
-    return dropped(*(near for near, far in ends if far in ports))
+    return [near for near, far in ends if far in ports]
+
+
+def forgotten(*ports):
+    """The present connections to these ports get no more packets. New ones work."""
+    return dropped(*near_ends(*ports))
+
+
+def unplugged(*ports):
+    """The servers at these ports receive nothing, and nothing that they send arrives."""
+    return dropped(*ports, *near_ends(*ports))
 
 
 @pytest.mark.parametrize("blocks", [False, True])
@@ -63,6 +74,96 @@ async def test_an_abandoned_request_does_not_arrive_after_the_repair(blocks):
             await poster.close()
 
         assert await late.get() == b""
+
+
+def sockets_to(port):
+    """Describe the connections to a port, with their timers."""
+    command = ["ss", "-Htnoi", "state", "established", f"dport = :{port}"]
+    return subprocess.check_output(command, text=True)
+
+
+async def until_probes_are_lost(*ports):
+    """Wait until no connection to these ports has had a packet for 1.5 s."""
+
+    def silences():
+        text = "".join(map(sockets_to, ports))
+        found = re.findall(r"lastack:(\d+)", text)
+        return list(map(int, found)) if len(found) == text.count("rto:") else [0]
+
+    await eventually(lambda: min(silences()) > 1500, every=0.1)
+
+
+async def keep_connections(sender, servers, target):
+    """Fire until each server has had an event."""
+
+    async def all_served():
+        assert (await sender.put(target)).status == 200
+        return all(stats(one).get("served") for one in servers)
+
+    await eventually(all_served)
+
+
+@pytest.mark.usefixtures("no_sync")
+@pytest.mark.parametrize(
+    ("dead_in", "query"),
+    [("west", "dc=west"), ("east", "dc=west"), ("west", "dc=west&receipts&wait=1s")],
+)
+async def test_an_event_avoids_the_kept_connections_of_dead_servers(dead_in, query):
+    async with AsyncExitStack() as stack:
+        sites = {"east": [], "west": []}
+        for dc, servers in sites.items():
+            for number in range(3 if dc == dead_in else 1):
+                servers.append(await stack.enter_async_context(server(f"{dc}{number}", dc)))
+        east, west = sites["east"][0], sites["west"][0]
+        web = await stack.enter_async_context(running("web", datacenter="east"))
+        for one in sites["east"]:
+            await join(web, one)
+            for other in sites["west"]:
+                await join_wan(one, other)
+        await keep_connections(web, sites[dead_in], f"/v1/event/fire/before?{query}")
+        ports = [one.server_port for one in sites[dead_in][1:]]
+
+        with unplugged(*ports):
+            await until_probes_are_lost(*ports)
+            for _ in range(16):
+                assert (await web.put(f"/v1/event/fire/after?{query}")).status == 200
+
+        assert [event.name for event in west.agent.events.recent()].count("after") == 16
+        assert "failed_attempts" not in stats(web) | stats(east)
+
+
+async def test_a_silent_server_is_still_asked_if_it_is_the_only_one(monkeypatch):
+    monkeypatch.setattr("agent.forward.post.CONNECT_TIMEOUT", 0.5)
+    async with server("east", "east") as east, server("west", "west") as west:
+        await join_wan(east, west)
+        await keep_connections(east, [west], "/v1/event/fire/before?dc=west")
+
+        with unplugged(west.server_port):
+            await until_probes_are_lost(west.server_port)
+            firing = asyncio.create_task(east.put("/v1/event/fire/after?dc=west"))
+            await eventually(lambda: "backoff:2" in sockets_to(west.server_port))
+
+        assert (await firing).status == 200
+
+
+@pytest.mark.usefixtures("no_sync")
+async def test_only_idle_connections_of_requests_for_another_datacenter_are_probed():
+    probed = []
+
+    async def handler(_call):
+        probed.append("keepalive" in sockets_to(one.server_port))
+        return Reply("done")
+
+    async with server("one", "dc1") as one, running("web") as web:
+        await join(web, one)
+        serve(handler, one, web)
+        await web.get("/x?dc=dc2")
+        assert "keepalive" in sockets_to(one.server_port)
+
+        await web.get("/x")
+
+        assert probed == [False]
+        assert "keepalive" not in sockets_to(one.server_port)
 
 
 @pytest.mark.timeout(120)

@@ -54,6 +54,8 @@ WATCH_CONNECT_TIMEOUT = 8.0
 KEEP_ALIVE = 15.0
 """Seconds to keep an idle connection. Servers keep it longer, so we never reuse a connection
 that they are about to close."""
+PROBE_DELAY = 0.1
+"""Seconds from an answer until probes are set up, so that a busy connection seldom pays for that."""
 MAX_REFUSAL = 200
 """Bytes of a server's refusal that are quoted in the error message."""
 MAX_TARGETS = 256
@@ -122,6 +124,7 @@ class Poster:
     def __init__(self, source: str = "") -> None:
         self._source, _, self._zone = source.partition("%")
         self._pools: dict[type[_ServerPool], aiohttp.ClientSession] = {}
+        self._probes_due: set[Address] = set()
         self._closed = False
 
     async def close(self) -> None:
@@ -180,12 +183,19 @@ class Poster:
 
     def probe(self, address: Address) -> None:
         """Probe a server on the connection that its answer has left idle, until that is reused."""
-        for sock in self._idle_sockets(address):
-            start_probes(sock)
+        if address not in self._probes_due:
+            self._probes_due.add(address)
+            asyncio.get_running_loop().call_later(PROBE_DELAY, self._start_probes, address)
 
     def is_silent(self, address: Address) -> bool:
         """Whether a server's machine has stopped answering the probes that `probe` started."""
-        return any(map(is_silent, self._idle_sockets(address)))
+        has_just_answered = address in self._probes_due
+        return not has_just_answered and any(map(is_silent, self._idle_sockets(address)))
+
+    def _start_probes(self, address: Address) -> None:
+        self._probes_due.remove(address)
+        for sock in self._idle_sockets(address):
+            start_probes(sock)
 
     def _idle_sockets(self, address: Address) -> Iterator[socket.socket]:
         ip, port = address

@@ -158,7 +158,7 @@ async def test_only_idle_connections_of_requests_for_another_datacenter_are_prob
         await join(web, one)
         serve(handler, one, web)
         await web.get("/x?dc=dc2")
-        assert "keepalive" in sockets_to(one.server_port)
+        await eventually(lambda: "keepalive" in sockets_to(one.server_port))
 
         await web.get("/x")
 

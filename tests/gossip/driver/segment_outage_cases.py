@@ -26,8 +26,6 @@ NO_REPAIR = {"push_pull_interval": 3600}
 """A periodic push/pull would bring an event sooner or later."""
 QUIET = NO_REPAIR | {"probe_interval": 3600, "gossip_interval": 3600}
 """The victims only answer, which spares the CPU."""
-EXPECTS_NEWS = False
-"""Whether the core brings an event to every survivor while the dead still count as alive."""
 
 
 @asynccontextmanager
@@ -101,8 +99,7 @@ async def play_outage(segment, stack, new_loop):
         with segment.on(number):
             ip("neighbor flush dev eth0")  # by themselves, the entries expire within a minute
     await run(sender.fire("failover"))
-    if EXPECTS_NEWS:
-        await until(lambda: informed == set(survivors))
+    await until(lambda: informed == set(survivors))
 
     async with asyncio.timeout(PATIENCE):
         while not (await run(call(sender.stats))).get("packets_unresolved"):

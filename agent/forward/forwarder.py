@@ -344,12 +344,12 @@ class Forwarder:
             untried *= 2  # a server drops some connections of a large burst
         # Blocking reads fail by the thousand, and their dials would fill a server's listen backlog.
         may_search = not (delivery.wait_ends and delivery.repeatable)
-        must_search = False
+        unreached: _FailedError | None = None
         for left in reversed(range(min(len(untried), ATTEMPTS))):
             server = untried[0]
+            if unreached and len(untried) > 1:
+                server = await self._first_reachable(untried, delivery, unreached)
             try:
-                if must_search and len(untried) > 1:
-                    server = await self._first_reachable(untried, delivery)
                 if server in known and server not in self.servers.of(server.dc):
                     return None  # it failed while an earlier one was tried
                 async with self._held_by(server, delivery):
@@ -366,7 +366,7 @@ class Forwarder:
                 if not left or (error.processed and not delivery.repeatable):
                     kind = UnansweredError if error.processed else NotSentError
                     raise kind(str(error)) from None
-                must_search = may_search and not error.processed
+                unreached = error if may_search and not error.processed else None
             else:
                 # A server that has lost etcd did nothing, and the next one may still reach it.
                 if not (left and server.is_elected and is_leaderless(answer)):
@@ -376,16 +376,18 @@ class Forwarder:
                 untried.remove(server)
         raise AssertionError("there is a candidate")
 
-    async def _first_reachable(self, servers: list[Server], delivery: _Delivery) -> Server:
-        """Return the first server that accepts a connection, or fail in the name of the first."""
+    async def _first_reachable(
+        self, servers: list[Server], delivery: _Delivery, last_error: _FailedError
+    ) -> Server:
+        """Return the first server that accepts a connection, or fail with the last attempt's error."""
         addresses = [server.address for server in servers]
         try:
             index = await self._poster.first_reachable(
                 addresses, blocks=bool(delivery.wait_ends), patience=delivery.patience
             )
-        except UnreachedError as error:
-            where = join_host_port(*addresses[0])
-            raise _FailedError(f"{UNREACHED}{where}: {error}", processed=False) from None
+        except UnreachedError:
+            self.stats["failed_attempts"] += 1
+            raise NotSentError(str(last_error)) from None
         return servers[index]
 
     def _held_by(self, server: Server, delivery: _Delivery) -> AbstractAsyncContextManager[None]:

@@ -235,10 +235,8 @@ class Poster:
                     happy_eyeballs_delay=NEXT_ADDRESS,
                     socket_factory=new_socket,
                 )
-        except TimeoutError:
-            raise UnreachedError("connect: timed out") from None
-        except OSError as error:
-            raise UnreachedError(why_unreachable(error)) from None
+        except OSError:  # also a timeout
+            raise UnreachedError("no server accepts a connection") from None
         sock.close()
         return indexes[sock]
 

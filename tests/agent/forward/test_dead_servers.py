@@ -78,3 +78,15 @@ async def test_an_event_that_a_paused_server_holds_goes_to_no_other(monkeypatch)
 
         assert answer.text.endswith("the event may have been fired")
         assert fired(west[2:]) == []
+
+
+@pytest.mark.slow
+async def test_the_error_gives_the_reason_of_the_server_that_it_names(monkeypatch):
+    async with east_and_west(4, monkeypatch) as (east, west):
+        port = west[0].server_port
+        cut_off(west[1:])
+        await machine_of(west[0]).kill()
+
+        answer = await east.ask("PUT", FIRE, seconds=3.1)
+
+        assert answer.text.endswith(f"{machine_of(west[0]).ip}:{port}: connect: connection refused")

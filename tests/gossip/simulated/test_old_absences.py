@@ -151,3 +151,11 @@ def test_a_jump_of_the_clock_raises_a_doubt_only_once():
 
     assert world.hosts["a"].node.stats["failure_fetches"] == fetches
     assert left_at(joined(world, "d", world.hosts["b"]))
+
+
+def test_an_absence_that_a_start_has_renewed_reaches_a_newcomer():
+    world = pool_without_c("ac")
+    stop(world, "a")
+    world.run(25 * 3600)
+
+    assert left_at(joined(world, "d", start(world, "a")))

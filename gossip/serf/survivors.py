@@ -8,11 +8,15 @@ survivors again whenever it has news. Here only B still runs:
 
     A sees                       A sends to B    A sends to C
     signs of an outage           a call          a call
+    B's answer                   a call, a call  nothing
     B's answer                   nothing         nothing
     its own new tags             a call          nothing
     B's answer                   A's tags        nothing
     an event                     a call          nothing
     an event, 2 minutes later    nothing         nothing
+
+Those next calls tell B of the outage. The first call does not, because A may be the one that is cut off or
+overloaded. It would then have the whole pool call it, and lose the refutations that it needs in that flood.
 
 Gossip goes on as ever, and silence here accuses nobody. These rules keep the news from doing harm:
 
@@ -21,8 +25,8 @@ Gossip goes on as ever, and silence here accuses nobody. These rules keep the ne
 * No suspicion and no verdict is passed on. From inside, a few members that are cut off look like
   survivors, and would confirm each other's suspicions.
 * A member's alive message is passed on only if that member has answered too, so nobody is revived.
-* A query is repeated only to a process that is older than the query. A younger one may have run it
-  before a restart.
+* A query is repeated only to a process that was in the pool when it was asked. A later one is not
+  meant, and may have run it before a restart.
 * A call says how long the outage still lasts, and never renews it. So calls cannot keep each other going.
 
 Serf, Consul and releases up to 0.9.7 answer no call. Intents are not passed on, so a force-leave
@@ -33,6 +37,7 @@ The statistics count ``survivor_searches`` and ``survivor_calls``.
 
 from __future__ import annotations
 
+from functools import partial
 from math import floor, inf
 from typing import TYPE_CHECKING
 
@@ -63,6 +68,8 @@ FANOUT = 12
 """Survivors that are called for news."""
 MAX_CHANGES = 64
 """The latest changes of members that are passed on."""
+NO_OUTAGE = 1
+"""The seconds in the call of a node that knows of no outage. It only asks for an answer."""
 
 # These durations are multiples of the probe interval.
 LASTS = 120
@@ -86,7 +93,10 @@ class Survivors:
         self._interval = membership.config.probe_interval
         self._runs = runs
         self._queries = queries
-        self._started_at = now
+        self._watch = membership.transitions.outage_watch
+        self._joined_at = now  # when this process was last alone
+        self._searched_at = -inf
+        self._has_announced = False  # the calls of that search said that there is an outage
         self._ends_at = -inf
         self._shared_at: dict[str, float] = {}  # when each survivor was last sent the changes
         self._changed_at: dict[str, float] = {}  # by member, the latest last
@@ -101,20 +111,24 @@ class Survivors:
     # The outage
 
     def search(self, now: float) -> None:
-        """Begin or prolong an outage, and call some members to find its survivors."""
+        """Call some members. A prompt answer begins or prolongs an outage."""
         if not is_capable(self._local.own.info.meta):
             return
         self._local.stats["survivor_searches"] += 1
         former = self.known(now)
         self._shared_at.clear()  # they may have died since
-        self._prolong(inf, now)
-        self._call([*former, *self._local.table.choose(SEARCHED, self._may_answer)], now)
+        self._searched_at = now
+        self._has_announced = self._remaining(now) > NO_OUTAGE
+        called = [*former, *self._local.table.choose(SEARCHED, self._may_answer)]
+        self._call(called, now)
         if len(self._local.table) > SEARCHED:
-            self._local.timers.call_at(now + CALL_PAUSE * self._interval, self._widen)
+            widen = partial(self._widen, {record.info.name for record in called})
+            self._local.timers.call_at(now + CALL_PAUSE * self._interval, widen)
 
-    def _widen(self, now: float) -> None:
+    def _widen(self, called: set[str], now: float) -> None:
         if len(self.known(now)) < FEW:
-            self._call(self._local.table.choose(SEARCHED_WIDELY, self._may_answer), now)
+            chosen = self._local.table.choose(SEARCHED_WIDELY, self._may_answer)
+            self._call((record for record in chosen if record.info.name not in called), now)
 
     def _prolong(self, seconds: float, now: float) -> None:
         is_new = now >= self._ends_at
@@ -124,14 +138,18 @@ class Survivors:
             self._shared_at.clear()
             self.note_news(now)
 
+    def _remaining(self, now: float) -> int:
+        return floor(max(self._ends_at - now, NO_OUTAGE))
+
     def hear(self, message: Announce, now: float) -> None:
         """Note a call or an answer, and send its sender the news."""
         record = self._local.table.get(message.sender)
         if not message.uptime or record is None or not self._may_answer(record):
             return
         if message.outage:
-            self._prolong(message.outage, now)
-            self._announce(record, 0, now)
+            self._hear_call(record, message.outage, now)
+        elif now < self._searched_at + self._interval:
+            self._hear_prompt_answer(record, now)
         if now >= self._ends_at:
             return
         is_new = message.sender not in self._shared_at
@@ -140,7 +158,26 @@ class Survivors:
         if is_new and message.sender in self._changes(now):
             self.note_change(record, now)  # only now may its alive message be passed on
 
+    def _hear_call(self, caller: Record, outage: int, now: float) -> None:
+        if outage > NO_OUTAGE:
+            self._prolong(outage, now)
+        self._announce(caller, 0, now)
+
+    def _hear_prompt_answer(self, survivor: Record, now: float) -> None:
+        """The silent members are not explained by a fault of our own, so there is an outage."""
+        self._watch.note_contact()
+        self._prolong(inf, now)
+        if not self._has_announced and survivor.info.name not in self._shared_at:
+            self._call([survivor], now)
+
     # News
+
+    def note_join(self, record: Record, now: float) -> None:
+        """Note that a member has joined or returned. No earlier query is meant for it."""
+        if self._local.table.alive <= 2:
+            self._joined_at = now
+        self._queries.repeat_none_to(record.info.name)
+        self.note_change(record, now)
 
     def note_change(self, record: Record, now: float) -> None:
         """Note that a member has joined, returned, left or changed its tags."""
@@ -161,6 +198,8 @@ class Survivors:
 
     def _call_for_news(self, now: float) -> None:
         self._is_round_due = False
+        if now >= self._ends_at:
+            return
         known = self.known(now)
         called = self._local.rng.sample(known, min(FANOUT, len(known)))
         unheard = (
@@ -198,13 +237,12 @@ class Survivors:
         return [record for record in records if record and self._may_answer(record)]
 
     def _call(self, records: Iterable[Record], now: float) -> None:
-        if now + 1 <= self._ends_at:
-            for record in dict.fromkeys(records):
-                self._local.stats["survivor_calls"] += 1
-                self._announce(record, floor(self._ends_at - now), now)
+        for record in dict.fromkeys(records):
+            self._local.stats["survivor_calls"] += 1
+            self._announce(record, self._remaining(now), now)
 
     def _announce(self, record: Record, outage: int, now: float) -> None:
-        uptime = min(max(floor(1000 * (now - self._started_at)), 1), U32_MAX)
+        uptime = min(max(floor(1000 * (now - self._joined_at)), 1), U32_MAX)
         message = Announce(self._local.config.name, self._runs.digest, outage, uptime)
         parts = [addressed_to(record.info.name), UserMessage(message.encode()).encode()]
         self._sender.send_to(record, parts)

@@ -146,8 +146,8 @@ class Announce:
     The other two fields are for `gossip.serf.survivors`, and are left out if they are 0.
 
     Attributes:
-        outage: the seconds for which an outage still lasts. It asks for an answer.
-        uptime: the milliseconds for which the sender's process has run, at least.
+        outage: the seconds for which an outage still lasts. It asks for an answer; 1 does only that.
+        uptime: the milliseconds since the sender's process was last alone, at least.
     """
 
     sender: str

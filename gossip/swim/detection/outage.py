@@ -31,6 +31,8 @@ REFUTATION_TIME = 0.5
 """Probe timeouts within which a live suspect has nearly always refuted."""
 PAUSE = 10
 """Probe intervals between two reports."""
+LONELY_PAUSE = 30
+"""The same while nobody has answered since. The calls of a stalled network would pile up."""
 SHARE = 10
 """Gossip needs no help while under 1/SHARE of its targets are silent."""
 
@@ -41,7 +43,16 @@ class OutageWatch:
     def __init__(self, local: LocalState, delegate: Delegate) -> None:
         self._local = local
         self._delegate = delegate
-        self._quiet_until = -inf
+        self._reported_at = -inf
+        self._pause = PAUSE
+
+    @property
+    def _quiet_until(self) -> float:
+        return self._reported_at + self._pause * self._local.config.probe_interval
+
+    def note_contact(self) -> None:
+        """Note that a member has answered in time, so that this node is not cut off."""
+        self._pause = PAUSE
 
     @property
     def _patience(self) -> float:
@@ -80,7 +91,7 @@ class OutageWatch:
 
     def _report(self, now: float) -> None:
         if now >= self._quiet_until:
-            self._quiet_until = now + PAUSE * self._local.config.probe_interval
+            self._reported_at, self._pause = now, LONELY_PAUSE
             self._delegate.notify_outage(now)
 
 

@@ -39,8 +39,9 @@ def test_survivors():
     with history(survivors) as row:
         node.survivors.search(rig.now)
         row("signs of an outage", *sent())
-        answer()
-        row("B's answer", *sent())
+        for _ in range(2):
+            answer()
+            row("B's answer", *sent())
         node.set_tags({"role": "primary"}, rig.now)
         row("its own new tags", *sent())
         answer()

@@ -6,9 +6,11 @@ import pytest
 
 from gossip.events import MemberFailed, QueryReceived, UserEvent
 from gossip.swim.members import Status
+from simulations.experiments.scenarios.support.blocked import BlockedWorld
 from simulations.world.joined import join_at_once
 from simulations.world.switches import Component, without
 from simulations.world.world import World
+from tests.support.rigs import NodeRig
 
 pytestmark = pytest.mark.slow
 
@@ -124,6 +126,20 @@ def test_three_members_that_are_cut_off_list_about_as_many_failures_as_without_c
     assert now <= 1.5 * before
 
 
+def test_members_whose_packets_are_held_up_get_no_flood_of_calls():
+    """It would fill their sockets, and they would lose the refutations of their suspicions."""
+    world = BlockedWorld(128, 1)
+    world.run(15)
+    slow, healthy = list(world.hosts.values())[:4], list(world.hosts.values())[4:]
+
+    for host in slow:
+        world.block(host, 25)
+    world.run(30)
+
+    assert total(slow, "survivor_searches") == len(slow)
+    assert total(healthy, "survivor_calls") == 0
+
+
 @pytest.mark.parametrize("fault", ["loss", "slow members"])
 def test_the_calls_cause_no_false_failure(fault):
     world, hosts = pool(30)
@@ -201,6 +217,38 @@ def test_a_query_that_has_closed_is_not_repeated():
     assert hosts[1].told(QueryReceived) == []
 
 
+@pytest.mark.parametrize("is_new", [False, True], ids=["restarted", "new"])
+def test_a_query_is_not_repeated_to_an_older_process_that_joins_later(is_new):
+    world, hosts = pool(12)
+    later = world.add("new") if is_new else world.restart(hosts[2])
+    later.loss_in = 1.0
+    world.run(0.1)
+    world.ask(hosts[0], "reboot", request_ack=True, timeout=30.0)
+    world.run(2.5)
+    lose_power(world, hosts[7:])
+
+    later.loss_in = 0.0
+    world.join(later, hosts[1], ignore_old=True)
+    world.run(15)
+
+    assert later.told(QueryReceived) == []
+
+
+def test_an_asker_that_was_paused_past_the_timeout_repeats_nothing():
+    world, hosts = pool(12)
+    world.network.partition("cut", [[hosts[1].name]])
+    lose_power(world, hosts[7:])
+    world.ask(hosts[0], "reboot", request_ack=True, timeout=6.0)
+    world.run(3)
+    world.pause(hosts[0], 4)
+    world.run(3.5)
+
+    world.network.mend()
+    world.run(10)
+
+    assert hosts[1].told(QueryReceived) == []
+
+
 @pytest.mark.parametrize("is_serf", [True, False])
 @pytest.mark.parametrize("seed", range(5))
 def test_another_pool_at_a_survivors_address_gets_no_news_from_the_calls(seed, is_serf):
@@ -264,3 +312,12 @@ def test_survivors_that_run_serf_get_an_event_no_later():
     now, before = with_and_without(lambda: median(map(seconds, range(30))))
 
     assert now <= before
+
+
+def test_a_message_that_does_not_fit_beside_the_recipients_name_is_left_out():
+    rig = NodeRig(udp_buffer_size=1200)
+    rig.learn("b" * 100)
+
+    rig.m.sender.send_named(rig.m.table.get("b" * 100), [bytes(1150), bytes(600), bytes(600)])
+
+    assert [len(packet) < 800 for packet, _ in rig.node.take_packets()] == [True, True]

@@ -18,7 +18,8 @@ survivors again whenever it has news. Here only B still runs:
 Those next calls tell B of the outage. The first call does not, because A may be the one that is cut off or
 overloaded. It would then have the whole pool call it, and lose the refutations that it needs in that flood.
 
-Gossip goes on as ever, and silence here accuses nobody. These rules keep the news from doing harm:
+Gossip goes on as ever, also for news that a call has brought first, since Serf depends on it. Silence
+here accuses nobody. These rules keep the news from doing harm:
 
 * A call has no news. That follows only a message that has just come from the member, which sends none
   unless it lists us. So neither another pool at its address gets any, nor a process that has not joined.
@@ -30,7 +31,7 @@ Gossip goes on as ever, and silence here accuses nobody. These rules keep the ne
 * A call says how long the outage still lasts, and never renews it. So calls cannot keep each other going.
 
 Serf, Consul and releases up to 0.9.7 answer no call. Intents are not passed on, so a force-leave
-spreads only by gossip and push/pull.
+spreads only by gossip and push/pull. A survivor that misses a short-lived member's join never lists it.
 
 The statistics count ``survivor_searches`` and ``survivor_calls``.
 """
@@ -49,7 +50,7 @@ from gossip.wire.messages import Dead, UserMessage
 from gossip.wire.pull import Announce
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Hashable, Iterable
 
     from gossip.serf.event_log.runs import Runs
     from gossip.serf.queries.outgoing import QueryManager
@@ -68,6 +69,8 @@ FANOUT = 12
 """Survivors that are called for news."""
 MAX_CHANGES = 64
 """The latest changes of members that are passed on."""
+MAX_EARLY = 512
+"""Events and queries that are remembered until their gossip arrives."""
 NO_OUTAGE = 1
 """The seconds in the call of a node that knows of no outage. It only asks for an answer."""
 
@@ -100,7 +103,8 @@ class Survivors:
         self._ends_at = -inf
         self._shared_at: dict[str, float] = {}  # when each survivor was last sent the changes
         self._changed_at: dict[str, float] = {}  # by member, the latest last
-        self._called_at = -inf
+        self._early: dict[Hashable, None] = {}
+        self._heard_at = self._called_at = -inf
         self._searched_for_query_at = -inf
         self._is_round_due = False
 
@@ -146,6 +150,7 @@ class Survivors:
         record = self._local.table.get(message.sender)
         if not message.uptime or record is None or not self._may_answer(record):
             return
+        self._heard_at = now
         if message.outage:
             self._hear_call(record, message.outage, now)
         elif now < self._searched_at + self._interval:
@@ -226,6 +231,21 @@ class Survivors:
     def _changes(self, now: float) -> dict[str, float]:
         oldest = now - RECENT * self._interval
         return {name: at for name, at in self._changed_at.items() if at >= oldest}
+
+    # News that has overtaken its gossip
+
+    def note_early(self, news: Hashable, now: float) -> None:
+        """Note an event or a query that did not come by gossip, if a call may have brought it."""
+        if now < self._heard_at + RECENT * self._interval:
+            self._early[news] = None
+            if len(self._early) > MAX_EARLY:
+                del self._early[next(iter(self._early))]
+
+    def take_early(self, news: Hashable) -> bool:
+        """Whether this is the first gossiped copy of such news, which is still to be passed on."""
+        is_early = news in self._early
+        self._early.pop(news, None)
+        return is_early
 
     # Sending
 

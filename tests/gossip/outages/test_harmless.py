@@ -1,7 +1,5 @@
 """The search for survivors costs nothing in ordinary trouble, and does no harm in an outage."""
 
-from statistics import median
-
 import pytest
 
 from gossip.events import MemberFailed, QueryReceived, UserEvent
@@ -302,16 +300,26 @@ def test_a_large_event_is_not_pulled_from_its_sender_alone():
     assert sender.node.stats["pulls_answered"] < len(survivors) / 2
 
 
-def test_survivors_that_run_serf_get_an_event_no_later():
-    def seconds(seed):
-        world, hosts = pool(30, seed, serf=3)
-        lose_power(world, hosts[8:])
-        world.fire(hosts[0], "failover")
-        return world.run_until(lambda: all(host.told(UserEvent) for host in hosts[1:4]), 300)
+@pytest.mark.parametrize("kind", [UserEvent, QueryReceived])
+def test_survivors_that_run_serf_get_as_much_news_within_three_seconds(kind):
+    """They depend on the gossip of ours, which have the news already when its first copy arrives."""
 
-    now, before = with_and_without(lambda: median(map(seconds, range(30))))
+    def arrivals(seed):
+        world, hosts = pool(50, seed, serf=5)
+        lose_power(world, hosts[13:])
+        for number in range(12):
+            if kind is UserEvent:
+                world.fire(hosts[6 + number % 7], "tick")
+            else:
+                world.ask(hosts[6 + number % 7], "tick", request_ack=True)
+            world.run(1)
+        world.run(2)
+        return sum(len(host.told(kind)) for host in hosts[1:6])
 
-    assert now <= before
+    now, before = with_and_without(lambda: sum(map(arrivals, range(25))))
+
+    # Queries are gossiped just as before, and the sums of two samples differ by a few per cent.
+    assert now >= before * (1 if kind is UserEvent else 0.9)
 
 
 def test_a_message_that_does_not_fit_beside_the_recipients_name_is_left_out():

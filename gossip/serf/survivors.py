@@ -3,7 +3,7 @@
 The dead count as alive until probes have met them, which can take minutes, and meanwhile they get
 most copies of each broadcast. So a node that sees signs of an outage (`gossip.swim.detection.outage`)
 *calls* up to 64 members, and each that answers is a *survivor*. Calls and answers are an `Announce`,
-whose digest makes the receiver pull the events that it lacks. For two minutes, a node calls some
+whose digest makes the receiver pull the events that it lacks. For up to two minutes, a node calls some
 survivors again whenever it has news. Here only B still runs:
 
     A sees                       A sends to B    A sends to C
@@ -77,6 +77,8 @@ NO_OUTAGE = 1
 # These durations are multiples of the probe interval.
 LASTS = 120
 """How long an outage lasts after its last sign: the longest suspicion, and the gossip to the dead."""
+QUIET = 20
+"""The time after its last sign from which it ends early, once no silent member gets gossip."""
 RECENT = 10
 """How long a change of a member is news, and the pause between two searches for queries."""
 GOSSIP_FIRST = 0.05
@@ -94,6 +96,7 @@ class Survivors:
         self._local = membership.local
         self._sender = membership.sender
         self._interval = membership.config.probe_interval
+        self._longest = LASTS * self._interval + membership.config.silence_grace
         self._runs = runs
         self._queries = queries
         self._watch = membership.transitions.outage_watch
@@ -136,11 +139,17 @@ class Survivors:
 
     def _prolong(self, seconds: float, now: float) -> None:
         is_new = now >= self._ends_at
-        longest = LASTS * self._interval + self._local.config.silence_grace
-        self._ends_at = max(self._ends_at, now + min(seconds, longest))
+        self._ends_at = max(self._ends_at, now + min(seconds, self._longest))
         if is_new:
             self._shared_at.clear()
             self.note_news(now)
+
+    def _is_over(self, now: float) -> bool:
+        """Whether the outage has run out, or has had no sign lately and gossip wastes no more copies."""
+        is_recent = now < self._ends_at - self._longest + QUIET * self._interval
+        if now >= self._ends_at:
+            return True
+        return not is_recent and not self._sender.dissemination.has_doubtful_target(now)
 
     def _remaining(self, now: float) -> int:
         return floor(max(self._ends_at - now, NO_OUTAGE))
@@ -177,21 +186,36 @@ class Survivors:
 
     # News
 
-    def note_join(self, record: Record, now: float) -> None:
-        """Note that a member has joined or returned. No earlier query is meant for it."""
+    def note_join(self, record: Record, now: float, *, is_return: bool) -> None:
+        """Note that a member has joined or returned. No earlier query is meant for it.
+
+        A return is news only at the member's seed. Otherwise all would call all when a partition heals.
+        """
         if self._local.table.alive <= 2:
             self._joined_at = now
         self._queries.repeat_none_to(record.info.name)
-        self.note_change(record, now)
+        if not is_return:
+            self.note_change(record, now)
+
+    def note_join_request(self, name: str, now: float) -> None:
+        """Note that a member has joined through this node."""
+        for record in self._callable([name]):
+            self.note_change(record, now)
 
     def note_change(self, record: Record, now: float) -> None:
-        """Note that a member has joined, returned, left or changed its tags."""
+        """Note that a member has joined, left or changed its tags."""
         name = record.info.name
         self._changed_at.pop(name, None)
         self._changed_at[name] = now
         if len(self._changed_at) > MAX_CHANGES:
             del self._changed_at[next(iter(self._changed_at))]
         self.note_news(now)
+
+    def forget_news(self) -> None:
+        """Forget all news and survivors, because they are older than this node's clock says."""
+        self._changed_at.clear()
+        self._shared_at.clear()
+        self._queries.stop_repeats()
 
     def note_news(self, now: float) -> None:
         """Call some survivors soon, if there is an outage."""
@@ -203,7 +227,8 @@ class Survivors:
 
     def _call_for_news(self, now: float) -> None:
         self._is_round_due = False
-        if now >= self._ends_at:
+        if self._is_over(now):
+            self._ends_at = -inf
             return
         known = self.known(now)
         called = self._local.rng.sample(known, min(FANOUT, len(known)))

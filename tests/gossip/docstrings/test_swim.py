@@ -3,13 +3,35 @@
 from gossip.swim import merge, suspicion, transitions
 from gossip.swim.addresses import reclaim_name
 from gossip.swim.addresses.claims import ID_TAG
-from gossip.swim.detection import early_verdict
+from gossip.swim.detection import early_verdict, return_check
+from gossip.swim.evidence import Way
 from gossip.swim.members import Status
-from gossip.wire.messages import Ack, Dead, IndirectPing, Nack, Ping, PushPullNode, Suspect
+from gossip.swim.runtime.sliced_jobs import Job
+from gossip.wire.messages import (
+    Ack,
+    Dead,
+    IndirectPing,
+    Nack,
+    Ping,
+    PushPull,
+    PushPullNode,
+    Suspect,
+)
 from gossip.wire.values import encode_tags
 from tests.gossip.docstrings.history import history
 from tests.support import internals
-from tests.support.rigs import PORT, VSN, SwimRig, address_of, alive, answer, ip_of, read_stream
+from tests.support.rigs import (
+    PORT,
+    VSN,
+    NodeRig,
+    SwimRig,
+    address_of,
+    alive,
+    answer,
+    finish,
+    ip_of,
+    read_stream,
+)
 
 STEP = 0.005
 
@@ -152,3 +174,37 @@ def test_early_verdict():
             while a.now < start + until:
                 step()
             row(f"resets until {until} s", status_of_b(a))
+
+
+def test_return_check():
+    rig = NodeRig(tcp_ping=False)
+    rig.learn(*"BCD")
+    rig.m.prober.stop()
+    rig.m.state_exchange.has_met = True
+    for name in "BC":
+        rig.believe(Dead(1, name, "D"))
+    rig.advance(60)
+    rig.quiet()
+    for _ in range(9):
+        rig.m.prober.next_to_probe(rig.now)
+    pings = {}
+
+    def seen():
+        new = {one.node: one.seq_no for one, _ in rig.sent() if isinstance(one, Ping)}
+        pings.update(new)
+        return ", ".join(new) or "nobody", *(rig.status(name).name.lower() for name in "BC")
+
+    with history(return_check) as row:
+        nodes = [PushPullNode(name, ip_of(name), PORT, b"", 1, Status.ALIVE, VSN) for name in "DBC"]
+        job = Job(Way.EXCHANGE, address_of("D"))
+        state = PushPull(False, nodes, b"")
+        rig.m.state_exchange.merge(state, job, join=False, ignore_old=False, dialed=True)
+        finish(job, rig.now)
+        row("D's state, with B and C alive", *seen())
+        rig.hear(Ack(pings["C"]))
+        rig.advance(0.02)
+        row("C's ack", *seen())
+        rig.advance(3.1)
+        row("3 s pass", *seen())
+        rig.hear(alive("B", 1))
+        row("gossip that B is alive", *seen())

@@ -20,6 +20,7 @@ from simulations.campaign.checkers import CHECKERS
 from simulations.campaign.faults import Faults
 from simulations.campaign.moves import with_moves
 from simulations.campaign.skipped import has_liar, skipped_invariants
+from simulations.campaign.sleepers import with_sleeper
 from simulations.campaign.strangers import reuse_steps
 from simulations.plans.maker import MEAN_GAP, Maker
 from simulations.plans.plan import Plan, Step
@@ -83,6 +84,7 @@ COVERAGE = {
     "suspected": "a node was suspected",
     "declared_dead": "a node was declared dead",
     "early_verdicts": "a killed process was declared dead early",
+    "returns_unconfirmed": "a stale state listed a member that had ended",
     "refuted": "a node refuted a suspicion",
     "stalls": "a node noticed that it had been stopped",
     "probes_failed": "a probe failed",
@@ -179,7 +181,7 @@ def plan_of(seed: int, minutes: float) -> tuple[Plan, str]:
         allow_no_effect=True,
         steps=tuple(steps),
     )
-    return with_bursts(with_moves(plan, seed), seed), profile
+    return with_sleeper(with_bursts(with_moves(plan, seed), seed), seed), profile
 
 
 def is_from_campaign(plan: Plan) -> bool:

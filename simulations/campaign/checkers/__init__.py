@@ -33,6 +33,7 @@ from simulations.campaign.checkers.membership import (
 from simulations.campaign.checkers.moves import LiveHolderStays
 from simulations.campaign.checkers.pools import NoForeignMessage
 from simulations.campaign.checkers.receipts import LargeEventsArePulled, ReceiptLimits, TrueReceipts
+from simulations.campaign.checkers.revivals import NoRevival
 from simulations.campaign.checkers.telling import (
     Events,
     EventsMatchTable,
@@ -47,7 +48,7 @@ if TYPE_CHECKING:
 __all__ = ["CHECKERS"]
 
 CHECKERS: tuple[type[Checker], ...] = (
-    LiveHolderStays,
+    LiveHolderStays, NoRevival,
     IncarnationMonotonic, OnlyOwnerIncrements, NoResurrection, LegalTransitions,
     OneMetaPerIncarnation, SelfAlive, UniqueName, LTimes, Events, NoForeignMember, BoundedState,
     NoForeignMessage,

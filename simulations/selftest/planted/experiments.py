@@ -237,6 +237,16 @@ LAST_WORDS = Plan(
     ),
 )
 """The partition outlasts the leave, but not the hand-over."""
+OVERSLEPT = Plan(
+    nodes=5,
+    seconds=110,
+    steps=(
+        Step(at=10, do="partition", nodes="node-003", seconds=70),
+        Step(at=10, do="pause", nodes="node-003", seconds=70),
+        Step(at=11, do="kill", nodes="node-004"),
+    ),
+)
+"""The sleeper wakes after the others have reaped the dead member's record."""
 SEED_NAME_LATE = Plan(
     nodes=3,
     seconds=30,

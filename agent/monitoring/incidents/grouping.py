@@ -43,7 +43,7 @@ from agent.monitoring.incidents.flapping import Flapping
 from agent.monitoring.incidents.impaired import Impaired
 from agent.monitoring.incidents.incident import Ending, Kind
 from agent.monitoring.incidents.lone_start import LoneStart
-from agent.monitoring.incidents.missing import end_missing, fault_of, newly_late, open_missing
+from agent.monitoring.incidents.missing import LateMembers, end_missing, fault_of, open_missing
 from agent.monitoring.incidents.open_entries import RUNNING, groups, is_presumed
 from agent.monitoring.incidents.partitions import Fault, Partitions, Phase
 from agent.monitoring.incidents.routine import Routine
@@ -123,6 +123,7 @@ class Grouping:
         self._partitions = Partitions(pool, entries, roll_call.with_evidence)
         self._flapping = Flapping(pool, entries, now)
         self._impaired = Impaired(pool, entries)
+        self._late_members = LateMembers(pool, entries)
         self._lone_start = LoneStart(pool, entries, now)
         self._resumed = set(entries.by_failed_member())  # down before this start
 
@@ -336,7 +337,7 @@ class Grouping:
         is_unsure = was_late or self._met_at is None
         if is_unsure and schedule.waits_until(self._started_at + RESUME_TIMEOUT):
             return
-        late = newly_late(self._pool, self.entries, schedule)
+        late = self._late_members.find(schedule)
         if self._met_at is None:
             self._lone_start.add([absent.name for absent in late])
         else:

@@ -91,11 +91,17 @@ class CatalogOfNode(Protocol):
 
 
 class StoredCatalog:
-    """The entries of `node` in this server's own store."""
+    """The entries of `node` in this server's own store. `amend` completes each registration."""
 
-    def __init__(self, store: Store, node: str) -> None:
+    def __init__(
+        self,
+        store: Store,
+        node: str,
+        amend: Callable[[Registration], Registration] = lambda write: write,
+    ) -> None:
         self._store = store
         self._node = node
+        self._amend = amend
 
     async def read(self) -> NodeState:
         """See `CatalogOfNode`."""
@@ -110,7 +116,7 @@ class StoredCatalog:
         """See `CatalogOfNode`."""
         try:
             if isinstance(write, Registration):
-                await self._store.register(write)
+                await self._store.register(self._amend(write))
             else:
                 await self._store.deregister(write)
         except OverloadError:

@@ -273,3 +273,19 @@ async def test_the_next_leader_on_etcd_removes_a_dead_successor(tmp_path, monkey
             await eventually(lambda: b.agent.leads, within=30)
             await eventually(lambda: not b.store.catalog.node("web"), within=30)
             assert (await b.get("/v1/health/service/shop?passing")).json == []
+
+
+@pytest.mark.system
+async def test_a_server_on_etcd_gets_a_provisional_check_only_with_a_service(tmp_path):
+    """Scripts take a new server's serfHealth for the sign that it is ready."""
+    async with etcd_cluster(tmp_path) as etcd, server("a", "dc1", store=etcd.url()) as a:
+        await eventually(lambda: a.agent.leads)
+        async with server("outside", "dc1", store=etcd.url()) as outside:
+            catalog = outside.store.catalog
+            await eventually(lambda: catalog.node("outside"))
+            assert catalog.check("outside", "serfHealth") is None
+
+            await outside.put("/v1/agent/service/register", b'{"Name": "shop"}')
+
+            await eventually(lambda: catalog.instances("shop"))
+            assert catalog.check("outside", "serfHealth").output == UNADMITTED

@@ -11,8 +11,10 @@ import pytest
 from gossip import Cluster, Config, MemberStatus, UserEvent
 from gossip.serf.snapshot import Snapshot
 from gossip.wire.address import join_host_port
+from simulations.local.agent import our_agent
 from simulations.local.wait import eventually
 from tests.support.peers import collect_events, user_events
+from tests.support.prerequisites import require_release
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -70,6 +72,7 @@ async def test_a_genuine_serf_starts_from_our_file_and_finds_its_pool(
 
     await eventually(written, within=30, what="the failure and both events in the file")
     await moving.close()
+    assert sum(line.startswith("#had: ") for line in lines_of(path)) == 2
     clock = Snapshot.replay(path.read_bytes()).clock
     await stays.fire("missed", b"3")
 
@@ -87,6 +90,34 @@ async def test_a_genuine_serf_starts_from_our_file_and_finds_its_pool(
     assert "Re-joined to previously known node: stays" in log
     assert "Unrecognized snapshot line" not in log
     assert "Failed to parse" not in log
+
+
+async def test_release_0_9_7_starts_from_our_file_and_finds_its_pool(
+    tmp_path: Path, tmp_path_factory: pytest.TempPathFactory, ports: Ports, start_ours: StartOurs
+) -> None:
+    command = require_release("fa981cc7", tmp_path_factory)
+    old = our_agent("old", ports=ports, folder=tmp_path, server=False, command=command, fork=True)
+    path = old.folder / "data" / "serf" / "local.snapshot"
+    path.parent.mkdir(parents=True)
+    stays = await start_ours("stays", reconnect_interval=600.0)
+    moving = await start_ours("old", path, port=old.gossip[1])
+    await moving.join([join_host_port(*stays.local_address)])
+    await stays.fire("seen")
+    await eventually(lambda: "event-clock: 1" in lines_of(path), within=30, what="it in the file")
+    await moving.close()
+    assert any(line.startswith("#had: ") for line in lines_of(path))
+    await stays.fire("missed")
+
+    async def delivered() -> list[str]:
+        return [entry.get("Name") for entry in (await old.feed())[0]]
+
+    try:
+        await old.restart(30)
+        await eventually(delivered, within=30, what=old.process.tail)
+        assert await delivered() == ["missed"]
+        assert "damaged" not in old.process.log.read_text(errors="replace")
+    finally:
+        await old.process.close()
 
 
 async def test_we_start_from_a_genuine_serfs_file_and_find_its_pool(

@@ -21,7 +21,7 @@ class Census:
     Attributes:
         last: the last change of each member.
         counts: the number of members in each state.
-        newest_at: the time of the newest change, or None without members.
+        newest: the newest change, or None without members.
     """
 
     def __init__(self, latest: Mapping[str, Change], shows: Callable[[str], bool] | None) -> None:
@@ -30,7 +30,7 @@ class Census:
         for change in self.last.values():
             self._by_state[change.after].append(change)
         self.counts = {state: len(changes) for state, changes in self._by_state.items()}
-        self.newest_at = max(map(attrgetter("at"), self.last.values()), default=None)
+        self.newest = max(self.last.values(), key=attrgetter("at"), default=None)
 
     def changes_to(self, *states: State) -> list[Change]:
         """Return the last changes of the members in these states, oldest first."""

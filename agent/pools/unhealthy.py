@@ -133,8 +133,8 @@ class UnhealthyMembers:
         """
         if abs(time.time() - made_at(key)) < NEWS_TIME:
             return True
-        changed_at = self._pool.history.census().newest_at
-        return changed_at is not None and now - changed_at > MAX_GATHERING
+        newest = self._pool.history.census().newest
+        return newest is not None and now - newest.at > MAX_GATHERING
 
 
 def _failing(keys: dict[str, KeyState]) -> set[str]:

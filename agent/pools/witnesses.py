@@ -7,7 +7,6 @@ always fits into a packet and reveals no third member.
 from __future__ import annotations
 
 import struct
-import time
 from typing import TYPE_CHECKING, NamedTuple
 
 from gossip.events import QueryAnswer
@@ -48,9 +47,10 @@ async def testify(cluster: Cluster, query: QueryReceived) -> bytes | None:
     """Answer a query from the journal."""
     if len(query.payload) <= _QUESTION.size:
         return None
-    start = time.monotonic() - _QUESTION.unpack_from(query.payload)[0]
+    seconds = _QUESTION.unpack_from(query.payload)[0]
     name = query.payload[_QUESTION.size :].decode("utf-8", "surrogateescape")
-    changes = [change for change in cluster.changes() if change.at >= start]
+    age_of = cluster.internals.timeline.since_change
+    changes = [change for change in cluster.changes() if age_of(change) <= seconds]
     own = [change for change in changes if change.member == name]
     case = cluster.case_of(name)
     probes = [case and case.probe, *(change.probe for change in reversed(own))]

@@ -311,6 +311,24 @@ async def test_a_step_of_the_clock_is_a_gap(monkeypatch, step, text):
     assert max(step, 0) <= seconds(gap) < max(step, 0) + 60
 
 
+@pytest.mark.parametrize(("slept", "moves_by"), [(3600, 0), (0, 3600)], ids=["suspension", "step"])
+async def test_only_a_step_of_the_clock_moves_an_open_incident(monkeypatch, slept, moves_by):
+    async with watching("web") as (agent, others):
+        others.fail("web", tcp=Tcp.REFUSED)
+        await asyncio.sleep(100)
+        (before,) = await entries(agent)
+        wall = VirtualMachine.wall
+        monkeypatch.setattr(VirtualMachine, "wall", lambda self: wall(self) + 3600)
+        monkeypatch.setattr(VirtualMachine, "slept", lambda _: slept, raising=False)
+        await asyncio.sleep(tracker.HEARTBEAT)
+        (after,) = await entries(agent)
+        explained = (await agent.get("/v1/agent/members/web/explain")).json
+
+    moved = datetime.fromisoformat(after["Start"]) - datetime.fromisoformat(before["Start"])
+    assert moved.total_seconds() == pytest.approx(moves_by, abs=1)
+    assert explained["For"] == f"{(slept + 130) // 60} minutes"
+
+
 @pytest.mark.slow
 async def test_a_token_learns_no_hidden_name():
     acl = {"acl_datacenter": "dc1", "acl_default_policy": "deny", "acl_master_token": "root"}

@@ -99,7 +99,7 @@ class Survivors:
         self._longest = LASTS * self._interval + membership.config.silence_grace
         self._runs = runs
         self._queries = queries
-        self._watch = membership.transitions.outage_watch
+        self._transitions = membership.transitions
         self._joined_at = now  # when this process was last alone
         self._searched_at = -inf
         self._has_announced = False  # the calls of that search said that there is an outage
@@ -179,7 +179,7 @@ class Survivors:
 
     def _hear_prompt_answer(self, survivor: Record, now: float) -> None:
         """The silent members are not explained by a fault of our own, so there is an outage."""
-        self._watch.note_contact()
+        self._transitions.outage_watch.note_contact()
         self._prolong(inf, now)
         if not self._has_announced and survivor.info.name not in self._shared_at:
             self._call([survivor], now)

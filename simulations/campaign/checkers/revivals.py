@@ -31,6 +31,7 @@ class NoRevival(Checker):
     * The observer acts like Serf, merges its first state, or has had the time to forget the end.
     * Such a member, or one that never knew of the end, has just listed it, and passes that on. After
       its first state, a restarted member that knew of the end does not.
+    * The process's last news can still be under way, because no record of it has been reaped yet.
     """
 
     invariant = "S24"
@@ -78,4 +79,5 @@ class NoRevival(Checker):
     def _checks_nothing(self, host: Host, ran_until: float) -> bool:
         config = host.node.config
         kept_for = min(config.reconnect_timeout, config.tombstone_timeout)
-        return host.plain or self.world.now > ran_until + kept_for
+        is_checked = config.gossip_to_the_dead_time < self.world.now - ran_until <= kept_for
+        return host.plain or not is_checked

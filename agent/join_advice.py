@@ -1,4 +1,8 @@
-"""Advice on what to do after a refused join, for the overview and ``gossip join``."""
+"""Advice on what to do after a refused join, for the overview and ``gossip join``.
+
+``gossip members -agreement`` shows the error and the advice too. Except in ``gossip join``, a token
+that may not read all nodes gets only the advice.
+"""
 
 __all__ = ["IF_LAST", "IF_RETIRED", "join_advice"]
 

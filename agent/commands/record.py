@@ -1,4 +1,8 @@
-"""``gossip record``: write the flight recorder's content to a file, or replay such a file."""
+"""``gossip record``: write the flight recorder's content to a file, or replay such a file.
+
+A replay that differs marks the first difference. With ``-set``, a difference does not fail the
+command. If another release's record cannot run, the command lists its steps, with times in UTC.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""What an agent that has never met a member says of a deployment, and who has called it."""
+"""What an agent that has never met a member says of a deployment, and who has called it.
+
+The warning does not change a command's exit status, and a ``-dev`` agent omits it.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Whether the address that this agent announces may be one that the others cannot reach."""
+"""Whether the address that this agent announces may be one that the others cannot reach.
+
+Such a member can still join, and then flaps. The usual causes are a container behind a bridge, a
+machine with two networks, and an advertised closed port or 127.0.0.1.
+"""
 
 from __future__ import annotations
 

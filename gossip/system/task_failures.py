@@ -1,4 +1,9 @@
-"""Tells which long-lived tasks have ended or keep failing, and when a failed one restarts."""
+"""Tells which long-lived tasks have ended or keep failing, and when a failed one restarts.
+
+Most tasks restart after one of the `PAUSES`, but a check keeps its interval. A task that keeps
+failing has recovered once it has run for `MIN_RECOVERY`, and for twice as long as before its last
+failure.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,9 @@
 
 It knows no agent and runs no node: it speaks to gossip ports through `gossip.wire` alone.
 Metadata that is not Serf's tags is shown in hex.
+
+Of several keys, the first encrypts. About 30 s after a member has failed or left, only its name is
+known, and a plain memberlist pool omits it. There is no passive or read-only member.
 """
 
 from __future__ import annotations

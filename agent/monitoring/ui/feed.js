@@ -1,4 +1,6 @@
 // "What changed" and the list of user events, both newest first.
+//
+// A hidden tab has no stream, so user events arrive only while the page is visible.
 
 import { $, bdi, fill, html, list, memberButton, muted, status } from "./dom.js";
 import { clock, number, payload, short, some } from "./format.js";

@@ -1,4 +1,6 @@
 // "Where they are": members by round-trip time, or in groups where distances say nothing.
+//
+// The map is hidden from screen readers, which get a list instead.
 
 import { $, MARKS, fill, html, status, svg } from "./dom.js";
 import { compare, milliseconds, number, secondsSince, short, some } from "./format.js";

@@ -33,7 +33,7 @@ class UnknownServiceError(GossipError):
 async def maintain_node(
     state: LocalState, *, enable: bool, reason: str = "", token: str = ""
 ) -> None:
-    """Enable or disable maintenance of the node. Idempotent.
+    """Enable or disable maintenance of the node. Idempotent, so the first `reason` stays.
 
     Raises:
         GossipError: the change could not be saved.

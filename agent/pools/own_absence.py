@@ -1,6 +1,9 @@
 """Announces this agent's planned absence in its pools. `agent.pools.absences` describes the tags.
 
 After a reboot, the time that is left of a hold is read from this machine's clock.
+
+Each update of a tag runs the ``member-update`` handlers of all agents. By default, the announcement
+delays a stop by 1 s, or by 2.5 s on a server with WAN peers.
 """
 
 from __future__ import annotations

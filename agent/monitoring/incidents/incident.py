@@ -9,7 +9,11 @@ __all__ = ["Ending", "Incident", "Kind"]
 
 
 class Kind(StrEnum):
-    """What an entry is about."""
+    """What an entry is about.
+
+    `RESTARTED` is a member that returned within five minutes of its leave. `NOT_SEEN` is a time in
+    which this agent was stopped, stalled, had its clock set, or could not keep its history file.
+    """
 
     FAILED = "failed"
     MISSING = "missing"

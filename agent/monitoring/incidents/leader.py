@@ -1,4 +1,7 @@
-"""Keeps an incident open while this agent's datacenter has no leader."""
+"""Keeps an incident open while this agent's datacenter has no leader.
+
+A last survivor opens none for a silent server, because it may itself be cut off.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Tells a service manager when the agent is ready and when it stops, as in sd_notify(3)."""
+"""Tells a service manager when the agent is ready and when it stops, as in sd_notify(3).
+
+``READY=1`` follows the listeners and ``-join``, but waits neither for ``-retry-join`` nor for a
+leader. ``STOPPING=1`` is sent when the agent begins to stop.
+"""
 
 from __future__ import annotations
 

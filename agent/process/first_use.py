@@ -2,6 +2,8 @@
 
 Such an import reads the disk, where an upgrade may have replaced the package. Code of two releases
 must not run in one process, so `pin_release` makes these imports fail with a clear error instead.
+
+Gossip, the member list, firing and listing events, and leaving keep working after such an upgrade.
 """
 
 from __future__ import annotations

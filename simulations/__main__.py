@@ -51,9 +51,12 @@ INTERRUPTED = 130
 
 
 def command_line(
-    modules: Sequence[str] = COMMANDS, program: str = PROGRAM
+    modules: Sequence[str] = COMMANDS, program: str = PROGRAM, usage: str | None = None
 ) -> argparse.ArgumentParser:
-    """Build the parser. Calling ``options.do(options)`` runs the chosen subcommand."""
+    """Build the parser. Calling ``options.do(options)`` runs the chosen subcommand.
+
+    `usage` replaces the subcommands' usage lines, for a `program` that has flags of its own.
+    """
     parser = argparse.ArgumentParser(
         prog=program,
         epilog=EXAMPLES,
@@ -63,6 +66,8 @@ def command_line(
     subparsers = parser.add_subparsers(dest="command", required=True, metavar="COMMAND")
     for name in modules:
         import_module(f"simulations.commands.{name}").add_to(subparsers)
+    for command in subparsers.choices.values():
+        command.usage = usage or command.usage
     for one in (parser, *subparsers.choices.values()):
         one.epilog = (one.epilog or "").replace(PROGRAM, program)
         # Flags take one dash or two, as those of the other commands. The help shows only two.
@@ -71,12 +76,14 @@ def command_line(
     return parser
 
 
-def main(arguments: Sequence[str] | None = None, program: str = PROGRAM) -> int:
+def main(
+    arguments: Sequence[str] | None = None, program: str = PROGRAM, usage: str | None = None
+) -> int:
     """Run the command and return its exit status. Exit with status 2 on bad usage."""
     arguments = sys.argv[1:] if arguments is None else arguments
     # Importing the other commands would triple the start time.
     named = [name for name in arguments[:1] if name in COMMANDS]
-    options = command_line(named or COMMANDS, program).parse_args(arguments)
+    options = command_line(named or COMMANDS, program, usage).parse_args(arguments)
     status = 0
     try:
         status = options.do(options)
@@ -93,9 +100,9 @@ def main(arguments: Sequence[str] | None = None, program: str = PROGRAM) -> int:
     return status
 
 
-def run_program(arguments: Sequence[str], program: str = PROGRAM) -> int:
+def run_program(arguments: Sequence[str], program: str = PROGRAM, usage: str | None = None) -> int:
     """Like `main`, but end the process at once after Ctrl-C."""
-    status = main(arguments, program)
+    status = main(arguments, program, usage)
     if status == INTERRUPTED:
         # A normal exit would wait for threads that are blocked on the terminated workers.
         sys.stdout.flush()

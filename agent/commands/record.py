@@ -18,6 +18,7 @@ TIMEOUT = 300.0
 """Seconds to wait. The agent rewrites every recorded message."""
 _OPTIONS = ("payloads", "anonymous", "wan")
 _OWN_FLAGS = {"save": _OPTIONS, "replay": ("until", "explain", "set", "steps", "json")}
+_REPLAY_USAGE = "%(prog)s [-until=<time>] [-explain=<node>] [-set=<name=value>] [-steps] file"
 
 
 def run(context: Context) -> int:
@@ -33,7 +34,9 @@ def _replay(context: Context, file: str) -> int:
     options = [f"--{name}={flags.text(name)}" for name in ("until", "explain") if flags.text(name)]
     options += [f"--set={setting}" for setting in flags.list("set")]
     options += [f"--{name}" for name in ("steps", "json") if flags.on(name)]
-    return run_simulation(context, "replay", [*options, "--", file])
+    return run_simulation(
+        context, "replay", [*options, "--", file], program="gossip record", usage=_REPLAY_USAGE
+    )
 
 
 def _save(context: Context, file: str) -> int:

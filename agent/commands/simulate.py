@@ -44,12 +44,22 @@ def run(context: Context) -> int:
     return run_simulation(context, name, args)
 
 
-def run_simulation(context: Context, name: str, args: list[str]) -> int:
-    """Run a subcommand of the simulator and return its exit code."""
+def run_simulation(
+    context: Context,
+    name: str,
+    args: list[str],
+    *,
+    program: str = "gossip simulate",
+    usage: str | None = None,
+) -> int:
+    """Run a subcommand of the simulator and return its exit code.
+
+    Another command passes its own `program` and `usage`, which an invalid option then shows.
+    """
     from simulations.__main__ import run_program  # noqa: PLC0415 - no other command needs it
 
     as_json = context.json and name != "plan"  # a plan is always printed as JSON
-    return run_program([name, *(["--json"] if as_json else []), *args], "gossip simulate")
+    return run_program([name, *(["--json"] if as_json else []), *args], program, usage)
 
 
 def _examples(group: dict[str, tuple[str, str]]) -> list[tuple[str, str]]:

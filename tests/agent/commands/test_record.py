@@ -152,3 +152,21 @@ def test_record_replay_gives_what_the_simulator_gives(incident, replay, gossip, 
     code, out, err = gossip("record", "replay", str(path), *options)
 
     assert (code, out + err) == replay(path, *options)
+
+
+@pytest.mark.parametrize("option", ["-set=foo=1", "-set=suspicion_mult=many", "-until=noon"])
+def test_record_replay_shows_its_own_usage_for_an_invalid_value(option, capsys):
+    with pytest.raises(SystemExit) as stop:
+        main(["record", "replay", option, "incident.rec"])
+
+    usage, error = capsys.readouterr().err.split("\n", 1)
+    assert usage.startswith("usage: gossip record replay ")
+    assert error.startswith("gossip record replay: error: ")
+    assert stop.value.code == 2
+
+
+def test_simulate_replay_shows_its_own_usage_for_an_invalid_value(capsys):
+    with pytest.raises(SystemExit):
+        main(["simulate", "replay", "--set=foo=1", "incident.rec"])
+
+    assert capsys.readouterr().err.startswith("usage: gossip simulate replay ")

@@ -8,6 +8,8 @@ GOSSIP_EVENT_ID   a user event's ID; GOSSIP_EVENT_ORIGIN and GOSSIP_EVENT_FIRED_
                   time, or empty if it came from Serf, Consul or release 0.2.0
 SERF_QUERY_NAME   a query's name; SERF_QUERY_LTIME is its Lamport time
 stdin             the payload, or one tab-separated line per member: name, address, role, tags
+
+The tags are read anew for each execution.
 """
 
 from __future__ import annotations

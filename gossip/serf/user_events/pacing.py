@@ -3,6 +3,8 @@
 A Serf node drops events that are a ring length (512) older than the newest it has seen. In a burst
 of a thousand, reordering loses half of them. All nodes share the event clock, so each can measure
 the pool's rate and wait.
+
+A node that is alone has no such limit.
 """
 
 from __future__ import annotations

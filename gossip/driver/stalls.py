@@ -1,4 +1,7 @@
-"""Warns the program when its event loop has not run for long enough to miss probes."""
+"""Warns the program when its event loop has not run for long enough to miss probes.
+
+The warning can measure one probe interval too little.
+"""
 
 from __future__ import annotations
 

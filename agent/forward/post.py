@@ -1,4 +1,8 @@
-"""The HTTP client that posts envelopes to servers over persistent connections."""
+"""The HTTP client that posts envelopes to servers over persistent connections.
+
+If a firewall silently drops a connection, waiting reads and streams notice within 35 s. An event cannot
+be repeated, so it keeps the connection for its whole ``?wait=``.
+"""
 
 from __future__ import annotations
 

@@ -6,6 +6,8 @@ tests both. A datacenter is read through two lists: its critical checks, and its
 a token hides, so good news speaks of "visible" nodes.
 
 Times are those of the wall clock, which goes on while a laptop sleeps.
+
+In the web UI, silent datacenters delay the lines of the others.
 """
 
 from __future__ import annotations

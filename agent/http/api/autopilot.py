@@ -1,4 +1,8 @@
-"""Reports on the servers under ``/v1/operator``: who leads, who is behind, how many may fail."""
+"""Reports on the servers under ``/v1/operator``: who leads, who is behind, how many may fail.
+
+A server's ``Problem`` names causes such as a disk error, a lost store or a second leader. It can be
+empty for a server that does not answer.
+"""
 
 from __future__ import annotations
 

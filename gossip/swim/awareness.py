@@ -5,6 +5,9 @@ its back-off rise together. Nacks that come just after a probe's deadline, as th
 timing, raise only the back-off. The node is healthy, but the silence may be a cut, and accusing at
 full speed would declare the other side dead before the cut ends. memberlist has one number for both,
 so the scores of its healthy members rise after a machine dies.
+
+Finding a dead machine does not raise the score, unless no other member is left to ask. A node that is
+alone probes nobody, so its score stays up after a stall.
 """
 
 from __future__ import annotations

@@ -8,6 +8,8 @@ A length runs from the report to the recovery, each a delay after its cause. An 
 of the incident late says "at least". One whose clock was set back while it was off may state a
 wrong length or ending. A member that is away when its group's message is made joins the incident on
 its return.
+
+An agent asks at most `MAX_NAMED` members of each incident for the names of their checks.
 """
 
 from __future__ import annotations

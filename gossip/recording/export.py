@@ -6,12 +6,12 @@ import zlib
 from itertools import chain
 from typing import TYPE_CHECKING
 
-from gossip import __version__
 from gossip.errors import RecordError
 from gossip.recording.anonymous import Anonymizer
 from gossip.recording.checkpoint import capture, restore
 from gossip.recording.cleaning import Cleaner
 from gossip.recording.format import unpack_all, write
+from gossip.version import __version__
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

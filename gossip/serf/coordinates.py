@@ -21,7 +21,15 @@ from gossip.wire.coordinate import Coordinate
 if TYPE_CHECKING:
     from random import Random
 
-__all__ = ["ORIGIN", "RTT_MAX", "Coordinate", "CoordinateClient", "distance", "is_usable"]
+__all__ = [
+    "ORIGIN",
+    "RTT_MAX",
+    "Coordinate",
+    "CoordinateClient",
+    "MemberCoordinate",
+    "distance",
+    "is_usable",
+]
 
 DIMENSIONS: Final = 8
 RTT_MAX: Final = 10.0
@@ -68,6 +76,16 @@ def is_usable(coordinate: Coordinate) -> bool:
         and 0 <= coordinate.error <= FAR
         and 0 <= coordinate.height <= FAR
     )
+
+
+class MemberCoordinate:
+    """A member's latest coordinate and recent round-trip times."""
+
+    __slots__ = ("coordinate", "recent")
+
+    def __init__(self, coordinate: Coordinate, recent: list[float]) -> None:
+        self.coordinate = coordinate
+        self.recent = recent
 
 
 class CoordinateClient:

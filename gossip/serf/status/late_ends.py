@@ -13,8 +13,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from gossip.serf.status.judge import BACKLOG_TIME
-from gossip.serf.status.rules import ROUNDING
+from gossip.serf.status.rules import BACKLOG_TIME, ROUNDING
 from gossip.serf.tags import is_capable
 from gossip.swim.evidence import Way
 from gossip.swim.members import Status

@@ -1,0 +1,5 @@
+"""The release of this package."""
+
+__all__ = ["__version__"]
+
+__version__ = "0.9.8"

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any
 from simulations.campaign.bursts import with_bursts
 from simulations.campaign.calm import Accuracy, Calm
 from simulations.campaign.checkers import CHECKERS
+from simulations.campaign.checkers.revivals import NoRevival
 from simulations.campaign.faults import Faults
 from simulations.campaign.moves import with_moves
 from simulations.campaign.skipped import has_liar, skipped_invariants
@@ -264,6 +265,8 @@ class Checks:
         self._started = perf_counter()
         skipped = skipped_invariants(plan)
         every: tuple[type[Checker], ...] = (*CHECKERS, Accuracy)
+        if not is_from_campaign(plan):  # other plans may delay gossip until it revives a member
+            every = tuple(one for one in every if one is not NoRevival)
         checkers = [one for one in every if one.invariant not in skipped]
         self.watch = Watch(checkers, honest=not has_liar(plan))
         self.trace = Trace()

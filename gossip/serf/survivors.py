@@ -8,14 +8,14 @@ survivors again whenever it has news. Here only B still runs:
 
     A sees                       A sends to B    A sends to C
     signs of an outage           a call          a call
-    B's answer                   a call, a call  nothing
+    B's answer                   a call          nothing
     B's answer                   nothing         nothing
     its own new tags             a call          nothing
     B's answer                   A's tags        nothing
     an event                     a call          nothing
     an event, 2 minutes later    nothing         nothing
 
-Those next calls tell B of the outage. The first call does not, because A may be the one that is cut off or
+The second call tells B of the outage. The first does not, because A may be the one that is cut off or
 overloaded. It would then have the whole pool call it, and lose the refutations that it needs in that flood.
 
 Gossip goes on as ever, also for news that a call has brought first, since Serf depends on it. Silence
@@ -109,7 +109,7 @@ class Survivors:
         self._early: dict[Hashable, None] = {}
         self._heard_at = self._called_at = -inf
         self._searched_for_query_at = -inf
-        self._is_round_due = False
+        self._is_round_due = self._has_news = False
 
     def known(self, now: float) -> list[Record]:
         """Return the survivors that are still listed as running. Without an outage, there are none."""
@@ -142,7 +142,7 @@ class Survivors:
         self._ends_at = max(self._ends_at, now + min(seconds, self._longest))
         if is_new:
             self._shared_at.clear()
-            self.note_news(now)
+            self._plan_round(now)  # for the changes and queries that preceded it
 
     def _is_over(self, now: float) -> bool:
         """Whether the outage has run out, or has had no sign lately and gossip wastes no more copies."""
@@ -219,6 +219,10 @@ class Survivors:
 
     def note_news(self, now: float) -> None:
         """Call some survivors soon, if there is an outage."""
+        self._has_news = now < self._ends_at
+        self._plan_round(now)
+
+    def _plan_round(self, now: float) -> None:
         if now < self._ends_at and not self._is_round_due:
             self._is_round_due = True
             after_pause = self._called_at + CALL_PAUSE * self._interval
@@ -231,7 +235,8 @@ class Survivors:
             self._ends_at = -inf
             return
         known = self.known(now)
-        called = self._local.rng.sample(known, min(FANOUT, len(known)))
+        called = self._local.rng.sample(known, min(FANOUT, len(known))) if self._has_news else []
+        self._has_news = False
         unheard = (
             name
             for name, changed_at in self._changes(now).items()
@@ -259,9 +264,13 @@ class Survivors:
 
     # News that has overtaken its gossip
 
+    def has_heard(self, now: float) -> bool:
+        """Whether a call or an answer has come lately."""
+        return now < self._heard_at + RECENT * self._interval
+
     def note_early(self, news: Hashable, now: float) -> None:
         """Note an event or a query that did not come by gossip, if a call may have brought it."""
-        if now < self._heard_at + RECENT * self._interval:
+        if self.has_heard(now):
             self._early[news] = None
             if len(self._early) > MAX_EARLY:
                 del self._early[next(iter(self._early))]

@@ -160,10 +160,10 @@ class Survivors:
         if not message.uptime or record is None or not self._may_answer(record):
             return
         self._heard_at = now
+        if now < self._searched_at + self._interval:
+            self._hear_in_search(record, now, is_answer=not message.outage)
         if message.outage:
             self._hear_call(record, message.outage, now)
-        elif now < self._searched_at + self._interval:
-            self._hear_prompt_answer(record, now)
         if now >= self._ends_at:
             return
         is_new = message.sender not in self._shared_at
@@ -177,11 +177,14 @@ class Survivors:
             self._prolong(outage, now)
         self._announce(caller, 0, now)
 
-    def _hear_prompt_answer(self, survivor: Record, now: float) -> None:
-        """The silent members are not explained by a fault of our own, so there is an outage."""
+    def _hear_in_search(self, survivor: Record, now: float, *, is_answer: bool) -> None:
+        """The silent members are not explained by a fault of our own, so there is an outage.
+
+        A member that calls us has seen the signs itself, and any other is told.
+        """
         self._transitions.outage_watch.note_contact()
         self._prolong(inf, now)
-        if not self._has_announced and survivor.info.name not in self._shared_at:
+        if is_answer and not self._has_announced and survivor.info.name not in self._shared_at:
             self._call([survivor], now)
 
     # News

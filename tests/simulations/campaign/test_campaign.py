@@ -27,7 +27,13 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 MINUTES = 5.0
-RARE = {"name_conflicts", "disk_writes_failed", "segments_cut", "streams_timed_out"}
+RARE = {
+    "name_conflicts",
+    "disk_writes_failed",
+    "segments_cut",
+    "streams_timed_out",
+    "returns_unconfirmed",
+}
 """Faults that twenty seeds may miss. A full campaign must cover them."""
 ABSENT = {
     80: {"forced_during_absence", "left_and_returned_after_failure", "failures_ended_elsewhere"}

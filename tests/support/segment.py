@@ -4,7 +4,10 @@ For tests that `tests.support.own_network` runs. Their own namespace is the swit
 on the machine where it was made, so the test and its event loop must be on the sender's.
 """
 
+import json
 import os
+import subprocess
+import time
 from contextlib import ExitStack, contextmanager
 
 from simulations.local.namespace import system_call, unshare
@@ -19,6 +22,18 @@ def _enter(namespace):
 
 def _current_namespace():
     return os.open("/proc/thread-self/ns/net", os.O_RDONLY)
+
+
+def _wait_for(command, is_ready):
+    """Wait for a kernel thread. Until it has run, packets are lost, and a busy machine delays it."""
+    deadline = time.monotonic() + 30
+    while not is_ready(json.loads(subprocess.check_output(f"ip -json -details {command}".split()))):
+        assert time.monotonic() < deadline, command
+        time.sleep(0.002)
+
+
+def _forwards(ports):
+    return ports[0]["linkinfo"]["info_slave_data"]["state"] == "forwarding"
 
 
 class Segment:
@@ -47,12 +62,20 @@ class Segment:
         with self.on(number):
             # Without a link-local address, IPv6 sends little by itself.
             ip("link set lo up", "link set eth0 addrgenmode none", "link set eth0 up")
+            _wait_for("link show eth0", lambda links: links[0]["operstate"] == "UP")
             self.configure([number] if addresses is None else addresses)
+        with self._inside(self._switch):
+            _wait_for(f"link show p{number}", _forwards)
 
     def configure(self, numbers):
         """Give the current machine these addresses."""
         suffix = "/24 dev eth0" if self.version == 4 else "/64 dev eth0 nodad"
         ip(*(f"address add {self.ip(number)}{suffix}" for number in numbers))
+        wanted = {self.ip(number) for number in numbers}
+        _wait_for(
+            f"-{self.version} route show table local",
+            lambda routes: wanted <= {route["dst"] for route in routes},
+        )
 
     def prolong_resolution(self):
         """Let the current machine wait ten minutes for an answer, so that no test outlasts it."""

@@ -20,7 +20,7 @@ from agent.secrets.credentials import can_be_sent
 from gossip.errors import GossipError
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Mapping
+    from collections.abc import Callable, Mapping
 
     from agent.config.schema import AgentConfig
     from agent.forward.forwarder import Forwarder
@@ -97,7 +97,7 @@ class StoredCatalog:
         self,
         store: Store,
         node: str,
-        amend: Callable[[Registration], Awaitable[Registration]] | None = None,
+        amend: Callable[[Registration], Registration] = lambda write: write,
     ) -> None:
         self._store = store
         self._node = node
@@ -116,7 +116,7 @@ class StoredCatalog:
         """See `CatalogOfNode`."""
         try:
             if isinstance(write, Registration):
-                await self._store.register(await self._amend(write) if self._amend else write)
+                await self._store.register(self._amend(write))
             else:
                 await self._store.deregister(write)
         except OverloadError:

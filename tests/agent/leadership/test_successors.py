@@ -1,6 +1,5 @@
 """Agents that register before the pool has admitted them, and the external nodes that resemble them."""
 
-import asyncio
 import uuid
 from functools import partial
 
@@ -277,36 +276,33 @@ async def test_the_next_leader_on_etcd_removes_a_dead_successor(tmp_path, monkey
 
 
 @pytest.mark.system
-async def test_a_server_on_etcd_gets_a_provisional_check_only_with_a_service(tmp_path, monkeypatch):
+async def test_the_first_check_of_a_new_server_on_etcd_carries_a_session(tmp_path):
     """Scripts take a new server's serfHealth for the sign that it is ready."""
-    monkeypatch.setattr("agent.leadership.shared.FIRST_CHECK_WAIT", 0.0)
-    async with etcd_cluster(tmp_path) as etcd, server("a", "dc1", store=etcd.url()) as a:
-        await eventually(lambda: a.agent.leads)
-        async with server("outside", "dc1", store=etcd.url()) as outside:
-            catalog = outside.store.catalog
-            await eventually(lambda: catalog.node("outside"))
-            assert catalog.check("outside", "serfHealth") is None
-
-            await outside.put("/v1/agent/service/register", b'{"Name": "shop"}')
-
-            await eventually(lambda: catalog.instances("shop"))
-            assert catalog.check("outside", "serfHealth").output == UNADMITTED
-
-
-@pytest.mark.system
-async def test_the_first_check_of_a_server_with_a_service_carries_a_session(tmp_path):
     async with etcd_cluster(tmp_path) as etcd, server("a", "dc1", store=etcd.url()) as a:
         await eventually(lambda: a.agent.leads)
         async with server("b", "dc1", store=etcd.url()) as b:
-            registered = asyncio.create_task(
-                b.put("/v1/agent/service/register", b'{"Name": "shop"}')
-            )
-            await eventually(lambda: b.store.catalog.node("b"))
-            await b.put("/v1/kv/later", b"")
+            await b.put("/v1/agent/service/register", b'{"Name": "shop"}')
+            await eventually(lambda: b.store.catalog.instances("shop"))
             assert b.store.catalog.check("b", "serfHealth") is None
 
             await join(b, a)
 
-            await eventually(lambda: b.store.catalog.instances("shop"))
+            await eventually(lambda: b.store.catalog.check("b", "serfHealth"))
             assert (await b.put("/v1/session/create", b"{}")).status == 200
-            await registered
+
+
+@pytest.mark.system
+async def test_a_server_on_etcd_that_lost_its_node_registers_with_a_check(tmp_path, monkeypatch):
+    async with etcd_cluster(tmp_path) as etcd, server("a", "dc1", store=etcd.url()) as a:
+        await eventually(lambda: a.agent.leads)
+        async with server("b", "dc1", store=etcd.url()) as b:
+            catalog = b.store.catalog
+            await join(b, a)
+            await eventually(lambda: b.agent.shared.has_had_check)
+            monkeypatch.setattr(Reconciler, "_wanted", lambda *_member: None)  # as after a prune
+            await a.put("/v1/catalog/deregister", b'{"Node": "b"}')
+
+            await b.put("/v1/agent/service/register", b'{"Name": "shop"}')
+
+            await eventually(lambda: catalog.instances("shop"))
+            assert catalog.check("b", "serfHealth").output == UNADMITTED

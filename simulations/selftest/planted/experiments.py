@@ -238,6 +238,8 @@ LAST_WORDS = Plan(
 )
 """The partition outlasts the leave, but not the hand-over."""
 OVERSLEPT = Plan(
+    name="seed 0",  # with the next line, it counts as a campaign's plan, for which S24 is checked
+    allow_no_effect=True,
     nodes=5,
     seconds=110,
     steps=(

@@ -306,3 +306,17 @@ async def test_a_server_on_etcd_that_lost_its_node_registers_with_a_check(tmp_pa
 
             await eventually(lambda: catalog.instances("shop"))
             assert catalog.check("b", "serfHealth").output == UNADMITTED
+
+
+@pytest.mark.system
+async def test_a_server_on_etcd_that_is_wiped_before_its_first_join_is_still_new(tmp_path):
+    async with etcd_cluster(tmp_path) as etcd, server("a", "dc1", store=etcd.url()) as a:
+        await eventually(lambda: a.agent.leads)
+        catalog = a.store.catalog
+        async with server("b", "dc1", store=etcd.url()):
+            await eventually(lambda: catalog.node("b"))
+
+        node_id = str(uuid.uuid4())
+        async with server("b", "dc1", store=etcd.url(), node_id=node_id):
+            await eventually(lambda: catalog.node_entry("b").id == node_id)
+            assert catalog.check("b", "serfHealth") is None

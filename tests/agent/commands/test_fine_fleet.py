@@ -6,10 +6,10 @@ from contextlib import nullcontext
 import pytest
 
 from agent.commands.support.payloads import MAX_SHORT, quoted_payload
-from tests.agent.http.api.test_fire import fire
 from tests.agent.http.api.test_retained import no_waits  # noqa: F401
 from tests.agent.monitoring.test_headline import command
 from tests.support.agents import running
+from tests.support.firing import fire
 from tests.support.invented import invented
 
 WEB = {"app": "web", "vsn": "2"}

@@ -16,9 +16,9 @@ from agent.commands.support.client import ApiError
 from agent.deploy.rollouts.steps import Steps
 from agent.flags import parse_flags
 from gossip import Cluster, Config, MemberStatus, Workers
-from tests.agent.http.api.test_fire import ID
-from tests.agent.watches.test_event_handlers import handling
 from tests.support.agents import eventually, running
+from tests.support.firing import ID
+from tests.support.handlers import handling
 
 pytestmark = [pytest.mark.virtual_time, pytest.mark.slow]
 

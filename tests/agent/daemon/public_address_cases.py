@@ -5,7 +5,7 @@ from __future__ import annotations
 import signal
 from typing import TYPE_CHECKING
 
-from tests.agent.daemon.test_run import client, started
+from tests.support.agent_process import client, started
 from tests.support.agents import running
 
 if TYPE_CHECKING:

@@ -6,7 +6,7 @@ import socket
 
 import pytest
 
-from tests.agent.daemon.test_run import WITHOUT_UVLOOP, client, started
+from tests.support.agent_process import WITHOUT_UVLOOP, client, started
 from tests.support.agents import eventually
 
 FILES = {

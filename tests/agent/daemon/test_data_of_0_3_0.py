@@ -13,7 +13,7 @@ import pytest
 
 from gossip.serf.snapshot import Snapshot
 from tests import ROOT
-from tests.agent.daemon.test_run import started
+from tests.support.agent_process import started
 from tests.support.agents import eventually
 
 SAMPLE = ROOT / "tests/data/agent-0.3.0"

@@ -10,7 +10,7 @@ from contextlib import suppress
 
 import pytest
 
-from tests.agent.daemon.test_run import client, started
+from tests.support.agent_process import client, started
 from tests.support.agents import eventually
 
 

@@ -18,8 +18,8 @@ from agent.config.schema import AgentConfig, GossipTuning, HttpConfig, Limits
 from agent.daemon.reload import Reloader, take_over
 from gossip.errors import ConfigError, GossipError
 from gossip.events import MemberStatus
-from tests.agent.daemon.test_run import client, started
 from tests.support import internals
+from tests.support.agent_process import client, started
 from tests.support.agents import WAN, TestAgent, eventually, running
 
 if TYPE_CHECKING:

@@ -8,9 +8,9 @@ from agent.daemon.daemon import Daemon
 from agent.daemon.reload import Reloader
 from agent.logs.lines import RepeatFilter
 from tests.agent.daemon.test_reload import reload, reloadable
-from tests.agent.watches.test_event_handlers import handling
 from tests.agent.watches.test_missed import fire
 from tests.support.agents import agent_config, eventually, running
+from tests.support.handlers import handling
 from tests.support.tls import PROVED, Certificates
 
 RPC = {"rpc_addr": "127.0.0.1:1", "rpc_auth": "the-rpc-key"}

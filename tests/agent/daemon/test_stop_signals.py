@@ -6,7 +6,7 @@ import socket
 import pytest
 
 from tests.agent.daemon.test_notify import manager, waiting  # noqa: F401
-from tests.agent.daemon.test_run import client, started
+from tests.support.agent_process import client, started
 
 pytestmark = pytest.mark.slow
 

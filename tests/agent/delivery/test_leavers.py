@@ -7,8 +7,8 @@ import pytest
 
 from gossip import Cluster, Config, MemberStatus, Workers
 from gossip.api.retained.keeper import MAX_WAIT
-from tests.agent.http.api.test_fire import ID, fire
 from tests.support.agents import eventually, running
+from tests.support.firing import ID, fire
 from tests.support.machines import slow_disks
 
 pytestmark = pytest.mark.virtual_time

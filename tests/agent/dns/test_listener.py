@@ -17,7 +17,7 @@ from agent.dns.throttle import PER_ROUND
 from agent.forward.messages import Answer
 from agent.process.first_use import ReplacedError
 from tests.agent.daemon.test_first_use import COMMAND
-from tests.agent.daemon.test_run import client, started
+from tests.support.agent_process import client, started
 from tests.support.agents import eventually, running
 from tests.support.dig import dig, serving
 

@@ -9,9 +9,9 @@ from gossip.api import event_feed
 from gossip.consul_events import EVENT_PREFIX, FiredEvent, TagSelector, encode_event
 from gossip.wire.receipt import ReceiptState
 from simulations.peers import SerfRpc
-from tests.agent.http.api.test_fire import ID, fire, logged
-from tests.agent.watches.test_event_handlers import handling
 from tests.support.agents import eventually, running
+from tests.support.firing import ID, fire, logged
+from tests.support.handlers import handling
 
 RPC = {"rpc_addr": "127.0.0.1:0"}
 

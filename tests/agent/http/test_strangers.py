@@ -10,13 +10,13 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.agent.daemon.test_run import started
 from tests.support import internals
+from tests.support.agent_process import started
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from tests.agent.daemon.test_run import Process
+    from tests.support.agent_process import Process
 
 pytestmark = pytest.mark.slow
 

@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from tests.agent.daemon.test_run import client, started
+from tests.support.agent_process import client, started
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from tests.agent.daemon.test_run import Process
+    from tests.support.agent_process import Process
 
 pytestmark = pytest.mark.slow
 

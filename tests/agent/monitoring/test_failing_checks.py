@@ -19,8 +19,8 @@ from agent.monitoring.metrics import sources
 from gossip.api.reports import REPORT_QUERY
 from gossip.wire.receipt import ReceiptState
 from gossip.wire.report import CriticalCheck, FailingCheck, PastTrouble, Rollout, Run
-from tests.agent.watches.test_event_handlers import handling
 from tests.support.agents import eventually, running
+from tests.support.handlers import handling
 from tests.support.metrics import JSON, scrape
 
 EXPLAIN = "/v1/agent/members/two/explain"

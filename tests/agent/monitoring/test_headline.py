@@ -14,11 +14,11 @@ from agent.pools.absences import Expected
 from gossip.errors import JoinError
 from gossip.stories import tell
 from gossip.swim.evidence import Change, State
-from tests.agent.http.api.test_fire import fire
 from tests.agent.http.api.test_retained import no_waits  # noqa: F401
 from tests.agent.monitoring.test_overview import eventually, main, overview
-from tests.agent.watches.test_event_handlers import handling
 from tests.support.agents import running
+from tests.support.firing import fire
+from tests.support.handlers import handling
 
 KEY, OTHER_KEY = {"encrypt": "A" * 32}, {"encrypt": "B" * 32}
 SAME_ID = {"node_id": str(UUID(int=1))}

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from agent.logs.outlet import MAX_BYTES
-from tests.agent.daemon.test_run import ANY_PORTS, STUCK_RESOLVER
+from tests.support.agent_process import ANY_PORTS, STUCK_RESOLVER
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

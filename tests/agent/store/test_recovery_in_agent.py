@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.agent.daemon.test_run import Process, started
+from tests.support.agent_process import Process, started
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -12,13 +12,13 @@ import pytest
 from agent.model.watches import event_handler_plans
 from agent.watches.identity import describe, fingerprints_of, predecessors
 from gossip.api.handlers import runner
-from tests.agent.daemon.test_run import client, started
-from tests.agent.http.api.test_fire import ID, state
-from tests.agent.watches.test_event_handlers import answers, handling
 from tests.agent.watches.test_missed import busy, counts, fire, losses
 from tests.agent.watches.test_resume import cursor_files, idle, names
 from tests.agent.watches.test_watches import plan, receiving, shell, told
+from tests.support.agent_process import client, started
 from tests.support.agents import eventually, running
+from tests.support.firing import ID, state
+from tests.support.handlers import answers, handling
 
 
 def words(file):

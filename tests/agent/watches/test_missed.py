@@ -18,11 +18,11 @@ from agent.events import user_events
 from agent.watches import event_watch, handler_queue
 from gossip.serf.event_log import entries
 from simulations.local.ports import Ports
-from tests.agent.daemon.test_run import client, started
-from tests.agent.watches.test_event_handlers import handling
 from tests.agent.watches.test_watches import receiving, shell, told, watching
+from tests.support.agent_process import client, started
 from tests.support.agents import eventually, running
 from tests.support.event_logs import miss, receive_plain
+from tests.support.handlers import handling
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

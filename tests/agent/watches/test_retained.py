@@ -7,9 +7,9 @@ import pytest
 from gossip.api.handlers import runner
 from gossip.api.handlers.event_reader import MAX_REPEATS
 from gossip.api.retained import keeper
-from tests.agent.http.api.test_fire import ID, fire
-from tests.agent.watches.test_event_handlers import handling, query_watch
 from tests.support.agents import eventually, running
+from tests.support.firing import ID, fire
+from tests.support.handlers import handling, query_watch
 
 
 @pytest.fixture(autouse=True)

@@ -10,12 +10,12 @@ import pytest
 
 from agent.net.dial import Dialer, DialError
 from gossip.api.handlers import runner
-from tests.agent.http.api.test_fire import ID, state
-from tests.agent.watches.test_event_handlers import handling
 from tests.agent.watches.test_missed import counts, fire
 from tests.agent.watches.test_watches import plan, receiving, shell, told, watching
 from tests.support.agents import eventually, running
 from tests.support.event_logs import miss, receive_plain
+from tests.support.firing import ID, state
+from tests.support.handlers import handling
 
 
 class Outage:

@@ -17,7 +17,7 @@ from agent.http.app import HttpServer
 from agent.model.watches import watch_definition
 from agent.watches.watcher import Watches
 from gossip.api.handlers import runner
-from tests.agent.daemon.test_run import client, started
+from tests.support.agent_process import client, started
 from tests.support.agents import TestAgent, eventually, running
 from tests.support.forwarding import join, stats
 from tests.support.processes import is_alive, pid_in

@@ -8,11 +8,11 @@ import pytest
 
 from gossip.errors import JoinError
 from tests.agent.acl.test_own_tokens import CI, STRONG, TOKENS, WEAK
-from tests.agent.http.api.test_fire import fire
 from tests.agent.http.api.test_last_runs import last_runs
 from tests.agent.http.api.test_retained import fill_disk, join, listed, no_waits  # noqa: F401
-from tests.agent.watches.test_event_handlers import handling
 from tests.support.agents import running
+from tests.support.firing import fire
+from tests.support.handlers import handling
 
 
 @pytest.fixture

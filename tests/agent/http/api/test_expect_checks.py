@@ -9,9 +9,9 @@ import pytest
 from agent import agent as assembly
 from agent.config.http_tokens import HttpToken
 from tests.agent.commands.test_rollout_health import Fleet
-from tests.agent.http.api.test_fire import fire
-from tests.agent.watches.test_event_handlers import handling
+from tests.support.firing import fire
 from tests.support.forwarding import two_datacenters
+from tests.support.handlers import handling
 
 pytestmark = pytest.mark.virtual_time
 

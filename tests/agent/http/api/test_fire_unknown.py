@@ -5,8 +5,8 @@ import json
 import pytest
 
 from agent.http.api.fire_unknown import KNOWN
-from tests.agent.http.api.test_fire import fire, logged
 from tests.support.agents import raw_exchange, running
+from tests.support.firing import fire, logged
 from tests.support.forwarding import two_datacenters
 
 IGNORED = "Unknown parameters were ignored: "

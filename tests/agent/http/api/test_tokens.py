@@ -12,7 +12,7 @@ from agent.http.endpoint import Forwards
 from agent.local.anti_entropy.catalogs import ForwardedCatalog
 from agent.model.definitions import ServiceDefinition
 from agent.model.entries import ServiceEntry
-from tests.agent.daemon.test_run import client, started
+from tests.support.agent_process import client, started
 from tests.support.agents import eventually, running
 from tests.support.forwarding import join, server
 from tests.support.tls import PROVED, Certificates

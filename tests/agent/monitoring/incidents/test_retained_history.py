@@ -16,9 +16,9 @@ from agent.monitoring.incidents.ledger import RETENTION
 from agent.monitoring.incidents.retained import RetainedHistory, SeenEvent
 from gossip.wire.retained import EventSelector, RetainedEvent
 from tests import ROOT
-from tests.agent.http.api.test_fire import fire
 from tests.agent.http.api.test_last_runs import step
 from tests.support.agents import eventually, running
+from tests.support.firing import fire
 
 NOW = 1_800_000_000.0
 SAMPLE = ROOT / "tests/data/retained-history-1"

@@ -12,6 +12,7 @@ from tests.support.held_ports import chosen_ports_are_held  # noqa: F401
 from tests.support.loopback_only import OWN_NETWORK, loopback_guard, loopback_only  # noqa: F401
 from tests.support.loops import pytest_generate_tests  # noqa: F401
 from tests.support.prerequisites import can_give_files_away
+from tests.support.seeds import SHIFT
 from tests.support.signals import children_receive_signals  # noqa: F401
 
 pytest_plugins = [
@@ -20,6 +21,7 @@ pytest_plugins = [
     "tests.support.costs",
     "tests.support.eager_tasks",
     "tests.support.tallies",
+    "tests.support.seeds",
 ]
 
 REQUIRED = os.environ.get("INTEROP") == "required"
@@ -28,7 +30,11 @@ GARBAGE = 10_000
 
 # The deadline and this check measure real time, so they fail at random on a busy machine.
 settings.register_profile(
-    "busy", settings(), deadline=None, suppress_health_check=[HealthCheck.too_slow]
+    "busy",
+    settings(),
+    deadline=None,
+    suppress_health_check=[HealthCheck.too_slow],
+    derandomize=settings().derandomize and not SHIFT,  # on in CI, where it would override the shift
 )
 settings.load_profile("busy")
 

@@ -44,4 +44,7 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2 # for the newest Python in quick, and Nomad in the others
         with:
           init-shell: none
+      - name: Give the night its own seeds
+        if: github.event_name == 'schedule'
+        run: echo "SEED_SHIFT=$(date -u +%Y%m%d)" >>"$GITHUB_ENV"
       - run: .ci/run ${{ matrix.part }}

@@ -15,6 +15,6 @@ _SIZES = {"T1": (200, 50), "T2": (5_000, 100), "T3": (50_000, 200)}
 _examples, _steps = _SIZES[os.environ.get("EFFORT", "T1")]
 
 IS_NIGHTLY = os.environ.get("EFFORT", "T1") != "T1"
-"""Whether the searches also try fresh seeds."""
+"""Whether the longer searches run too. `tests/support/seeds.py` gives them fresh seeds."""
 MACHINES = settings(max_examples=_examples, stateful_step_count=_steps, deadline=None)
 """Settings of the stateful machines."""

@@ -117,6 +117,7 @@ def draw_pieces(dice, data):
     return [data[start:end] for start, end in pairwise(cuts)]
 
 
+@pytest.mark.any_seed
 @pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(8))
 async def test_no_body_changes_however_requests_are_cut_or_pipelined(echo, seed):

@@ -94,6 +94,7 @@ async def remembers(agent, others):
     )
 
 
+@pytest.mark.any_seed
 @pytest.mark.system
 @pytest.mark.timeout(60 + 60 * ROUNDS)
 @pytest.mark.parametrize(("seed", "servers"), [(1, 1), (3, 2)])

@@ -37,6 +37,7 @@ async def lock(store, session, **fields):
     await store.write(KeyOperation("lock", "lock", session=session))
 
 
+@pytest.mark.any_seed
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 async def test_an_index_never_falls_and_rises_with_every_change(tmp_path, monkeypatch, seed):

@@ -1,7 +1,6 @@
 """Every short history of three members ends as `truth.py` says. See "Short histories" in RULES.md."""
 
 from collections import Counter
-from datetime import UTC, datetime
 from functools import partial
 from random import Random
 
@@ -12,6 +11,7 @@ from tests.gossip.histories.search import check, excused, histories, random_walk
 from tests.gossip.histories.truth import Excuse
 from tests.support.effort import IS_NIGHTLY
 from tests.support.pages import section
+from tests.support.seeds import SHIFT, shifted
 from tests.support.shared import once
 
 LEFT_OUT_WHEN_SLOW = ("restart", "new", "prune", "pause")
@@ -52,6 +52,8 @@ EXCUSED = {
     },
 }
 """How many histories of each search need an excuse, if any do."""
+PINNED_SEED = Setting().seed
+"""The seed of those counts. Other seeds need other excuses, so no shift moves it."""
 both_starts = pytest.mark.parametrize("has_past", [False, True], ids=["no past", "past"])
 
 
@@ -79,9 +81,9 @@ def assert_pinned(counts, search):
 def three_quick_steps(tmp_path_factory):
     """Search from one beginning, unless any worker has done that. Return the counts."""
 
-    def search(start, has_past):
-        work = partial(check, part(start, 2, 3), Setting(QUICK, has_past))
-        return once(tmp_path_factory, f"quick histories {start} {has_past}", work)
+    def search(start, has_past, seed=PINNED_SEED):
+        work = partial(check, part(start, 2, 3), Setting(QUICK, has_past, seed))
+        return once(tmp_path_factory, f"quick histories {start} {has_past} {seed}", work)
 
     return search
 
@@ -90,9 +92,10 @@ def three_quick_steps(tmp_path_factory):
 def four_slow_steps(tmp_path_factory):
     """The same for the slow histories."""
 
-    def search(start):
-        work = partial(check, part(start, 2, 4, LEFT_OUT_WHEN_SLOW), Setting(SLOW, has_past=True))
-        return once(tmp_path_factory, f"slow histories {start}", work)
+    def search(start, seed=PINNED_SEED):
+        setting = Setting(SLOW, has_past=True, seed=seed)
+        work = partial(check, part(start, 2, 4, LEFT_OUT_WHEN_SLOW), setting)
+        return once(tmp_path_factory, f"slow histories {start} {seed}", work)
 
     return search
 
@@ -117,13 +120,13 @@ def test_two_quick_steps_with_a_late_network(tally):
 @both_starts
 @parts(2)
 def test_three_quick_steps(start, has_past, three_quick_steps, tally):
-    tally("histories of 3 quick steps", three_quick_steps(start, has_past))
+    tally("histories of 3 quick steps", three_quick_steps(start, has_past, shifted(PINNED_SEED)))
 
 
 @pytest.mark.slow
 @parts(2, LEFT_OUT_WHEN_SLOW)
 def test_four_slow_steps(start, four_slow_steps, tally):
-    tally("histories of 4 slow steps", four_slow_steps(start))
+    tally("histories of 4 slow steps", four_slow_steps(start, shifted(PINNED_SEED)))
 
 
 @pytest.mark.slow
@@ -162,20 +165,15 @@ def test_the_manual_states_each_excuse(excuse):
 
 if IS_NIGHTLY:
 
-    def todays_seed():
-        """It is no parameter, because workers that start around midnight must collect the same tests."""
-        return int(f"{datetime.now(UTC):%Y%m%d}")
-
     @pytest.mark.slow
     @parts(2)
     def test_four_quick_steps_with_a_fresh_seed(start, tally):
-        seed = todays_seed()
-        setting = Setting(QUICK, has_past=seed % 2 == 0, seed=seed)
+        setting = Setting(QUICK, has_past=SHIFT % 2 == 0, seed=SHIFT)
         tally("histories of 4 quick steps", check(part(start, 2, 4), setting))
 
     @pytest.mark.slow
     def test_three_quick_steps_with_a_late_network_and_a_fresh_seed(tally):
-        counts = check(with_late_network(3), Setting(QUICK, has_past=True, seed=todays_seed()))
+        counts = check(with_late_network(3), Setting(QUICK, has_past=True, seed=SHIFT))
         tally("histories of 3 quick steps with a late network", counts)
 
     @pytest.mark.slow
@@ -183,7 +181,7 @@ if IS_NIGHTLY:
     @pytest.mark.parametrize("pace", [QUICK, SLOW])
     @pytest.mark.parametrize("number", range(4))
     def test_random_walks_with_fresh_seeds(number, pace, has_past, tally):
-        setting = Setting(pace, has_past, seed=10 * todays_seed() + number)
+        setting = Setting(pace, has_past, seed=10 * SHIFT + number)
         dice = Random(str(setting))
         walks = [random_walk(dice, WALK_LENGTH) for _ in range(WALKS)]
         tally(f"random histories of {WALK_LENGTH} steps", check(walks, setting))

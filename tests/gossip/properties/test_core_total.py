@@ -243,6 +243,7 @@ def test_s20_arbitrary_reply_to_a_dialed_stream_ends_cleanly(kind: str, message:
     check_bounds(rig)
 
 
+@pytest.mark.any_seed
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_s13_a_flood_of_invented_members_intents_and_events_stays_within_bounds(seed: int) -> None:

@@ -48,6 +48,7 @@ def result_of(tmp_path_factory):
     return lambda seed: once(tmp_path_factory, f"pool-{seed}", lambda: run_seed(seed, MINUTES))
 
 
+@pytest.mark.any_seed
 @pytest.mark.slow
 @pytest.mark.timeout(600)  # the largest pool takes 300 s on a slow core that three workers share
 @pytest.mark.parametrize("seed", [seed for seeds in BATCHES.values() for seed in seeds])
@@ -69,6 +70,7 @@ def test_g01_twenty_pools_meet_every_fault(first, result_of):
     assert any({"E2", "L1", "L3", "L4", "L5", "L7", "L8", "L9"} <= r.times.keys() for r in results)
 
 
+@pytest.mark.any_seed
 @pytest.mark.sampled
 @pytest.mark.parametrize("seed", [20, 21, 22, 23])
 def test_g01_a_pool_keeps_every_invariant_for_a_minute(seed):

@@ -30,6 +30,7 @@ def plan_with(**settings):
     return Plan(nodes=4, seconds=5, settings=settings)
 
 
+@pytest.mark.any_seed
 @pytest.mark.parametrize("seed", [1, 2])
 @pytest.mark.parametrize("settings", SETTINGS.values(), ids=SETTINGS)
 def test_a_short_timeout_breaks_no_invariant(settings, seed):

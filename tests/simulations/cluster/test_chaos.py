@@ -82,6 +82,7 @@ def test_no_partition_is_drawn_when_the_other_side_may_be_stopped():
     assert not draw(1, ["a"], ["partition"], 0, 60, others=["b"], spared=[("b", 0, 60)])
 
 
+@pytest.mark.any_seed
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(8))
 def test_drawn_faults_leave_the_plans_own_steps_their_nodes(seed):

@@ -367,6 +367,7 @@ def counted(world):
     }
 
 
+@pytest.mark.any_seed
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(6))
 def test_the_figures_equal_a_count_from_the_nodes(seed, monkeypatch):

@@ -239,6 +239,7 @@ def test_a_workload_without_final_reads_has_no_count_of_losses():
 # Both drivers
 
 
+@pytest.mark.any_seed
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(1, 4))
 def test_checks_and_their_calm_phase_change_no_figure(seed):

@@ -68,6 +68,7 @@ def test_plan_accepts_bom_utf16_and_crlf(tmp_path: Path, encoding: str) -> None:
     assert Plan.load(path).name == "restart under loss"
 
 
+@pytest.mark.any_seed
 @pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(25))
 def test_plans_survive_being_written_and_read(seed: int) -> None:

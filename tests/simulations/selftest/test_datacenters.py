@@ -44,6 +44,7 @@ FAULTS = {
 }
 
 
+@pytest.mark.any_seed
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(1, 17))
 def test_no_rule_is_broken(seed):

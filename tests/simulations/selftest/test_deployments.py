@@ -34,6 +34,7 @@ def outcome_of(tmp_path_factory):
     return lambda seed: once(tmp_path_factory, f"deployments-{seed}", lambda: played(seed))
 
 
+@pytest.mark.any_seed
 @pytest.mark.sampled
 @pytest.mark.parametrize("seed", SEEDS)
 def test_no_rule_is_broken_in_a_random_story(seed, outcome_of):

@@ -1,12 +1,12 @@
-"""The nightly search: from ``EFFORT=T2`` on, each day has seeds that no earlier day has tried."""
+"""The nightly search: it runs from ``EFFORT=T2`` on, and each ``SEED_SHIFT`` gives it other seeds."""
 
-from datetime import UTC, date, datetime
 from importlib import import_module
 
 import pytest
 
 from simulations.selftest.incidents.__main__ import main as incidents
 from tests.support.effort import IS_NIGHTLY
+from tests.support.seeds import STRIDE, shifted
 
 SEARCHES = {
     "deployments": ("simulations.selftest.deployments",),
@@ -22,11 +22,6 @@ INCIDENT_SEEDS = 600
 """They are one test, because repeated messages are judged by their rate."""
 
 
-def seed_of(day, number):
-    """Return a seed that shows its date: number 7 of 31 January 2027 is 20270131007."""
-    return int(f"{day:%Y%m%d}{number:03}")
-
-
 def search(name, seed):
     module, *flags = SEARCHES[name]
     flags.append(f"-seed={seed}")
@@ -39,26 +34,22 @@ def search(name, seed):
 
 
 if IS_NIGHTLY:
-    # The date is no parameter, because workers that start around midnight must collect the same tests.
+
     @pytest.mark.slow
     @pytest.mark.parametrize("number", range(SEEDS_PER_DAY))
     @pytest.mark.parametrize("name", SEARCHES)
     def test_no_rule_is_broken_by_a_fresh_seed(name, number):
-        search(name, seed_of(datetime.now(UTC).date(), number))
+        search(name, shifted(number))
 
     @pytest.mark.slow
     def test_fresh_seeds_keep_the_promise_of_notifications():
-        first = seed_of(datetime.now(UTC).date(), 0)
-
-        status = incidents(["-mix", f"-first={first}", f"-seeds={INCIDENT_SEEDS}"])
+        status = incidents(["-mix", f"-first={shifted(0)}", f"-seeds={INCIDENT_SEEDS}"])
 
         assert status == 0, "repeat one with: python -m simulations.selftest.incidents -mix -seed=N"
 
 
 def test_the_seeds_of_a_day_come_after_those_of_the_day_before():
-    last = max(SEEDS_PER_DAY, INCIDENT_SEEDS) - 1
-
-    assert seed_of(date(2026, 12, 31), last) < seed_of(date(2027, 1, 1), 0)
+    assert max(SEEDS_PER_DAY, INCIDENT_SEEDS) <= STRIDE
 
 
 @pytest.mark.parametrize("name", SEARCHES)

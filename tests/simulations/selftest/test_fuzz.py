@@ -42,6 +42,7 @@ def query(data: bytes) -> bool:
 ENTRIES = [*targets(), Target("query", QUERIES, query)]
 
 
+@pytest.mark.any_seed
 @pytest.mark.sampled
 @pytest.mark.parametrize(("inputs", "seed"), [(3_000, 1), *HALVES])
 @pytest.mark.parametrize(

@@ -76,6 +76,7 @@ BUGS = {
 }
 
 
+@pytest.mark.any_seed
 @pytest.mark.parametrize("seed", [1, 2, 3])
 def test_notifications_tell_the_truth_under_random_faults(seed):
     assert judge(faults.run(draw(seed, list(Kind), 3))) == []

@@ -76,6 +76,7 @@ def product_imports(module):
     }
 
 
+@pytest.mark.any_seed
 @pytest.mark.sampled
 @pytest.mark.parametrize("seed", SEEDS)
 def test_the_report_equals_the_witness(seed, tmp_path_factory, tally):

@@ -19,6 +19,7 @@ def findings_of(seed, steps, tmp_path_factory):
     return once(tmp_path_factory, name, lambda: check_on_sqlite(seed, steps))
 
 
+@pytest.mark.any_seed
 @pytest.mark.sampled
 @pytest.mark.parametrize(
     ("seed", "steps"),
@@ -33,6 +34,7 @@ def test_a_changed_body_has_a_higher_index_and_wakes_its_readers(seed, steps, tm
     assert not findings.faults, findings.describe()
 
 
+@pytest.mark.any_seed
 @pytest.mark.system
 @pytest.mark.parametrize("seed", [100, 101, 102])
 def test_no_read_misses_a_change_on_etcd(seed, tmp_path):

@@ -26,6 +26,7 @@ KINDS = {
 }
 
 
+@pytest.mark.any_seed
 @pytest.mark.sampled
 @pytest.mark.parametrize("seed", SEEDS)
 def test_no_write_leaves_a_wrong_state(seed, tally):

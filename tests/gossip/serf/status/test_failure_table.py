@@ -209,6 +209,7 @@ def random_news(dice, ltime):
     return name, end(ltime, dice.choice([JOB, JOB, PROMISE, PROMISE, HOLD, RETIRED, FORCED]))
 
 
+@pytest.mark.any_seed
 @pytest.mark.usefixtures("small")
 @pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(20))
@@ -224,6 +225,7 @@ def test_the_digest_is_that_of_0_9_7_after_the_same_leaves(seed):
         assert len(table) <= ENDS + ABSENCES
 
 
+@pytest.mark.any_seed
 @pytest.mark.usefixtures("small")
 @pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(50))

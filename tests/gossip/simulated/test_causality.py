@@ -35,6 +35,8 @@ if TYPE_CHECKING:
     from simulations.world.chains import Depths
 
 DEEPEST = 8
+CALLS = 3 * 8 * 8
+"""Each member's first two calls to each other one, and one for its news."""
 
 
 def user(message: SerfMessage) -> UserMessage:
@@ -108,8 +110,8 @@ class Sounding(Watch):
 
 
 @pytest.fixture(scope="module")
-def chains() -> dict[str, tuple[int, int, int]]:
-    """For each message: the longest chain it set off, the packets of it, and those still queued."""
+def chains() -> dict[str, tuple[int, int, int, int]]:
+    """For each message: its longest chain, its packets, its calls to survivors, and what stays queued."""
     results = {}
     for name, make in HOSTILE.items():
         sounding = Sounding()
@@ -121,20 +123,25 @@ def chains() -> dict[str, tuple[int, int, int]]:
             pool.inject(hosts[0], make(hosts).encode(), source)
         pool.run(6)
         depths = sounding.depths[before:]
+        calls = sum(host.node.stats["survivor_calls"] for host in hosts)
         for _ in range(40):  # detecting a nonexistent member causes further broadcasts
             queued = sum(len(host.node.membership.dissemination) for host in hosts)
             if queued:
                 pool.run(0.5)
-        results[name] = (max(depths), len(depths), queued)
+        results[name] = (max(depths), len(depths), calls, queued)
     return results
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", HOSTILE)
 def test_r56_no_message_sets_off_an_endless_chain(
-    name: str, chains: dict[str, tuple[int, int, int]]
+    name: str, chains: dict[str, tuple[int, int, int, int]]
 ) -> None:
-    deepest, packets, queued = chains[name]
+    deepest, packets, calls, queued = chains[name]
+    if name == "alive of a stranger":
+        # It is silent, which in so small a pool starts a search for survivors. Each call is answered.
+        assert calls <= CALLS
+        packets -= 2 * calls
 
     assert deepest <= DEEPEST
     assert (

@@ -215,7 +215,7 @@ def test_expired_events_are_told_without_delay() -> None:
 
 
 def test_an_answer_does_not_speak_for_events_fired_while_it_travelled() -> None:
-    pool = EventPool()
+    pool = EventPool(push_pull_interval=0)  # one could bring the events before the pull
     sender = pool.add("sender")
     slow = pool.add("slow")
     pool.join(slow, sender)

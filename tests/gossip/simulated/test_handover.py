@@ -9,10 +9,12 @@ import pytest
 from gossip import Cluster, Config, GossipError, MemberStatus, UserEvent, Workers
 from gossip.api.handlers.runner import GRACE
 from gossip.api.last_events import HANDOVER_TIMEOUT, LEAST_WAIT
+from gossip.serf.event_log.pulls import BUSY_INTERVAL
 from gossip.serf.user_events.handover import ROUND
 from gossip.wire.user_event import NEW_LEADER
 from simulations.replay.replay import Replay
 from tests.gossip.short_lives.play import drop_connections
+from tests.support.seeds import SHIFT
 
 pytestmark = pytest.mark.gossip_cluster(nodes=1)
 
@@ -108,7 +110,8 @@ async def test_all_members_get_the_last_events_at_once(pool, payloads, leaves, l
     for name, payload in zip(names, payloads, strict=True):
         await job.fire(name, payload, large=True)
     seconds = await pool.close("job")
-    await asyncio.sleep(1)
+    # With other seeds, a member may pull in the middle of the burst, and then waits before it pulls again.
+    await asyncio.sleep(BUSY_INTERVAL if SHIFT and loses_udp and len(payloads) > 3 else 1)
 
     assert [pool.got[name] for name in standing] == [names] * 3
     assert pool.reports() == []

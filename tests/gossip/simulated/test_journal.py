@@ -42,8 +42,10 @@ def test_a_failure_has_its_true_cause_or_none(fault, phrase):
     fault(scene)
     changes = scene.reach("failed")
     assert any(change.probe and len(change.probe.nacks) == 3 for change in changes)
+    # An early verdict needs no second accuser, and a verdict can overtake a confirmation.
+    assert any(change.early or len(change.accusers) >= 2 for change in changes)
     for change in changes:
-        assert len(change.accusers) >= 2
+        assert set() < set(change.accusers) <= {host.name for host in scene.others}
         assert (change.source in scene.hosts) == (change.way == "gossip")
         text, step = tell(change)
         assert phrase in text or (change.probe is None and "-ask" in step)
@@ -81,6 +83,10 @@ def test_an_overloaded_accuser_is_blamed():
     assert "the trouble is probably at node-007" in story.text
 
 
+def is_suspect(scene):
+    return any(host.node.journal.state(scene.victim.name) == "suspect" for host in scene.others)
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("fault", ["crash", "pause"])
 def test_nobody_is_blamed_for_accusing_a_member_that_keeps_stopping(fault):
@@ -89,7 +95,8 @@ def test_nobody_is_blamed_for_accusing_a_member_that_keeps_stopping(fault):
     for _ in range(25):
         if fault == "crash":
             scene.kill(scene.victim)
-            scene.run(1)
+            scene.run_until(lambda: is_suspect(scene), 15, every=0.1)
+            scene.run(0.3)
             scene.victim = scene.restart(scene.victim)
             scene.join(scene.victim, scene.others[0])
         else:

@@ -46,6 +46,10 @@ def test_s12_a_busy_pool_sends_nothing_into_the_pool_that_got_an_address(profile
     world = World(profile=profile, watch=watch)
     stage, prod = pool_of(world, "stage", 3, keys), pool_of(world, "prod", 1, keys)
     heir = replace(world, stage[2], prod[0], keys)
+    for _ in range(20):  # so that one goes to the heir before a probe has found it
+        stage[1].node.membership.state_exchange.exchange_with_anyone(world.now)
+        world.drain(stage[1])
+        world.run(0.005)
 
     for second in range(240):
         if second < 60:
@@ -80,7 +84,9 @@ def test_s12_a_snapshot_does_not_lead_into_another_pool():
 
 @pytest.mark.slow
 def test_a_member_found_absent_gets_only_its_own_accusations():
-    world = World()
+    world = World(
+        silence_grace=15, restart_grace=15
+    )  # it is still suspect when both have probed it
     *stage, old = pool_of(world, "stage", 3)
     world.kill(old)
     world.run_until(lambda: all(host.node.stats["probes_failed"] for host in stage), 10)

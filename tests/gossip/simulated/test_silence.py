@@ -117,7 +117,7 @@ def test_a_member_that_stays_off_after_a_power_cut_is_listed_after_the_wait(grac
 def pause_after_the_accusers_cut(seed):
     """Cut one of ten off for 2.5 s. Two seconds later, pause a member that it accused for 3 s."""
     world = SharedWorld(10, seed)
-    world.run(2 + seed / 7)
+    world.run(2 + seed % 100 / 7)
     hosts = list(world.hosts.values())
     cut_off(world, hosts[0], 2.5)
     world.run(2.5)

@@ -41,6 +41,9 @@ def test_the_smaller_side_of_a_split_has_one_sender():
     assert judge(record) == []
 
 
+@pytest.mark.pinned_seed(
+    "the repair must come during a roll call, after all four were declared failed"
+)
 @pytest.mark.parametrize(
     ("seed", "split"),
     [

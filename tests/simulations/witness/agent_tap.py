@@ -45,11 +45,17 @@ class AgentTap:
     @contextmanager
     def attached(self):
         take_events = Node.take_events
+        request = VirtualAgent.request
 
         def taking_events(node):
             events = take_events(node)
             self._read(node, events)
             return events
+
+        async def requesting(daemon, method, target, *arguments, **options):
+            answer = await request(daemon, method, target, *arguments, **options)
+            self._note_answer(daemon, target)  # a pause can begin between the two
+            return answer
 
         with self._patches:
             for one in (
@@ -59,7 +65,7 @@ class AgentTap:
                 watched(RealFaults, "heal", before=self._heal),
                 watched(VirtualNode, "start", before=self._start),
                 watched(VirtualNode, "leave", before=self._leave),
-                watched(VirtualAgent, "request", before=self._request),
+                patch.object(VirtualAgent, "request", requesting),
             ):
                 self._patches.enter_context(one)
             yield
@@ -110,7 +116,7 @@ class AgentTap:
             self._history.forget_since(self._now, keep=self._moments_before_heal)
         self._has_ended = True
 
-    def _request(self, daemon, _method, target, _body):
+    def _note_answer(self, daemon, target):
         name = daemon.agent.config.node_name
         if target.startswith("/v1/agent/members?index=") and name in self._agents:
             self._agents[name].is_found = True

@@ -93,7 +93,8 @@ def test_only_a_single_closed_port_leads_to_an_early_verdict(name, monkeypatch):
 def test_the_back_off_spares_members_in_a_long_cut():
     def buried(detector):
         case = {"adversary": adversaries.HALF, "amount": 8, "detector": detector}
-        return sum(adversaries.run(case, seed)["announced"] for seed in range(5))
+        seeds = range(50 if SHIFT else 5)  # the ratio is 0.69, but that of five runs varies by 0.1
+        return sum(adversaries.run(case, seed)["announced"] for seed in seeds)
 
     assert buried("current") < 0.8 * buried("without back-off")
 

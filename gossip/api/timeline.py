@@ -56,6 +56,7 @@ class Timeline:
         self._node = node
         slept = max(machine.slept(), machine.slept())  # a stall within a reading lowers it
         self._steps = [_Step(-inf, -1, 0.0, slept)]
+        self._seen_stalls = 0
 
     # Ages, in seconds
 
@@ -91,6 +92,10 @@ class Timeline:
 
     def note_stall(self) -> None:
         """Note a stall that the node's last inputs have revealed."""
+        stalls = self._node.stats.get("stalls", 0)
+        if stalls == self._seen_stalls:  # only a stall changes the difference of the clocks
+            return
+        self._seen_stalls = stalls
         last = self._steps[-1]
         if self._stalled() - last.stalled >= RESOLUTION:
             self._add_step(last.slept)

@@ -19,6 +19,7 @@ class Member:
         self.asleep = 500.0  # before this start
         self.suspensions = []
         self.journal = SimpleNamespace(number=0)
+        self.stats = {"stalls": 0}
         self.timeline = Timeline(self, self)
 
     def clock(self):
@@ -37,6 +38,7 @@ class Member:
         self.local_time += runs
         self.now += runs + stalls
         self.asleep += sleeps
+        self.stats["stalls"] += stalls > 0
         self.timeline.catch_up()
 
     def change(self, age=0.0):

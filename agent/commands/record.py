@@ -90,7 +90,8 @@ COMMAND = Command(
     "Saves the agent's recent gossip, so that an incident can be replayed offline. Gossip keys "
     "and the payloads of events and queries are replaced. Names, tags and addresses stay.\n\n"
     "replay needs no agent. It runs the file again and lists the status changes. It exits with 1 "
-    "when a record of this release gives another result, and with 2 when the file is refused.",
+    "when a record of this release gives another result without -set, and with 2 when the file "
+    "is refused.",
     flag_groups={
         "Options of save": (
             Flag("payloads", "Keep the payloads of events and queries."),

@@ -22,6 +22,8 @@ from tests.support.segment import Segment
 SURVIVORS = range(1, 5)
 RACK = 5
 VICTIMS = range(50, 250)
+GROUP = 10
+"""Victims that enter the pool by one join. A whole state for each would take most of the test's CPU."""
 NO_REPAIR = {"push_pull_interval": 3600}
 """A periodic push/pull would bring an event sooner or later."""
 QUIET = NO_REPAIR | {"probe_interval": 3600, "gossip_interval": 3600}
@@ -61,9 +63,12 @@ async def start_pool(segment, stack, new_loop):
         survivors[await start(number, run, NO_REPAIR)] = run
     segment.add(RACK, addresses=VICTIMS)
     on_rack = await stack.enter_async_context(machine(segment, RACK, new_loop))
-    for number in VICTIMS:
-        victim = await start(number, on_rack, QUIET)
-        await on_rack(victim.join(seed))
+    for first in VICTIMS[::GROUP]:
+        head = await start(first, on_rack, QUIET)
+        for number in range(first + 1, first + GROUP):
+            victim = await start(number, on_rack, QUIET)
+            await on_rack(victim.join([head.local_address]))
+        await on_rack(head.join(seed))
     for member, run in list(survivors.items())[1:] * 2:  # the first round misses later survivors
         await run(member.join(seed))
     return survivors

@@ -43,6 +43,7 @@ def test_packets_for_dead_neighbors_do_not_stop_those_for_live_ones() -> None:
     run_in_own_network("empty", "tests/gossip/driver/segment_cases.py", within=110)
 
 
+@pytest.mark.timeout(300)  # two pools of 204 take 40 s of CPU, which other tests share
 def test_survivors_reach_each_other_after_200_members_of_their_segment_lose_power() -> None:
     require_machines()  # for veth
-    run_in_own_network("empty", "tests/gossip/driver/segment_outage_cases.py", within=110)
+    run_in_own_network("empty", "tests/gossip/driver/segment_outage_cases.py", within=290)

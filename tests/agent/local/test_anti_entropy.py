@@ -155,7 +155,7 @@ async def test_a_node_that_is_removed_from_the_catalog_comes_back_whole() -> Non
 
         web.agent.sync.compare_soon()
 
-        await eventually(lambda: len(lead.store.catalog.node_checks("web")) >= 1)
+        await eventually(lambda: lead.store.catalog.check("web", "service:db") is not None)
         known = lead.store.catalog.node("web")
         assert known is not None
         assert known.services.keys() == {"db"}

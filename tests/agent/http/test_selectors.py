@@ -34,10 +34,15 @@ async def test_a_read_warns_of_a_second_value(one, target, caplog):
 
 @pytest.mark.sampled
 @pytest.mark.parametrize(
-    "query",
-    ["name=a&name=a", "name=a&name=", "wait=1s&wait=2s", "tag=a&tag=b&node-meta=a&node-meta=b"],
+    "target",
+    [
+        "/v1/event/list?name=a&name=a",
+        "/v1/event/list?name=a&name=",
+        "/v1/event/list?wait=1s&wait=2s",
+        "/v1/agent/services?tag=a&tag=b&node-meta=a&node-meta=b",
+    ],
 )
-async def test_a_repeat_that_loses_no_selector_is_accepted(one, query):
-    answer = await one.get(f"/v1/event/list?{query}")
+async def test_a_repeat_that_loses_no_selector_is_accepted(one, target):
+    answer = await one.get(target)
 
     assert (answer.status, answer.headers.get("x-gossip-warning")) == (200, None)

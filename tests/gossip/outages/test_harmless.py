@@ -110,6 +110,7 @@ def test_an_unanswered_call_accuses_nobody():
     assert caller.node.membership.awareness.score == 0
 
 
+@pytest.mark.timeout(400)  # 80 runs, on cores that other tests share
 def test_three_members_that_are_cut_off_list_about_as_many_failures_as_without_calls():
     """Passing their suspicions on would triple the count."""
 

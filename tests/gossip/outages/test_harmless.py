@@ -74,6 +74,7 @@ def test_ordinary_trouble_causes_no_further_packet_or_pull(trouble):
 
 
 @pytest.mark.parametrize("size", [8, 30, 200])
+@pytest.mark.timeout(400)  # among 200, it nears the default on cores that other tests share
 def test_heavy_loss_costs_at_most_60_percent_more_packets(size):
     now, before = with_and_without(lambda: traffic(size, loss=0.3, seconds=20))
 

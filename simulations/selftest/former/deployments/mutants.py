@@ -1,6 +1,0 @@
-"""The released name of ``python -m simulations.selftest.deployments.mutants``."""
-
-from simulations.selftest.former import run
-
-if __name__ == "__main__":
-    run("deployments.mutants")

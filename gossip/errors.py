@@ -70,7 +70,7 @@ class RecordError(GossipError):
 
 
 class UnfitRecordError(RecordError):
-    """A flight record is intact, but this core cannot run it. Its steps can still be read."""
+    """A flight record is intact, but another release or build made it. It can still be listed."""
 
 
 class JoinError(GossipError):

@@ -1,7 +1,7 @@
 """``gossip record``: write the flight recorder's content to a file, or replay such a file.
 
 A replay that differs marks the first difference. With ``-set``, a difference does not fail the
-command. If another release's record cannot run, the command lists its steps, with times in UTC.
+command. Another release's record is not run: the command lists what it stores, with times in UTC.
 """
 
 from __future__ import annotations
@@ -89,9 +89,9 @@ COMMAND = Command(
     "save|replay [options] file",
     "Saves the agent's recent gossip, so that an incident can be replayed offline. Gossip keys "
     "and the payloads of events and queries are replaced. Names, tags and addresses stay.\n\n"
-    "replay needs no agent. It runs the file again and lists the status changes. It exits with 1 "
-    "when a record of this release gives another result without -set, and with 2 when the file "
-    "is refused.",
+    "replay needs no agent. It runs the file again and lists the status changes. Only the "
+    "release that made a record runs it; any other lists its steps and stored changes. It exits "
+    "with 1 when the run gives another result without -set, and with 2 when the file is refused.",
     flag_groups={
         "Options of save": (
             Flag("payloads", "Keep the payloads of events and queries."),

@@ -18,6 +18,7 @@ from string import ascii_letters, digits
 from typing import TYPE_CHECKING, Any
 
 from gossip.errors import RecordError, WireError
+from gossip.recording.changes import replace_texts
 from gossip.recording.cleaning import MESSAGES, blank, is_look_up, stream_message
 from gossip.recording.format import ADDRESS_INPUTS
 from gossip.serf.queries.incoming import IN_THE_CLEAR, INTERNAL_PREFIX
@@ -77,6 +78,8 @@ class Anonymizer:
         elif kind == "stream":
             message = self._fields(stream_message(content))
             content = message.encode_stream() if type(message) is UserMessage else message.encode()
+        elif kind == "change":
+            content = replace_texts(content, self.field)
         elif kind == "admit":
             content = self._value("", content)
         return kind, content, *self._value("", rest)

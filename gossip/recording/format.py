@@ -3,7 +3,7 @@
     MAGIC | version byte | zlib(header, checkpoint, step, step, ...)     each a msgpack value
 
 A *step* is one input: its name, the number of its exchange or 0, the driver's time followed by the
-other arguments, and its *effects* in order. An effect is something that the node read or sent:
+other arguments, and its *effects* in order. An effect is something that the node read, sent or decided:
 
     ("packet", messages, sealed, dropped parts)      a datagram, decrypted and decompressed
     ("stream", message, sealed, skipped records)     a whole TCP message, likewise
@@ -13,9 +13,11 @@ other arguments, and its *effects* in order. An effect is something that the nod
     ("sent", messages, address)                      an outgoing datagram
     ("dial", kind, address, number)                  an outgoing connection
     ("accepted", number)                             an incoming connection
+    ("change", fields)                               a change of status; see `gossip.recording.changes`
 
 The header is a map with ``epoch``, ``paused`` and ``release``; see `gossip.recording.record.Record`.
-Every version keeps this container and these keys, so that any release can list any record.
+Every version keeps this container and these keys, so that any release can list any record. Only the
+release that made a record runs it, because a changed core would replay a history that never happened.
 """
 
 from __future__ import annotations
@@ -34,8 +36,10 @@ if TYPE_CHECKING:
 __all__ = ["ADDRESS_INPUTS", "Effect", "Step", "packer", "read", "unpack_all", "write"]
 
 MAGIC = b"gossip record\n"
-VERSION = 3
+VERSION = 4
 """Raised when the layout of checkpoints or steps changes, not when the core does."""
+FIRST_WITH_CHANGES = 4
+"""Earlier versions store only the changes of status that their checkpoint holds."""
 MAX_FILE = 64 << 20
 MAX_CONTENT = 192 << 20
 """Most bytes in a file after decompression."""

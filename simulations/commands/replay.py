@@ -10,7 +10,6 @@ from math import inf
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from gossip import __version__
 from gossip.errors import GossipError, UnfitRecordError
 from gossip.recording.format import MAX_FILE
 from gossip.recording.record import Record
@@ -41,10 +40,10 @@ def add_to(commands: Subparsers) -> None:
   python -m simulations replay incident.rec --explain web-3
   python -m simulations replay incident.rec --set suspicion_mult=8 --until 12:03:30
 
-A record of the default size takes a few seconds. If this release cannot run a record,
-its steps are listed instead.
+A record of the default size takes a few seconds. Only the release that made a record
+runs it. Any other lists its steps and its stored changes of status.
 
-exit status: 1 when a record of this release differs although no setting was changed,
+exit status: 1 when the run differs although no setting was changed,
 2 when the file is refused.
 """,
         parents=[json_option()],
@@ -85,8 +84,7 @@ def replay(options: argparse.Namespace) -> int:
         say_json(result)
     else:
         say("\n".join(lines))
-    differs = result.get("Difference") and not options.set
-    return 1 if differs and result["Release"] == __version__ else 0
+    return 1 if result.get("Difference") and not options.set else 0
 
 
 def _run(

@@ -1,6 +1,4 @@
-"""Checkpoints that an earlier release wrote in another form."""
-
-import pytest
+"""What a checkpoint holds in named tuples."""
 
 from gossip.recording.checkpoint import capture, restore
 from gossip.wire.state import StateSync
@@ -10,14 +8,11 @@ from tests.support.rigs import NodeRig
 SERIES = b"a series"
 
 
-@pytest.mark.parametrize("form", [tuple, lambda named: named], ids=["0.3.0", "named"])
-def test_held_events_and_stamps_are_restored_from_plain_tuples_too(form):
+def test_held_events_and_stamps_are_restored():
     rig = NodeRig()
     rig.quiet()
     rig.hear_serf(stamped(2, "second", b"", False, Stamp(SERIES, 2, 0.0, "ann")))
-    held = rig.node.user_events.ordering.holes[SERIES].held
-    held[2] = form(held[2])
-    stamps = {(1, 0): (form(Stamp(SERIES, 1, 0.0, "ann")), 0, False)}
+    stamps = {(1, 0): (Stamp(SERIES, 1, 0.0, "ann"), 0, False)}
     state = StateSync(1, {}, [], 3, [(1, [("first", b"")])], 1, stamps)
 
     node, state = restore(capture([rig.node, state]), {})

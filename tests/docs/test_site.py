@@ -6,7 +6,7 @@ import runpy
 import pytest
 
 import gossip
-from tests.support.pages import ROOT, page, section
+from tests.support.pages import ROOT, page
 
 BUILD = runpy.run_path(str(ROOT / ".ci/docs.py"))
 GOOD = '<a href="b.html#there"><a href="#"><a href="https://example.org/">'
@@ -53,11 +53,7 @@ def test_the_reference_has_every_exported_name():
 
 def test_each_public_name_of_cluster_is_once_in_one_of_its_two_groups():
     cluster = gossip.Cluster(gossip.Config.lan("one"))
-    named = re.findall(
-        r"`(\w+)`", section("reference/compatibility", "Parts of Cluster for the agent")
-    )
-    of_internals = {"internals"} | (set(named) & set(dir(cluster.internals)))
-    public = {name for name in dir(cluster) if not name.startswith("_")} - of_internals
+    public = {name for name in dir(cluster) if not name.startswith("_")} - {"internals"}
 
     shown = re.findall(
         r"::: gossip\.Cluster\.(\w+)", BUILD["cluster_page"](page("reference/classes"))

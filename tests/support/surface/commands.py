@@ -1,5 +1,6 @@
 """The commands of ``gossip`` and of ``gossip simulate``, with their flags."""
 
+import argparse
 import inspect
 from unittest.mock import patch
 
@@ -11,6 +12,7 @@ from agent.commands.support.base import Context, command_of
 from agent.flags import ParsedFlags, UsageError
 from simulations.__main__ import command_line
 from tests.support.internals import parser_actions, parser_flags, subcommands
+from tests.support.surface import manual
 from tests.support.surface.lines import requires, shown
 
 PHRASES = {"tls": ("ca create", "cert create")}
@@ -21,7 +23,8 @@ def commands():
     for name in COMMANDS:
         command = command_of(name)
         yield name
-        for flag in command.flags:
+        flags = [flag for flag in command.flags if not flag.hidden or manual.shows_flag(flag.name)]
+        for flag in flags:
             for spelling in (flag.name, *flag.aliases):
                 yield f"{name} -{spelling} is {'given a value' if flag.value else 'a switch'}"
             if flag.many:
@@ -29,7 +32,7 @@ def commands():
         table = _subcommand_table(command)
         for word in table:
             yield f"{name} {word}"
-            for flag in command.flags:
+            for flag in flags:
                 if _accepts(table, word, flag):
                     yield f"{name} {word} -{flag.name}"
         if command.words and not _has_table(command):
@@ -106,6 +109,8 @@ def describe_parser(name, parser):
     yield name
     arguments = {}
     for flag, action in parser_flags(parser).items():
+        if action.help == argparse.SUPPRESS and not manual.shows_flag(flag.lstrip("-")):
+            continue
         yield f"{name} {flag} is {'a switch' if action.nargs == 0 else 'given a value'}"
         if flag in action.option_strings and action.dest != "help":
             arguments[flag] = action

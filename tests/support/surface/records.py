@@ -1,7 +1,8 @@
 """The records and enums that a class returns, but that `gossip` does not export.
 
 Programs read their fields, but neither name nor construct them. So a record is listed under the
-way to it, without containers: ``Cluster.suspects().remaining``.
+way to it, without containers: ``Change.way.PROBE``. The site has no page for such a record, so a
+field is listed only if the manual uses it. An enum is listed whole: a program meets all its values.
 """
 
 import ast
@@ -13,6 +14,7 @@ from functools import cache
 from importlib import import_module
 
 import gossip
+from tests.support.surface import manual
 from tests.support.surface.lines import shown
 
 
@@ -44,11 +46,19 @@ def _record(name, cls):
         fields = inspect.get_annotations(base)
         properties = [key for key, member in vars(base).items() if isinstance(member, property)]
         for key in (*fields, *properties):
-            if not key.startswith("_"):
+            if _is_shown(name, key):
                 yield f"{name}.{key} is an attribute"
                 yield from _annotation(f"{name}.{key}", fields.get(key), base.__module__)
     for position, key in enumerate(getattr(cls, "_fields", ()), 1):  # a tuple can be unpacked
-        yield f"{name}.{key} at {position}"
+        if _is_shown(name, key):
+            yield f"{name}.{key} at {position}"
+
+
+def _is_shown(name, key):
+    if key.startswith("_"):
+        return False
+    owner = name.rpartition(".")[2].removesuffix("()")
+    return name in gossip.__all__ or manual.shows_attribute(owner, key)
 
 
 @cache

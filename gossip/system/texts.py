@@ -21,6 +21,7 @@ def decode_text(data: bytes) -> str:
     except UnicodeDecodeError as error:
         if not encoding.startswith("utf-8"):
             raise ValueError(f"damaged {encoding.upper()}") from None
-        line = data.count(b"\n", 0, error.start) + 1
+        # The error's bytes lack the byte-order mark, and its position refers to them.
+        line = len(error.object[: error.start + 1].splitlines())
         raise ValueError(f"not UTF-8 in line {line}: save it as UTF-8") from None
     return text.removeprefix("\ufeff").replace("\r\n", "\n").replace("\r", "\n")

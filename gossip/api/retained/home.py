@@ -25,32 +25,24 @@ class Lifted(NamedTuple):
 class Home(NamedTuple):
     """The first line of the file.
 
-    Nothing is concluded from the hashes. They are written for a downgrade: without them, release
-    0.5.0 would take its own pool for another, and delete the events.
-
     Attributes:
         pool: the ID of the table's history; see `gossip.api.retained.histories`.
-        realm: a hash of the gossip key, the label and the datacenter.
         peers: a hash of each other member. It is empty if this one was always alone.
         seen_at: a Unix time at which this member still ran. After a clean stop, that of the stop.
         lifted: the events that were lifted while this member held them.
     """
 
     pool: int = 0
-    realm: int = 0
     peers: tuple[int, ...] = ()
     seen_at: float = 0.0
     lifted: tuple[Lifted, ...] = ()
 
     def with_hashes_of(self, cluster: PoolInsight) -> Home:
-        """Return the record with the current realm, and with any new peers."""
-        config, keyring = cluster.config, cluster.node.keyring
-        primary = keyring.keys[:1] if keyring else ()
+        """Return the record with any new peers."""
         current = sorted(
             checksum_of((one.name, one.tags.get(ID_TAG) or (one.addr, one.port)))
             for one in cluster.members()
-            if one.name != config.name
+            if one.name != cluster.config.name
         )
         new = sorted(set(current[:MAX_PEERS]) - set(self.peers))
-        realm = checksum_of((primary, config.label, config.tags.get("dc")))
-        return self._replace(realm=realm, peers=(*new, *self.peers)[:MAX_PEERS])
+        return self._replace(peers=(*new, *self.peers)[:MAX_PEERS])

@@ -1,6 +1,6 @@
 """``python -m simulations.bench.events``: what dependable events cost, in time and memory.
 
-Our agent runs beside genuine Serf and an earlier release. The method and most options
+Our agent runs beside genuine Serf and the previous release. The method and most options
 are those of `simulations.bench.peers`.
 """
 
@@ -27,7 +27,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """Run the command; returns its exit status."""
     parser = argparse.ArgumentParser(
         prog="python -m simulations.bench.events",
-        description="Measure user events beside genuine Serf and an earlier release.",
+        description="Measure user events beside genuine Serf and the previous release.",
         epilog=EXAMPLES,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )

@@ -1,4 +1,4 @@
-"""Equal conditions for our agent and an earlier release: compiled bytecode and one event loop."""
+"""Equal conditions for our agent and another release: compiled bytecode and one event loop."""
 
 from __future__ import annotations
 
@@ -21,6 +21,8 @@ if TYPE_CHECKING:
 __all__ = ["ROOT", "add_installation_options", "installed"]
 
 ROOT = Path(__file__).parents[2]
+PREVIOUS_RELEASE = "09cc5897"
+"""The commit that the system ``release`` runs by default."""
 
 
 def add_installation_options(parser: argparse.ArgumentParser) -> None:
@@ -28,7 +30,7 @@ def add_installation_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "-release",
         "--release",
-        default=parser.get_default("release") or "a24b55a",
+        default=PREVIOUS_RELEASE,
         metavar="COMMIT|PATH",
         help="the system release: a commit, or the path of an installed gossip (default %(default)s)",
     )

@@ -38,10 +38,10 @@ EXAMPLES = """examples:
   python -m simulations.bench.peers -n 30 -figures event,burst       two figures
   python -m simulations.bench.peers -figures start,idle -systems serf,consul,agent
   python -m simulations.bench.peers -figures power,cut -systems serf,agent
-  python -m simulations.bench.peers -figures event -systems release,agent -release 6367c54
+  python -m simulations.bench.peers -figures event -systems release,agent
   python -m simulations.bench.peers -small                           30 agents as users run them
   python -m simulations.bench.peers -small -systems release,agent -rounds 1
-  python -m simulations.bench.peers -figures healthy -systems release,agent -release 540ab1c5
+  python -m simulations.bench.peers -figures healthy -systems release,agent
   python -m simulations.bench.peers -n 10 -format json > result.json
 
 The binaries are found through SERF_BIN and CONSUL_BIN or the search path. Above about 60 agents on
@@ -49,10 +49,7 @@ two cores the machine is measured, not the protocol.
 """
 ON_REQUEST = ("small", "healthy", "stalled")
 """Figures that are meant to be compared with a release, or that mostly wait."""
-SMALL = (
-    "-figures small -n 30 -systems serf,release,agent -release 6367c54 -loop asyncio -seconds 10"
-    " -rounds 2"
-)
+SMALL = "-figures small -n 30 -systems serf,release,agent -loop asyncio -seconds 10 -rounds 2"
 
 
 def parse(arguments: Sequence[str] | None) -> argparse.Namespace:

@@ -38,9 +38,9 @@ EXAMPLES = """examples:
   python -m simulations.bench.crowd                              everything at 5,000, beside Consul
   python -m simulations.bench.crowd -failed 0.1                  a tenth of them failed an hour ago
   python -m simulations.bench.crowd -n 1000,10000 -systems serf,consul,agent
-  python -m simulations.bench.crowd -figures join,list -systems release,agent -release 37a7845
+  python -m simulations.bench.crowd -figures join,list -systems release,agent
   python -m simulations.bench.crowd -figures rollout -n 100,1000 -systems agent
-  python -m simulations.bench.crowd -figures outage,unhealthy -systems release,agent -release 540ab1c5
+  python -m simulations.bench.crowd -figures outage,unhealthy -systems release,agent
   python -m simulations.bench.crowd -keep -churn -arguments=-ui  keep an agent running until Ctrl-C
   python -m simulations.bench.crowd -keep -- sh -c 'py-spy top -p $AGENT_PID'
 

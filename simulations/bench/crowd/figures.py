@@ -268,8 +268,6 @@ async def _rollout(stage: Stage, system: str) -> Samples:
             program = program[:1]
         address = "-http-addr={}:{}".format(*subject.agent.http)
         flags = (address, "-name=deploy", "-node=^member-", f"-batch={BATCH}")
-        if b"-batch" not in await _run(*program, "event", "-help"):
-            return {}  # a release before 0.4.0
         before = subject.cpu()
         started = time.monotonic()
         await _run(*program, "event", *flags, "v2")
@@ -281,8 +279,8 @@ async def _rollout(stage: Stage, system: str) -> Samples:
     return {"cpu": [cpu], "each": [cpu / stage.size], "time": [seconds]}
 
 
-async def _run(*command: str) -> bytes:
-    """Return a command's output. A rollout needs no deadline here, since each batch has one."""
+async def _run(*command: str) -> None:
+    """Run a command that must succeed. A rollout needs no deadline here, since each batch has one."""
     child = await asyncio.create_subprocess_exec(
         *command, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.STDOUT
     )
@@ -295,7 +293,6 @@ async def _run(*command: str) -> bytes:
     if child.returncode:
         ending = output[-1000:].decode(errors="replace")
         raise RuntimeError(f"the command ended with status {child.returncode}:\n{ending}")
-    return output
 
 
 _Step = tuple[str, "Callable[[Subject], Awaitable[Samples]]"]
@@ -332,7 +329,7 @@ async def measure(
         say("rollout")
         yield "rollout", await _rollout(stage, system)
     for name in INCIDENTS:
-        # A release is the baseline, and may know nothing of unhealthy members.
+        # Of a release, only the outage is needed: it is the baseline of every incident.
         if name in names and (system == "agent" or (system, name) == (RELEASE, OUTAGE)):
             say(name)
             yield name, await measure_incident(stage, system, name)

@@ -1,4 +1,4 @@
-"""The figures of `simulations.bench.events`, with goals relative to an earlier release.
+"""The figures of `simulations.bench.events`, with goals relative to the previous release.
 
 A figure must not know how its samples are reported.
 """

@@ -189,8 +189,8 @@ LONE = Figure(
     "lone",
     "one event a second in a pool of two more members, without the idle share",
     (
-        Quantity("cpu", "CPU per event at a receiver", "ms", Goal(0.7, against=RELEASE)),
-        Quantity("packets", "UDP packets per event and member", "", Goal(0.7, against=RELEASE)),
+        Quantity("cpu", "CPU per event at a receiver", "ms", Goal(1.0, against=RELEASE)),
+        Quantity("packets", "UDP packets per event and member", "", Goal(1.0, against=RELEASE)),
         Quantity("lost", "deliveries missing", "", Goal(0, against=None)),
     ),
     _lone,
@@ -198,7 +198,7 @@ LONE = Figure(
 FIRE = Figure(
     "fire",
     "events fired at one agent over HTTP, or Serf's RPC",
-    (Quantity("core", "per CPU second", "/s", Goal(1.5, above=True, against=RELEASE)),),
+    (Quantity("core", "per CPU second", "/s", Goal(1.0, above=True, against=RELEASE)),),
     _fire,
 )
 WATCH = Figure(

@@ -140,7 +140,7 @@ async def ping(agent: Participant, acks: list[tuple[float, float]], key: bytes =
 SPREAD = Figure(
     "spread",
     "single events in a pool of three times the size",
-    (Quantity("all", "at all members", "ms", Goal(0.75, against=RELEASE)),),
+    (Quantity("all", "at all members", "ms", Goal(1.0, against=RELEASE)),),
     _spread,
 )
 

@@ -1,4 +1,4 @@
-"""What ``report_checks`` costs while all checks pass, beside a release that lacks the setting."""
+"""What ``report_checks`` costs while all checks pass, beside a release that runs without it."""
 
 from __future__ import annotations
 

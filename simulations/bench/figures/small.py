@@ -1,7 +1,7 @@
 """A small pool as users run it: separate programs with data directories and default settings.
 
-One pool gives all quantities, since starting it takes longest. The goals are ratios to release
-6367c54, except for detection, which is all that is measured of Serf.
+One pool gives all quantities, since starting it takes longest. The goals are ratios to the previous
+release, except for detection, which is all that is measured of Serf.
 """
 
 from __future__ import annotations

@@ -141,12 +141,14 @@ def test_a_failure_is_shrunk_to_a_story_that_can_be_pasted(monkeypatch, capsys):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "module", ["simulations.selftest.deployments", "simulations.campaign.retained"]
+    "features",
+    [(), ("-with=retain", "-with=forget", "-with=short-retention")],
+    ids=["any", "retained"],
 )
-def test_a_seed_gives_the_same_story_in_every_process(module):
+def test_a_seed_gives_the_same_story_in_every_process(features):
     first, second = (
         subprocess.check_output(
-            [sys.executable, "-m", module, "-seed=12"],
+            [sys.executable, "-m", "simulations.selftest.deployments", *features, "-seed=12"],
             env=os.environ | {"PYTHONHASHSEED": hash_seed},
             text=True,
         )

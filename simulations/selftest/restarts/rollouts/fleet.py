@@ -58,13 +58,11 @@ class Fleet:
         self._folder = folder
         self._stack = stack
         self._program = DEFAULT_COMMAND
-        self._selector = "-where=app=web"
         if release:
             (folder / "release").mkdir()
             command = release_command(release, folder / "release")
             # After a path, "agent" is the subcommand. After the launcher, it is the module.
             self._program = command[:1] if "/" in release else command
-            self._selector = "-tag=app=web"  # 0.4.0 has no -where
         self._journal = stack.enter_context(contextlib.closing(Journal(folder, MEMBERS)))
         self._cluster = LocalCluster(
             0, folder=folder, command=(*self._program, "agent"), start_within=WITHIN
@@ -209,5 +207,5 @@ class Fleet:
 
     def _command(self, agent: str, name: str, *arguments: str) -> Process:
         address = f"-http-addr={self._agents[agent].url}"
-        words = [*self._program, name, address, self._selector, *arguments]
+        words = [*self._program, name, address, "-where=app=web", *arguments]
         return Process(f"gossip {name}", words, log=self._folder / f"command-{next(self._numbers)}")

@@ -100,7 +100,7 @@ class MemberUnavailableError(AskError):
 
 
 class AskUnsupportedError(AskError):
-    """The member takes no calls: it is an agent, also of Serf or Consul, or older than 0.4.0."""
+    """The member takes no calls: it is an agent, also of Serf or Consul."""
 
 
 class NoHandlerError(AskError):

@@ -50,7 +50,7 @@ class NoReport(Enum):
     """Why a member gave no report."""
 
     SILENT = "it did not answer"
-    UNSUPPORTED = "it is not a gossip-agent member of release 0.5.0 or later"
+    UNSUPPORTED = "it is not a gossip-agent member"
 
 
 class Reply(NamedTuple):

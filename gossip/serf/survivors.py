@@ -30,7 +30,7 @@ here accuses nobody. These rules keep the news from doing harm:
   meant, and may have run it before a restart.
 * A call says how long the outage still lasts, and never renews it. So calls cannot keep each other going.
 
-Serf, Consul and releases up to 0.9.7 answer no call. Intents are not passed on, so a force-leave
+Serf and Consul answer no call. Intents are not passed on, so a force-leave
 spreads only by gossip and push/pull. A survivor that misses a short-lived member's join never lists it.
 
 The statistics count ``survivor_searches`` and ``survivor_calls``.

@@ -8,7 +8,7 @@
     request 1, request 2, ...      -->
                                    <--        answers, in any order
 
-Serf, Consul and older releases ignore `Channel` and send an ack. A node with another name closes
+Serf and Consul ignore `Channel` and send an ack. A node with another name closes
 the connection. Each later message repeats the session, and requests have rising numbers, so that a
 recorded message cannot be used again. They travel in `gossip.wire.frames`.
 """
@@ -38,7 +38,7 @@ FOR_REPORTS: Final = b"reports:"
 """Begins the nonce of a channel for `gossip.api.reports`. Members that take no calls accept it too."""
 IS_CLOSING: Final = b"closing"
 IS_EXPIRED: Final = b"expired"
-"""Reasons in the payload of `AskState.BUSY`. 0.4.0 would take a new state to mean that the handler ran."""
+"""Reasons in the payload of `AskState.BUSY`. An unknown state would mean that the handler ran."""
 _TYPE: Final = b"\x42"
 _REQUEST, _ANSWER = 0, 1
 _LAYER: Final = "ask"
@@ -62,9 +62,9 @@ class AskRequest:
     """Asks for one run of the handler for `name`, which may take `timeout_ms`.
 
     Attributes:
-        sent_ms: when it was sent, counted from the caller's ping. It is None from 0.4.0.
+        sent_ms: when it was sent, counted from the caller's ping. It is optional on the wire.
         depth: how many handlers wait for it; see `gossip.api.running`. It is sent with `sent_ms`.
-        thread_depth: how many of them hold a thread. It is None from 0.5.0, where all count.
+        thread_depth: how many of them hold a thread. If it is None, all count.
     """
 
     session: bytes

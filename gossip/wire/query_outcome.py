@@ -1,6 +1,6 @@
 """How a member's handlers fared with a query. Serf has no such message.
 
-A query with `QueryFlag.OUTCOME` asks for it. Serf and older releases ignore that flag and never set
+A query with `QueryFlag.OUTCOME` asks for it. Serf and Consul ignore that flag and never set
 it, so they neither send nor receive outcomes. An outcome is a response without a payload. Its flags
 hold everything, so no text of a handler leaves the machine:
 

@@ -115,7 +115,7 @@ class Receipt(_Pair):
 
     @property
     def newer(self) -> str:
-        """The ID of the event or rollout that superseded this event. Empty before release 0.5.0."""
+        """The ID of the event or rollout that superseded this event."""
         return self._newer
 
     def __repr__(self) -> str:
@@ -158,9 +158,10 @@ class ReceiptAnswer:
     def encode(self) -> bytes:
         """Write the message with its Serf type byte."""
         receipt = {"State": self.receipt.state.value, "Exit": self.receipt.exit}
-        if self.receipt.state is ReceiptState.SUPERSEDED:  # release 0.3.0 refuses an unknown state
+        # On the wire, each of these two states is a similar final state with a flag.
+        if self.receipt.state is ReceiptState.SUPERSEDED:
             receipt |= {"State": ReceiptState.HANDLED.value, "Superseded": True}
-        if self.receipt.state is ReceiptState.LEFT:  # earlier releases should not wait either
+        if self.receipt.state is ReceiptState.LEFT:
             receipt |= {"State": ReceiptState.FILTERED.value, "Left": True}
         if self.receipt.stderr:
             receipt["Stderr"] = self.receipt.stderr

@@ -30,7 +30,7 @@ __all__ = [
 RETAINED_QUERY: Final = "_serf_retained"
 STORED_QUERY: Final = "_serf_retained_stored"
 """Its payload is an entry's checksum in 8 bytes. The answer repeats it if the member's disk has the
-entry, and is empty otherwise. Release 0.5.0 has no handler for it."""
+entry, and is empty otherwise."""
 EVENT_MAX: Final = 512
 """Bytes of name and payload."""
 SELECTOR_MAX: Final = 768

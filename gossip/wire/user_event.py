@@ -52,7 +52,7 @@ class Stamp(NamedTuple):
 class UserEvent:
     """An application's message to all members; `coalesce` allows merging same-named ones.
 
-    `origin`, `run`, `seq` and `fired_at` are None for an event from Serf, Consul or release 0.2.0.
+    `origin`, `run`, `seq` and `fired_at` are None for an event from Serf or Consul.
     """
 
     ltime: int

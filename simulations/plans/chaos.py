@@ -186,7 +186,7 @@ def draw(
             With others, a loss always names its nodes.
         spared: times at which single nodes must be left alone.
         end_early: end most faults well before `end`, so that later ones meet a recovery.
-            Without it, a seed must draw what it drew in release 0.4.0: users keep seeds.
+            Users keep seeds, so the draws must not change, with or without it.
 
     Raises:
         PlanError: a kind is unknown.

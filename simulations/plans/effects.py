@@ -65,7 +65,7 @@ def faults_of(plan: Plan, seed: int) -> list[DrawnFault]:
             names = sorted(set(names).intersection(plan.nodes_of(program)))
     nodes = list(dict.fromkeys(select(chaos.nodes, names, (), Random(f"nodes {seed}"))))
     end_early = chaos.end_early
-    if end_early is None:  # Release 0.4.0 had neither key, so its plans keep their faults.
+    if end_early is None:  # The default is fixed, because it decides the faults that a seed draws.
         end_early = bool(plan.workload or chaos.program)
     faults = draw(
         seed,

@@ -378,7 +378,7 @@ class Asking:
                     raise BusyError(f"member {line.name!r} has too many callers")
                 case Ack():
                     raise AskUnsupportedError(
-                        f"member {line.name!r} takes no calls: it is an agent or an older release"
+                        f"member {line.name!r} takes no calls: it is an agent"
                     )
                 case ErrorReply(error):
                     raise ConnectionError(f"it refused: {error!r:.200}")

@@ -3,7 +3,7 @@
 Only an adoption puts them into the table, so no member's word can make them leak. If the pool is the
 same after all, or another member adopts them, they arrive like any entry and are dropped here.
 
-They have a file of their own, which release 0.5.0 neither reads nor rewrites.
+They have a file of their own.
 
 An event also needs no decision if the pool holds a later one with the same name and selector.
 """

@@ -3,7 +3,7 @@
 A *history* begins when a member with an empty table retains an event, and gets a random pool ID.
 Within it, Lamport times decide. But machines that start while the pool is out of reach count from 1
 again, so between two histories only the time of day can decide. The member that merges them *lifts*
-the later event: it raises its Lamport time. The result spreads like any entry, also to release 0.5.0.
+the later event: it raises its Lamport time. The result spreads like any entry.
 
 A lifted event keeps its ID. A member that has run it, or an event that followed it, does not run it
 again. Within one history, a wrong clock changes no order.
@@ -38,7 +38,7 @@ def joint_id(ours: int, theirs: int) -> int:
     """Return the ID of two merged histories, which is the same in any order of merges.
 
     It usually differs from both, so a member that has missed the merge is still seen to bring another
-    history. It is never higher than either, because release 0.5.0 keeps the lower of two IDs.
+    history. All members must compute the same ID, so the formula is part of the wire format.
     """
     return (ours & theirs or 1) if ours and theirs else ours or theirs
 

@@ -27,7 +27,7 @@ __all__ = ["Spreading"]
 SUCCESSORS = 2
 SHORTCUTS = 2
 MAX_PASSED_OVER = 16
-"""Members of earlier releases that are tried in the search for each successor."""
+"""Members without retained events, such as Serf, that are tried in the search for each successor."""
 MAX_FAILED = 2
 """The same for members that do not answer, since each costs a timeout."""
 MAX_DISKS = 8
@@ -107,7 +107,7 @@ class Spreading:
                 return
 
     async def compare_with(self, member: str) -> bool | None:
-        """Exchange what differs. Return whether that worked, or None for an earlier release."""
+        """Exchange what differs. Return whether that worked, or None if it takes no such call."""
         ours = self._opening()
         try:
             for _ in range(2):

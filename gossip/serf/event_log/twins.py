@@ -1,6 +1,6 @@
 """Keeps an event from being delivered twice: once with its stamp, and once without.
 
-Serf, Consul and release 0.2.0 strip the *stamp* (sequence number) from their push/pulls, so the
+Serf and Consul strip the *stamp* (sequence number) from their push/pulls, so the
 event looks like one of theirs. It waits 5 s for its stamped *twin*, which has the same Lamport time,
 name and payload. It waits only if another member, even a failed one, can answer a pull:
 

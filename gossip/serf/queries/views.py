@@ -7,7 +7,7 @@ A member answers if its `ticket` is at most the limit. This selects an exact sam
 whose names would not fit into a query.
 
 The digest covers only the names of alive members. A new member never learns of those that left
-before it joined, nor in older releases of those that failed, so their records differ in a healthy pool.
+before it joined, so the other records differ in a healthy pool.
 """
 
 from __future__ import annotations

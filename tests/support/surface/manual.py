@@ -4,7 +4,7 @@ import re
 from functools import cache
 
 from tests import ROOT
-from tests.support.pages import section
+from tests.support.pages import page
 
 ABOUT_CHANGES = {"compatibility.md", "upgrading.md"}
 """These pages also name what is unstable or gone, so a mention there shows nothing."""
@@ -47,6 +47,5 @@ def shows_flag(name):
 
 
 def shows_on_cluster(name):
-    """Whether a member of `Cluster` is in the list for applications, or a page uses it."""
-    for_applications = section("reference/classes", "What an application uses of `Cluster`")
-    return f"`{name}`" in for_applications or shows_attribute("cluster", name)
+    """Whether the reference lists a member of `Cluster`."""
+    return f"`{name}`" in page("reference/classes")

@@ -19,6 +19,7 @@ __all__ = [
     "NEVER_RAN",
     "NO_HANDLER",
     "OUTCOMES",
+    "TOO_OLD",
     "UNHEALTHY",
     "DesiredState",
     "ObservedState",
@@ -32,6 +33,9 @@ NO_HANDLER = "no handler"
 UNHEALTHY = "unhealthy"
 IS_AWAY = "away"
 MISSING = "missing"
+
+TOO_OLD = "its release is too old"
+"""Why a member fails whose report lacks the evidence that a gate needs."""
 
 OUTCOMES = {state for state in ReceiptState if state.is_final} - {ReceiptState.DOWN}
 """The states that say what became of an event."""
@@ -87,9 +91,12 @@ class ObservedState(NamedTuple):
 
     @classmethod
     def of_json(cls, data: dict[str, Any]) -> ObservedState:
-        """Undo `to_json`. An agent of an earlier release sends fewer keys."""
+        """Undo `to_json`. If a key is missing, the member is not known to be healthy."""
         pairs = zip(cls._fields, _JSON_KEYS, strict=True)
-        return cls(**{field: data[key] for field, key in pairs if key in data})
+        observed = cls(**{field: data[key] for field, key in pairs if key in data})
+        if all(key in data for key in _JSON_KEYS):
+            return observed
+        return observed._replace(unhealthy=f"the agent cannot tell its health, because {TOO_OLD}")
 
 
 class DesiredState(NamedTuple):

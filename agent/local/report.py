@@ -5,8 +5,7 @@ A check's status may be older than the version that a handler has just installed
 ``gossip receipts -expect`` has them run until each has had one good result. Those are extra runs,
 whose failures count only in its reports; see `Check.doubted_since`.
 
-A check with `alert_only` is left out of all this. The member decides that, so it holds for askers
-of every release.
+A check with `alert_only` is left out of all this. The member decides that, not the asker.
 
 A check that has failed its extra runs fails ``-expect`` until it has had `SuccessBeforePassing` good
 results. That lasts across a reload or the next deployment, but not across a restart. If the check is
@@ -24,7 +23,7 @@ from typing import TYPE_CHECKING
 from agent.check_runners.alias import ALIAS
 from agent.check_runners.periodic import Periodic
 from agent.local.checks import MAX_HEARTBEAT
-from agent.model.definitions import MAINTENANCE
+from agent.model.definitions import MAINTENANCE, is_maintenance
 from agent.model.entries import ServiceEntry, Status
 from gossip.consul_events import has_service
 from gossip.wire.report import CriticalCheck
@@ -69,7 +68,7 @@ def add_local_state(local: LocalState, question: Question, report: Report) -> Re
 
 
 def _counts_as_critical(check: Check, question: Question) -> bool:
-    """An asker of 0.8.0 judges ``-expect`` by `Report.critical` alone, so a doubt belongs there."""
+    """The asker judges ``-expect`` by `Report.critical` alone, so a doubt belongs there."""
     since = check.failing_since if question.confirms_run else check.critical_since
     return since is not None
 
@@ -78,7 +77,7 @@ def _is_excused(check: Check, question: Question, local: LocalState) -> bool:
     """Whether it may show maintenance. An alias without a runner repeats other checks of this node."""
     defined = check.definition
     if defined.kind != ALIAS or check.runner is not None:
-        return defined.kind == MAINTENANCE
+        return is_maintenance(check.entry.check_id)
     lacks_service = bool(defined.alias_service) and defined.alias_service not in local.services
     return not (question.confirms_run and lacks_service)
 
@@ -111,7 +110,7 @@ def _with_losses(report: Report, question: Question, checks: Checks) -> Report:
         for one in losses
         if one.is_failure and not _is_of_another_service(one.entry, question)
     ]
-    if failed:  # as critical checks, they also stop a rollout at an agent of an earlier release
+    if failed:  # as critical checks, they stop a rollout
         critical = (*report.critical, *failed)[:MAX_CRITICAL]
         return report._replace(critical=critical, healthy_for=0.0)
     losses = losses or checks.losses(LOSS_SHOWN)

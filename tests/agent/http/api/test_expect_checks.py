@@ -6,7 +6,6 @@ from contextlib import AsyncExitStack
 
 import pytest
 
-from agent import agent as assembly
 from agent.config.http_tokens import HttpToken
 from tests.agent.commands.test_rollout_health import Fleet
 from tests.support.firing import fire
@@ -33,23 +32,6 @@ async def fleet(tmp_path, monkeypatch):
         yield fleet
 
 
-@pytest.fixture(params=["this release", "0.7.0"])
-def either_release(request, monkeypatch):
-    """Members answer as they do now, or without knowing `Question.confirms_run`.
-
-    Returns an interval for their checks. The older member is not made to run any.
-    """
-    if request.param == "this release":
-        return RARELY
-    add = assembly.add_local_state
-    monkeypatch.setattr(
-        assembly,
-        "add_local_state",
-        lambda local, asked, report: add(local, asked._replace(confirms_run=False), report),
-    )
-    return "1s"
-
-
 async def deploy(fleet):
     await fire(fleet.agents["ci"], "deploy?member=w1&receipts=handled", b"v2")
 
@@ -67,8 +49,8 @@ async def confirm(fleet, query=""):
 
 
 @pytest.mark.sampled
-async def test_a_slow_start_is_confirmed_at_its_first_good_result(fleet, either_release):
-    await fleet.register("w1", Interval=either_release, Status="critical")
+async def test_a_slow_start_is_confirmed_at_its_first_good_result(fleet):
+    await fleet.register("w1", Interval=RARELY, Status="critical")
     fleet.sicken("w1", lasting=6)
     await deploy(fleet)
 
@@ -113,8 +95,8 @@ async def test_extra_runs_do_not_put_off_the_regular_ones(fleet):
 
 
 @pytest.mark.slow
-async def test_a_broken_application_is_awaited_until_15_s_after_the_handler(fleet, either_release):
-    await fleet.register("w1", Interval=either_release)
+async def test_a_broken_application_is_awaited_until_15_s_after_the_handler(fleet):
+    await fleet.register("w1", Interval=RARELY)
     fleet.sicken("w1")
     await deploy(fleet)
     await asyncio.sleep(5)
@@ -122,8 +104,7 @@ async def test_a_broken_application_is_awaited_until_15_s_after_the_handler(flee
     answer, seconds = await confirm(fleet)
     _, seconds_later = await confirm(fleet)
 
-    fault = "failed its extra runs" if either_release == RARELY else "is critical"
-    assert answer["Members"]["w1"]["Problem"] == f'check "service:web" {fault}'
+    assert answer["Members"]["w1"]["Problem"] == 'check "service:web" failed its extra runs'
     assert seconds == pytest.approx(10, abs=1)
     assert seconds_later < 1
 
@@ -192,7 +173,6 @@ async def test_a_forwarded_request_outlasts_the_wait(monkeypatch):
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("either_release")
 @pytest.mark.parametrize("ending", ["", " while critical"])
 async def test_a_lost_check_is_named_and_does_not_count(fleet, ending):
     await fleet.register("w1")

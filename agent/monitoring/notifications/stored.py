@@ -4,9 +4,8 @@
     outbox = {"Waiting": [[incident, time]], "Delivered": {key: time}, "Numbers": {key: number}}
 
 Times are Unix times in the file, and monotonic times in memory. The file has no URL.
-Release 0.4.0 neither writes nor reads the fields of an incident from `news` on.
-Release 0.7.0 would drop the whole file for the kind `unhealthy`, so those wait under "Unhealthy".
-Release 0.9.0 neither writes nor reads "Numbers".
+A file of 0.4.0 lacks the fields of an incident from `news` on, and one of 0.9.0 lacks "Numbers".
+Releases 0.8.0 to 0.9.8 kept the messages of the kind `unhealthy` in a second list, "Unhealthy".
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ from agent.monitoring.notifications.outbox import Waiting
 from gossip.system.files import remove_unfinished, write_private
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Mapping
     from pathlib import Path
 
 __all__ = ["Stored", "load", "save"]
@@ -65,14 +64,9 @@ def load(path: Path) -> dict[str, Stored]:
 def save(path: Path, outboxes: Mapping[str, Stored]) -> None:
     """Replace the file, or raise `OSError`. Blocks."""
     shift = time.time() - time.monotonic()
-
-    def rows(messages: Iterable[Waiting]) -> list[tuple[dict[str, Any], float]]:
-        return [(asdict(one.incident), one.since + shift) for one in messages]
-
     content = {
         name: {
-            "Waiting": rows(one for one in waiting if one.incident.kind is not Kind.UNHEALTHY),
-            "Unhealthy": rows(one for one in waiting if one.incident.kind is Kind.UNHEALTHY),
+            "Waiting": [(asdict(one.incident), one.since + shift) for one in waiting],
             "Delivered": {key.hex(): at + shift for key, at in delivered.items()},
             "Numbers": {key.hex(): number for key, number in numbers.items()},
         }

@@ -2,7 +2,6 @@
 
 import asyncio
 from contextlib import AsyncExitStack
-from dataclasses import fields
 
 import pytest
 
@@ -112,7 +111,7 @@ async def test_blocked_udp_at_one_other_member_does_not_blame_this_agents_addres
             assert "-advertise" not in found["Next"]
 
 
-def test_the_addresses_are_stored_in_fields_that_earlier_releases_know(tmp_path):
+def test_the_addresses_are_stored_with_the_evidence(tmp_path):
     addresses = {"announced": ("10.5.0.3", 8301), "sent_from": ("10.0.0.3", 8301)}
     change = Change(2, 1.0, "c", State.SUSPECT, State.FAILED, **addresses)
     line = stored.entry_line(Entry("id", Kind.FAILED, "lan", 1.0, evidence=[change], stray=change))
@@ -125,4 +124,3 @@ def test_the_addresses_are_stored_in_fields_that_earlier_releases_know(tmp_path)
     assert [entry.evidence for entry, _ in found.entries.values()] == [[change]]
     _, data = read_line(line[:-1])
     assert "stray" not in data
-    assert data["evidence"][0].keys() <= {one.name for one in fields(Change)} - addresses.keys()

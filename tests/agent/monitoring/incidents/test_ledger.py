@@ -6,13 +6,12 @@ import errno
 import pytest
 
 from agent.monitoring.incidents import ledger as module
-from agent.monitoring.incidents.entry import Entry, Gap, Symptom
+from agent.monitoring.incidents.entry import Entry, Gap
 from agent.monitoring.incidents.incident import Kind
 from agent.monitoring.incidents.ledger import RETENTION, Ledger
-from agent.monitoring.incidents.stored import MAX_FILE_BYTES, entry_line
+from agent.monitoring.incidents.stored import MAX_FILE_BYTES
 from agent.monitoring.incidents.wording import describe
 from gossip.system.machine import machine_of
-from gossip.system.records import read_line
 from tests import ROOT
 
 pytestmark = pytest.mark.virtual_time
@@ -130,15 +129,6 @@ async def test_a_file_of_version_1_opens_whole(path, caplog):
     assert path.read_bytes().startswith(b"gossip-history 2\n")
     assert (await opened(path)).entries.keys() >= ledger.entries.keys()
     assert caplog.text == ""
-
-
-def test_an_impaired_entry_is_stored_in_a_form_that_release_0_5_0_skips():
-    entry = Entry("id", Kind.IMPAIRED, "lan", 1.0, members={"a": 1.0}, subject=Symptom.DETOUR)
-
-    _, data = read_line(entry_line(entry)[:-1])
-
-    assert data["kind"] == "left"
-    assert "members" not in data
 
 
 async def test_saves_and_a_stop_during_a_write_lose_nothing(path):

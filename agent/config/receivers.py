@@ -53,7 +53,7 @@ def with_further_lines(
 ) -> tuple[Receiver, ...]:
     """Add the URLs after the first of ``-notify-file``.
 
-    A bad one is only noted, because release 0.4.0 ignored these lines and such a file must start.
+    A bad one is only noted, so that the agent starts and the other receivers get their messages.
     """
     found = list(receivers)
     for line in lines:

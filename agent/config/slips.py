@@ -1,6 +1,6 @@
 """Warnings about values that are valid, but cannot do what their author meant.
 
-They are not refused, because earlier releases started with them.
+They are not refused, because the agent can run with them.
 """
 
 from __future__ import annotations

@@ -34,6 +34,7 @@ TAG_GUARD = "(member-tag needs gossip-agent 0.4.0"
 EXACT_GUARD = "(where and member need gossip-agent 0.5.0"
 RETAIN_GUARD = "(retain needs gossip-agent 0.5.0"
 EXPECT_GUARD = "(expect needs gossip-agent 0.7.0"
+"""Only ignored. Release 0.9.8 needs that, because it sends this guard with ``?expect=``."""
 MAX_SHOWN = 10
 """Values that one warning names."""
 _PLAIN_WORD = re.compile(r"(?!\.)[^\\+*?()|\[\]{}^$]+")  # it may have inner dots, as host names do
@@ -177,9 +178,9 @@ def _warning(flag: str, values: set[str], exact_flag: str) -> str:
 def guard_for(parameters: Container[str]) -> str:
     """Return the guard for a request to fire with these parameters. Empty if it needs none.
 
-    An agent that ignores a selector would fire at all members. So the request has a *guard*, an
-    invalid pattern, as its first ``?node=``. Only a release that knows the selector skips that value.
-    The same keeps an earlier release from firing an event that it would not retain.
+    Consul ignores our selectors, and would fire at all members. So the request has a *guard*, an
+    invalid pattern, as its first ``?node=``. Consul rejects that value, and our agents skip it.
+    The same keeps Consul from firing an event that it would not retain.
     """
     if "retain" in parameters:
         return RETAIN_GUARD

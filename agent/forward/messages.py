@@ -75,8 +75,7 @@ class Request:
         headers: omitted from the repr because they may contain a token.
         hops: the number of hops so far, including this one.
         challenge: the receiving server's challenge; empty if it is not known.
-        from_client: false for an agent's own requests, such as catalog updates, and for requests of
-            older agents, which omit the field.
+        from_client: false for an agent's own requests, such as catalog updates.
     """
 
     method: str

@@ -75,7 +75,7 @@ class HttpsPort:
     def bind_missing(self) -> Iterator[socket.socket]:
         """Yield a listening socket for each address that has none yet.
 
-        Problems only cause warnings, because releases up to 0.4.0 started in spite of them.
+        Problems only cause warnings, because the agent can run without HTTPS.
         """
         config = self._monitor.agent.config
         addresses = self._monitor.https_addresses

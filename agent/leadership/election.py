@@ -11,8 +11,8 @@ operator declares it gone with ``force-leave``, as for Consul's single bootstrap
 Gossip can report a leader that is already gone, so a leader is confirmed only once it has answered.
 If it fails before that, the previous state is restored.
 
-Genuine Consul servers and earlier versions of this agent publish no claim. In bootstrap mode they
-cannot step down, so they rank before all others.
+Consul servers publish no claim. In bootstrap mode they cannot step down, so they rank before all
+others.
 """
 
 from __future__ import annotations

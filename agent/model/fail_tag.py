@@ -41,10 +41,10 @@ __all__ = [
 
 FAIL_TAG = "gfail"
 MAX_WORDS = 6
-"""Words in the tag. Earlier releases read no more, and users' tags may fill the other bytes."""
+"""Words in the tag. Other agents read no more, and users' tags may fill the other bytes."""
 _MORE = "more"
 _PREFIX = "unhealthy:"
-"""Earlier releases left the tag to users, whose value might look like an incident ID."""
+"""Without ``report_checks``, a user may set the tag to a value that looks like an incident ID."""
 LONGEST_FAIL_TAG = _PREFIX + ",".join(MAX_WORDS * ["0123456789ab+"])
 """The longest possible value, used to check in advance that all tags fit."""
 

@@ -44,7 +44,7 @@ FORWARD_TAG = "gapi"
 """The newest version of `agent.forward` that a server supports."""
 FORWARD_VERSION = 1
 GRACE_TAG = "gkeep"
-"""Marks a server on etcd that ends the sessions which an earlier leader kept on a failed node."""
+"""Marks a server on etcd. Release 0.9.8 needs it to keep the sessions of a node that failed early."""
 LEAD_TAG = "glead"
 """Short, because all tags of a member share 512 bytes."""
 ELECTED = 0
@@ -115,7 +115,7 @@ class Claim:
 
 def is_elected(member: Member) -> bool:
     """Whether a server takes part in elections through etcd."""
-    # On an unused store the claim has another `since`. Early releases lack the tag.
+    # On an unused store the claim has another `since`.
     uses_etcd = GRACE_TAG in member.tags or rank_of(member)[0] == ELECTED
     return uses_etcd and "bootstrap" not in member.tags
 

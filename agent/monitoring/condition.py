@@ -72,7 +72,7 @@ class Condition:
         self._listed = [check for check in listed if check.node == name][:MAX_CHECKS]
 
     def notes(self) -> list[str]:
-        """Return a sentence for each check. Commands of older releases print only these."""
+        """Return a sentence for each check."""
         notes = [*map(check_story, self._only_listed()), *self._stated_notes()]
         if overdue := self._statement.maintenance_overdue:
             silence = (

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
     from agent.decode import Body
 
-__all__ = ["Critical", "decode_check", "is_maintenance", "render_check", "subject_of", "summarize"]
+__all__ = ["Critical", "is_maintenance", "render_check", "subject_of", "summarize"]
 
 MAX_LISTED = 50
 """Checks that are listed. The others are counted."""
@@ -54,7 +54,7 @@ class Critical(NamedTuple):
     @classmethod
     def decode(cls, body: Body) -> Critical:
         """Read a server's summary. Raises `DecodeError`."""
-        listed = tuple(map(decode_check, body.objects("Listed")[:MAX_LISTED]))
+        listed = tuple(map(_decode_check, body.objects("Listed")[:MAX_LISTED]))
         down = body.texts("Down")[:MAX_DOWN]
         return cls(listed, body.unsigned("Failing"), body.unsigned("Maintenance"), down)
 
@@ -105,7 +105,7 @@ def render_check(check: CheckEntry) -> dict[str, Any]:
     }
 
 
-def decode_check(body: Body) -> CheckEntry:
+def _decode_check(body: Body) -> CheckEntry:
     """Read a check of a summary or of ``/v1/health``. Raises `DecodeError`."""
     return CheckEntry(
         node=body.text("Node"),

@@ -156,13 +156,13 @@ async def _inquire(pool: Pool, key: _Key) -> Statement:
 
 
 def _without_list(report: Report) -> Statement:
-    """Use the few IDs that an older agent reports for rollouts."""
+    """Describe a member that sent no list of checks, as a library member does."""
     checks = tuple(
         FailingCheck(one.id, service=one.service)
         for one in report.critical[:MAX_FAILING]
         if one.id != NODE_CHECK and not one.id.startswith(SERVICE_CHECK)
     )
-    problem = "it sent no list, so it is a library member, or of release 0.7.0 or older"
+    problem = "it sent no list, so it is a library member, or its release is too old"
     return Statement(problem, _bounded_checks(checks, with_output=False), len(checks))
 
 

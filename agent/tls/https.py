@@ -1,7 +1,7 @@
 """The certificate of the HTTPS interface, and the rules for replacing it.
 
-Releases up to 0.4.0 ignored the HTTPS settings, so unusable ones must not keep an agent from
-starting. HTTPS then stays off: it never falls back to another certificate or to less verification.
+Unusable HTTPS settings do not keep an agent from starting. HTTPS then stays off: it never falls back
+to another certificate or to less verification.
 Once a certificate is in use, an unusable one fails the reload instead.
 """
 

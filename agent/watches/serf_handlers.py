@@ -5,7 +5,7 @@ SERF_SELF_NAME    this node's name; SERF_SELF_ROLE is its ``role`` tag, SERF_TAG
 SERF_USER_EVENT   a user event's name; SERF_USER_LTIME is its Lamport time
                   GOSSIP_EVENTS_MISSED, an addition, counts the losses since the last user event
 GOSSIP_EVENT_ID   a user event's ID; GOSSIP_EVENT_ORIGIN and GOSSIP_EVENT_FIRED_AT are its sender and
-                  time, or empty if it came from Serf, Consul or release 0.2.0
+                  time, or empty if it came from Serf or Consul
 SERF_QUERY_NAME   a query's name; SERF_QUERY_LTIME is its Lamport time
 stdin             the payload, or one tab-separated line per member: name, address, role, tags
 

@@ -119,7 +119,7 @@ async def maintenance(call: Call) -> Reply:
     if seconds or not enable or (is_new and not call.agent.absence.is_holding):
         await call.agent.absence.hold(seconds)
     await call.agent.sync.wait_synced()
-    # Consul and older agents ignore the parameter. The body shows that this one did not.
+    # Consul ignores the parameter. The body shows that this agent did not.
     return Reply({"HeldFor": format_duration(seconds)}) if seconds else Reply()
 
 

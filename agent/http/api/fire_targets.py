@@ -1,7 +1,7 @@
 """The datacenters that ``?dc=*`` has to reach. Only servers know them.
 
-A client asks with `FOR_EVENT` at ``/v1/catalog/datacenters``. An older server ignores that
-parameter, and answers with the catalog's list.
+A client asks with `FOR_EVENT` at ``/v1/catalog/datacenters``. Requests are never forwarded to a
+Consul server, so the server that answers knows that parameter.
 """
 
 from __future__ import annotations

@@ -24,7 +24,7 @@ class Expected:
     """Tracks which replies to a query are still missing.
 
     Every live member that the query selects is expected to answer, or to report why it does not.
-    Serf and releases before 0.4.0 report nothing, so one of them without a handler keeps the query
+    Serf and Consul report nothing, so one of them without a handler keeps the query
     open until its deadline.
 
     Args:

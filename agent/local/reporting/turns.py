@@ -28,8 +28,6 @@ RETURN_TIME = 10.0
 
 It would look new otherwise, and a member that took it would get no message.
 """
-ALWAYS_SHOWN = 3
-"""The oldest open IDs, which are never omitted. Agents up to 0.9.0 close an omitted one."""
 
 
 @dataclass(slots=True)
@@ -125,14 +123,12 @@ class Turns:
             self._words = rest
 
     def _choose(self) -> None:
-        oldest = [key for key, word in self._words.items() if word.is_open][:ALWAYS_SHOWN]
-
         def urgency(key: str) -> tuple[bool, ...]:
             word = self._words[key]
             if word.has_news:
-                return key in oldest, True, word.is_shown, word.is_open
+                return True, word.is_shown, word.is_open
             # A sender that misses an end keeps the alarm open for as long as the tag omits any ID.
-            return key in oldest, False, not word.is_open, word.is_shown
+            return False, not word.is_open, word.is_shown
 
         room = MAX_WORDS if len(self._words) <= MAX_WORDS else MAX_WORDS - 1
         chosen = sorted(self._words, key=urgency)[-room:]

@@ -403,7 +403,7 @@ class Grouping:
             if failure.stage is _Stage.WAITING:
                 del self._lasting[failure.change.member]
         if self._partitions.phase(schedule.now) is not Phase.CALM:
-            # When the sides meet again, the verdicts of Serf and older agents briefly fail members.
+            # When the sides meet again, the verdicts of Serf and Consul briefly fail members.
             failures = [
                 f for f in failures if f.stage is _Stage.WAITING or _has_own_cause(f.change)
             ]

@@ -1,7 +1,6 @@
 """Remembers the retained events that this agent has seen. The pool keeps only the newest ones.
 
-They have a file of their own, because earlier releases take an unknown line of the history's file
-for damage, and because a copy or a move sets them aside like the rollouts.
+They have a file of their own, because a copy or a move sets them aside like the rollouts.
 
 An agent lacks the events that were retained and replaced while it was away. With
 ``event_retention`` at 0, a restart loses the payloads. A listing for one member goes by its present

@@ -12,7 +12,7 @@ own message the asker could include answers with the verb `SHARED`.
     payload   verb (1 byte), the receiver's tag (8 bytes), entries
     entry     a message's key (8 bytes), seconds since its delivery (float; 0 in a question)
 
-A value below zero is no age but a number, for `rounds`. Release 0.9.0 ignores it.
+A value below zero is no age but a number, for `rounds`.
 
 The query is gossiped, and also sent straight to up to 64 live members, because in a partition most
 gossip goes to the far side. In a larger pool, the agents of a small side can miss each other's
@@ -177,7 +177,7 @@ class SenderElection:
                 pass
 
     def _suspension(self) -> bytes:
-        # An age below zero, which release 0.4.0 ignores. To it, the verb means to wait.
+        # The age is below zero, because the pause ends in the future.
         entry = _ENTRY.pack(_RESUMES, time.monotonic() - self._resumes_at)
         return _HEAD.pack(_Verb.BUSY, self._tag) + entry
 

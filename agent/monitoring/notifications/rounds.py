@@ -8,8 +8,8 @@ A `resolved` without an `open` is a whole round. Agents keep the highest positio
 knows, so a newcomer catches up with one answer. Dates cannot do this job: an agent that boots with
 a slow clock makes an old delivery look new to all.
 
-Release 0.9.0 knows only whether and when each state was last delivered. That tells the first round,
-so only a later one can be repeated beside it.
+A file of 0.9.0 has no positions, only the time at which each state was last delivered. Such a time
+implies the first round.
 """
 
 from __future__ import annotations

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 __all__ = ["BEGUN", "ON_PURPOSE", "begin", "is_unused", "mark_used", "shows_use", "was_begun"]
 
 BEGUN = MARKERS + b"begun"
-"""When the store was begun, in milliseconds since 1970. A field of the head would stop 0.9.1."""
+"""When the store was begun, in milliseconds since 1970."""
 ON_PURPOSE = b"on purpose"
 """The marker's value after ``gossip store restored``. Such a store yields to no older catalog."""
 

@@ -53,15 +53,9 @@ async def register(agent, node, service, count=1, *, query="", output="no answer
     await put(agent, f"catalog/register{query}", entry | {"Checks": checks})
 
 
-def as_earlier_release(agent):
-    routes = [route for route in ROUTES if not route.path.startswith("/v1/internal/overview")]
-    agent.listener.dispatcher.router = Router(routes)
-
-
 @pytest.mark.slow
-@pytest.mark.parametrize("is_earlier", [False, True])
 @pytest.mark.virtual_time
-async def test_every_problem_is_named_at_server_and_client(is_earlier):
+async def test_every_problem_is_named_at_server_and_client():
     async with (
         server("one", "dc1", dev=True, pool=STEADY) as one,
         server("far", "dc2", dev=True, pool=STEADY) as far,
@@ -69,8 +63,6 @@ async def test_every_problem_is_named_at_server_and_client(is_earlier):
         running("web", pool=STEADY) as web,
         running("doomed", pool=STEADY) as doomed,
     ):
-        if is_earlier:
-            as_earlier_release(one)
         for other in (far, polite):
             await join_wan(other, one)
         for client in (web, doomed):
@@ -92,7 +84,7 @@ async def test_every_problem_is_named_at_server_and_client(is_earlier):
         seen = await says(web, "Datacenter dc2", "has failed: doomed", "db on ext")
         assert [check["Output"] for check in seen["Checks"]] == ["no answer"]
         assert "dc3" not in seen["Headline"] + seen["Reason"]
-        assert seen["Datacenters"][0]["State"] == ("unreachable" if is_earlier else "lost")
+        assert seen["Datacenters"][0]["State"] == "lost"
         explained = (await web.get("/v1/agent/members/web/explain")).json
         assert "dc2" in explained["Problems"][0]
 

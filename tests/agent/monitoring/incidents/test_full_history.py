@@ -131,8 +131,7 @@ async def test_a_restart_is_a_workers_only_if_both_starts_were(path, was_worker,
     assert listed(ledger) == [(Kind.RESTARTED, ["web"], was_worker and is_worker)]
 
 
-async def test_the_file_differs_from_that_of_0_9_7_in_one_field(path):
-    """That release ignores the field, and omits it once it has added a member to the entry."""
+async def test_the_entries_of_workers_are_marked_by_one_field(path):
     await run_jobs(await opened(path), jobs(100))
 
     records = [read_line(text) for text in path.read_bytes().splitlines()[1:]]

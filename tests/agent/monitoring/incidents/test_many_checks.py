@@ -5,7 +5,6 @@ import asyncio
 import pytest
 
 from agent.model.fail_tag import LONGEST_FAIL_TAG
-from agent.monitoring.incidents import unhealthy
 from tests.agent.monitoring.incidents.checked_pool import DELAY
 
 pytestmark = pytest.mark.slow
@@ -97,22 +96,6 @@ def test_a_check_that_must_wait_for_its_turn_joins_no_other_members_incident(pla
         await pool.fail("a")
         await pool.told(90)
         assert any("Failing: web on a" in one.text for one in pool.last)
-
-    play(story, names="ab")
-
-
-def test_a_sender_that_ignores_the_word_more_tells_each_check_and_reopens_what_it_closed(
-    play, monkeypatch
-):
-    monkeypatch.setattr(unhealthy, "may_omit", lambda *_: False)  # as up to 0.9.0
-
-    async def story(pool, _):
-        alarms = await fail_in_turn(pool, 7)
-        closed = {one.id for one in pool.last if not one.is_open}
-        assert closed == {alarms["check03"], alarms["check04"]}
-        await pool.repair("a", check="check06")
-        await pool.told(120)
-        assert {one.id for one in pool.last if one.is_open} == closed
 
     play(story, names="ab")
 

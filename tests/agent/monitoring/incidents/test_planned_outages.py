@@ -229,7 +229,7 @@ def test_a_hold_explains_no_crash_of_another_server(play):
     play(story, names="abcd", prepare=with_second_server)
 
 
-def test_a_late_server_of_another_site_is_stored_as_earlier_releases_read_it(play):
+def test_a_late_server_of_another_site_is_stored_as_an_unplanned_failure(play):
     async def story(_pool, fleet):
         await fleet.stop("d")
         await asyncio.sleep(EXPECT_BACK + 80)

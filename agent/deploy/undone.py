@@ -37,9 +37,7 @@ def undone_run(
     previous = report.previous
     if last is None or previous is None or last.rank[1] == previous.rank[1]:
         return None
-    if not (
-        last.fired_at and previous.fired_at
-    ):  # the event had no time, or an old record lacks it
+    if not (last.fired_at and previous.fired_at):  # Serf's events and old records have no time
         return None
 
     def age_of(run: Run) -> float:

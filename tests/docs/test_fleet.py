@@ -1,6 +1,5 @@
 """The story of systemd/fleet.py for CI: docs/guide/fleet.md with `-dir`, in network namespaces."""
 
-import os
 import re
 import shlex
 
@@ -8,7 +7,8 @@ import pytest
 
 from tests.support.howto import LIMIT, follow, receiver
 from tests.support.pages import blocks, section
-from tests.support.prerequisites import require_release
+from tests.support.prerequisites import require_previous_release
+from tests.support.releases import gossip_command
 
 INIT, _ = blocks("sh", section("guide/fleet", "Set up every machine"))
 _, JOB = blocks("sh", section("guide/fleet", "Deploy from CI"))
@@ -93,7 +93,7 @@ test "$(cat web-[123].version | xargs)" = 'v3 v3 v3'
 ask notify -test
 test "$(grep -c web-4 posted)" = 0
 
-# 0.6.0 sets up 10.0.0.5. After the upgrade, its command changes nothing.
+# The previous release sets up 10.0.0.5. After the upgrade, its command changes nothing.
 gossip invite -dir=$name >invitation
 on 5; flags=(-dir=$name -node=$name -invitation=invitation -ci=deploy -tag=app=web)
 flags+=(-event-handler="latest:deploy=cat >$PWD/$name.version")
@@ -111,9 +111,6 @@ before_long 90 grep -q 'Open in prod: web-3' posted
 @pytest.mark.system
 @pytest.mark.timeout(LIMIT + 20)
 async def test_a_fleet_lives_on_one_command(tmp_path, tmp_path_factory):
-    release = os.environ.get("GOSSIP_0_6_0_BIN", "151019d0")
-    old = require_release(release, tmp_path_factory)
-    if "/" in release:  # the last word is then the subcommand, and otherwise the package
-        old = old[:-1]
+    old = gossip_command(require_previous_release(tmp_path_factory))
 
     await follow(f"old=({shlex.join(old)})\n{HELPERS}{STORY}", {}, tmp_path)

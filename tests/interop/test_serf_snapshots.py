@@ -14,7 +14,6 @@ from gossip.wire.address import join_host_port
 from simulations.local.agent import our_agent
 from simulations.local.wait import eventually
 from tests.support.peers import collect_events, user_events
-from tests.support.prerequisites import require_release
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -92,11 +91,10 @@ async def test_a_genuine_serf_starts_from_our_file_and_finds_its_pool(
     assert "Failed to parse" not in log
 
 
-async def test_release_0_9_7_starts_from_our_file_and_finds_its_pool(
-    tmp_path: Path, tmp_path_factory: pytest.TempPathFactory, ports: Ports, start_ours: StartOurs
+async def test_the_previous_release_starts_from_our_file_and_finds_its_pool(
+    tmp_path: Path, previous_release: tuple[str, ...], ports: Ports, start_ours: StartOurs
 ) -> None:
-    command = require_release("fa981cc7", tmp_path_factory)
-    old = our_agent("old", ports=ports, folder=tmp_path, server=False, command=command, fork=True)
+    old = our_agent("old", ports=ports, folder=tmp_path, server=False, command=previous_release)
     path = old.folder / "data" / "serf" / "local.snapshot"
     path.parent.mkdir(parents=True)
     stays = await start_ours("stays", reconnect_interval=600.0)

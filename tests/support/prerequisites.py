@@ -15,7 +15,6 @@ import subprocess
 import sys
 import tempfile
 from typing import TYPE_CHECKING, NoReturn
-from urllib.parse import quote
 
 import pytest
 
@@ -27,6 +26,7 @@ from simulations.peers import PeerMissingError, find_peer
 from simulations.peers.release import release_command
 from tests import ROOT
 from tests.support import no_namespaces
+from tests.support.releases import LAST_RELEASE
 from tests.support.shared import once
 from tests.support.tiers import system_only
 
@@ -92,24 +92,20 @@ def require_npm_package(name: str) -> Path:
     return folder
 
 
-def require_release(release: str, tmp_path_factory: pytest.TempPathFactory) -> tuple[str, ...]:
-    """Return the command of an earlier release's agent. A commit needs git and the history.
+def require_previous_release(tmp_path_factory: pytest.TempPathFactory) -> tuple[str, ...]:
+    """Return the command that starts an agent of the previous release.
 
-    It runs without uvloop. There, releases up to 0.3.0 close a handler's pipes twice, which on a
-    busy machine sometimes hits another handler's file.
+    It needs git and the history, unless OLD_GOSSIP_BIN names an installed ``gossip``.
     """
-    system_only("an earlier release")
+    system_only("the previous release")
+    release = os.environ.get("OLD_GOSSIP_BIN", LAST_RELEASE)
 
     def unpack() -> tuple[str, ...]:
-        folder = tmp_path_factory.mktemp("release")
-        command = release_command(release, folder, ROOT)
-        (hidden := folder / "hidden").mkdir()
-        (hidden / "uvloop.py").write_text("raise ImportError")
-        return ("env", f"PYTHONPATH={hidden}", *command)
+        return release_command(release, tmp_path_factory.mktemp("release"), ROOT)
 
     try:
         # All workers use one copy, so its modules are compiled only once.
-        return once(tmp_path_factory, f"release-{quote(release, safe='')}", unpack)
+        return once(tmp_path_factory, "previous-release", unpack)
     except PeerMissingError as error:
         missing(str(error))
 

@@ -24,6 +24,7 @@ from tests.docs.docker.engine import (
     shell,
 )
 from tests.support.pages import blocks, section
+from tests.support.releases import LAST_RELEASE
 
 pytestmark = [pytest.mark.system, pytest.mark.timeout(900)]
 
@@ -33,7 +34,6 @@ JOIN, MEMBERS = blocks("sh", section("guide/containers", "Join a cluster on othe
 (DEFAULT_RUN,) = blocks("sh", section("guide/simulations", "In CI and containers"))
 OPENED_RUN, EXAMPLES = blocks("sh", section("reference/plans", "Containers and CI"))
 
-RELEASE_0_7_0 = "540ab1c5"
 SERVICES = ("server", "client-1", "client-2")
 PUBLISHED = ("127.0.0.1", 8500)
 ALIVE, LEFT, FAILED = 1, 3, 4
@@ -258,22 +258,17 @@ async def test_a_compose_pool_survives_a_kill_a_stop_and_exchanged_addresses(che
 
 @pytest.fixture
 def old_checkout(tmp_path, checkout):
-    """The files of release 0.7.0. Their image has the same name, so today's is restored afterwards."""
-    archive = subprocess.check_output(["git", "archive", RELEASE_0_7_0], cwd=ROOT)
+    """The previous release's files. Its image has the same name, so today's is restored afterwards."""
+    archive = subprocess.check_output(["git", "archive", LAST_RELEASE], cwd=ROOT)
     subprocess.run(["tar", "-x", "-C", tmp_path], input=archive, check=True)
     shutil.copy(checkout / "constraints.txt", tmp_path)  # the stand-in has only these versions
-    # This engine refuses an owner for a secret. The owner is in neither .env nor a volume.
-    file = tmp_path / "docs/examples/compose.yaml"
-    owner = '      uid: "10001"\n      gid: "10001"\n      mode: 0400\n'
-    file.write_text(file.read_text().replace(owner, ""))
     yield tmp_path
     shell(BUILD, checkout)
 
 
-async def test_the_key_and_the_volumes_of_0_7_0_keep_working(old_checkout, checkout):
-    page = (old_checkout / "docs/reference/agents.md").read_text()
-    (recipe,) = (block for block in blocks("sh", page) if "docker compose up" in block)
-    shell(recipe, old_checkout)
+async def test_the_key_and_the_volumes_of_the_previous_release_keep_working(old_checkout, checkout):
+    shell(BUILD, old_checkout)
+    shell(COMPOSE, old_checkout)
     identities = await node_ids(await one_pool())
     await store_a_value()
     old_image = inspect(container_of("server"), "{{.Image}}")

@@ -17,8 +17,7 @@ if ! cmp -s "$here/base.sh" "$cache/base.sh"; then
 fi
 
 # The wheels must suit the image's Python and C library, not the host's.
-# Only the earlier releases that are upgraded need pyhcl.
 "$python" -m pip download --quiet --disable-pip-version-check --dest "$cache/base/wheels" \
     --only-binary=:all: --python-version=3.11 \
     --platform="manylinux_2_28_$(uname -m)" --platform="manylinux2014_$(uname -m)" \
-    -c constraints.txt '.[speed]' setuptools pyhcl
+    -c constraints.txt '.[speed]' setuptools

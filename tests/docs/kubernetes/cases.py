@@ -16,8 +16,8 @@ import yaml
 
 from tests import ROOT
 from tests.docs.kubernetes.cluster import new_namespace, repeating, until
-from tests.docs.kubernetes.images import RELEASE_0_8_0
 from tests.support.pages import blocks, page, section
+from tests.support.releases import LAST_RELEASE
 
 pytestmark = [pytest.mark.system, pytest.mark.timeout(600)]
 
@@ -313,9 +313,9 @@ def succeeds(space, command):
     return space.shell(f"if {command} >&2; then echo yes; fi")
 
 
-def test_the_stateful_set_applies_over_that_of_0_8_0_and_restarts_in_silence(space):
+def test_the_stateful_set_applies_over_the_previous_release_and_restarts_in_silence(space):
     space.add_volumes(3)
-    old = ["git", "show", f"{RELEASE_0_8_0}:docs/examples/kubernetes.yaml"]
+    old = ["git", "show", f"{LAST_RELEASE}:docs/examples/kubernetes.yaml"]
     create_secret, apply = WITH_A_SERVER.split("\n", 1)
     space.shell(create_secret)
     space.apply(subprocess.check_output(old, cwd=ROOT, text=True))

@@ -3,6 +3,7 @@
 The saved files stand in for a registry, so the manifests apply with the names that they have.
 """
 
+import re
 import shutil
 import subprocess
 import sys
@@ -12,11 +13,9 @@ from pathlib import Path
 from agent.version import VERSION
 from tests import ROOT
 from tests.docs.docker.engine import BUILD, copy_checkout, shell
+from tests.support.releases import LAST_RELEASE
 
-RELEASE_0_8_0 = "f04233e7"
 IMAGE = f"registry.example.com/gossip-agent:{VERSION}"
-OLD_IMAGE = "registry.example.com/gossip-agent:1"
-"""The name in the manifest of 0.8.0."""
 PAUSE_IMAGE = "registry.example.com/pause:1"
 """It holds the namespaces of each pod. `config/containerd.toml` names it."""
 PAUSE_DOCKERFILE = """
@@ -38,18 +37,20 @@ def build_current(folder: Path, file: Path) -> None:
 
 
 def build_old(folder: Path, file: Path) -> None:
-    archive = subprocess.check_output(["git", "archive", RELEASE_0_8_0], cwd=ROOT)
+    archive = subprocess.check_output(["git", "archive", LAST_RELEASE], cwd=ROOT)
     subprocess.run(["tar", "-x", "-C", folder], input=archive, check=True)
     shutil.copy(ROOT / "constraints.txt", folder)  # the stand-in has only these versions
-    shell(f"{BUILD}docker tag gossip-agent {OLD_IMAGE}", folder)
-    save(OLD_IMAGE, file)
+    manifest = (folder / "docs/examples/kubernetes.yaml").read_text()
+    (image,) = re.findall(r"image: (\S+)", manifest)
+    shell(f"{BUILD}docker tag gossip-agent {image}", folder)
+    save(image, file)
 
 
 def main(images: Path) -> None:
     images.mkdir(exist_ok=True)
     with tempfile.TemporaryDirectory() as folder:
         build_current(Path(folder), images / "current.tar")
-    old = images / f"{RELEASE_0_8_0}.tar"
+    old = images / f"{LAST_RELEASE}.tar"
     if not old.exists():
         with tempfile.TemporaryDirectory() as folder:
             build_old(Path(folder), old)

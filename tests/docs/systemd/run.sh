@@ -25,11 +25,10 @@ if ! grep -qsxF "$packages" "$cache/debian/packages"; then
 fi
 
 # The wheels must suit the container's Python and C library, not the host's.
-# Only the earlier release that is upgraded needs pyhcl.
 "$python" -m pip download --quiet --disable-pip-version-check --dest "$cache/wheels" \
     --only-binary=:all: --python-version=3.11 \
     --platform="manylinux_2_28_$(uname -m)" --platform="manylinux2014_$(uname -m)" \
-    -c constraints.txt . pip setuptools wheel pyhcl
+    -c constraints.txt . pip setuptools wheel
 
 # A private /run keeps the names of the network namespaces, and nspawn's locks, off the host.
 GOSSIP_SYSTEMD_CACHE=$cache exec unshare --mount --net sh -ec 'mount -t tmpfs run /run; exec "$@"' sh \

@@ -1,0 +1,13 @@
+"""The previous release, which is the only one that must work beside this one."""
+
+LAST_RELEASE = "09cc5897"
+"""Its commit."""
+
+
+def gossip_command(agent_command):
+    """Return a release's ``gossip``, given the command that starts its agent.
+
+    The last word is the subcommand of an installed program, but the module for a launcher.
+    """
+    is_installed = len(agent_command) == 2
+    return agent_command[:-1] if is_installed else agent_command

@@ -2,7 +2,7 @@
 
 `before` boots the other agents, stops them while they still wait for ``db``, and leaves their data
 directories in the folder. `after` starts them from there. As a program, this file runs `after` and
-prints the alarms as JSON. Release 0.8.0 runs it too, so it uses only what that release has.
+prints the alarms as JSON. The previous release runs it too, so it uses only what that one has.
 """
 
 import asyncio
@@ -12,7 +12,7 @@ import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-import gossip
+from agent.version import VERSION
 from simulations.selftest.incidents.fleet import Fleet
 from simulations.selftest.incidents.plan import Plan
 from simulations.selftest.incidents.record import Record
@@ -64,4 +64,4 @@ def play(part, folder):
 
 if __name__ == "__main__":
     alarms = play(after, Path(sys.argv[1]))
-    json.dump({"release": gossip.__version__, "alarms": alarms}, sys.stdout)
+    json.dump({"release": VERSION, "alarms": alarms}, sys.stdout)

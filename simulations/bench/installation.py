@@ -12,7 +12,7 @@ from unittest import mock
 
 import gossip
 from simulations.bench.participant import RELEASE
-from simulations.peers.release import release_command
+from simulations.peers.release import LAST_RELEASE, release_command
 
 if TYPE_CHECKING:
     import argparse
@@ -21,8 +21,6 @@ if TYPE_CHECKING:
 __all__ = ["ROOT", "add_installation_options", "installed"]
 
 ROOT = Path(__file__).parents[2]
-PREVIOUS_RELEASE = "09cc5897"
-"""The commit that the system ``release`` runs by default."""
 
 
 def add_installation_options(parser: argparse.ArgumentParser) -> None:
@@ -30,7 +28,7 @@ def add_installation_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "-release",
         "--release",
-        default=PREVIOUS_RELEASE,
+        default=LAST_RELEASE,
         metavar="COMMIT|PATH",
         help="the system release: a commit, or the path of an installed gossip (default %(default)s)",
     )

@@ -10,8 +10,10 @@ from pathlib import Path
 from simulations.local.python import LAUNCHER
 from simulations.peers.find import PeerMissingError
 
-__all__ = ["release_command"]
+__all__ = ["LAST_RELEASE", "release_command"]
 
+LAST_RELEASE = "09cc5897"
+"""The commit of the previous release, the only one that must work beside this one."""
 PACKAGES = ("agent", "gossip", "simulations")
 
 

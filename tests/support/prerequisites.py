@@ -23,10 +23,9 @@ from simulations.fixture.filters import NEEDS, can_filter
 from simulations.local.power_disk import check_power_disks
 from simulations.local.walls import system_obstacle
 from simulations.peers import PeerMissingError, find_peer
-from simulations.peers.release import release_command
+from simulations.peers.release import LAST_RELEASE, release_command
 from tests import ROOT
 from tests.support import no_namespaces
-from tests.support.releases import LAST_RELEASE
 from tests.support.shared import once
 from tests.support.tiers import system_only
 

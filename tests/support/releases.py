@@ -1,7 +1,4 @@
-"""The previous release, which is the only one that must work beside this one."""
-
-LAST_RELEASE = "09cc5897"
-"""Its commit."""
+"""The commands of another release."""
 
 
 def gossip_command(agent_command):

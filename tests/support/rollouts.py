@@ -26,8 +26,7 @@ class Pool:
         self.folder, self.ports, self.stack, self.agents = folder, ports, stack, {}
 
     async def add(self, name, app="web", command=DEFAULT_COMMAND, handles="deploy", flags=()):
-        kind = "latest" if command == DEFAULT_COMMAND else "user"
-        handler = f"-event-handler={kind}:{handles}={HANDLER.format(folder=self.folder)}"
+        handler = f"-event-handler=latest:{handles}={HANDLER.format(folder=self.folder)}"
         (self.folder / f"{name}.ran").touch()
         agent = self.agents[name] = our_agent(
             name, ports=self.ports, folder=self.folder / name, server=False, command=command,

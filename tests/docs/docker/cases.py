@@ -13,6 +13,7 @@ import pytest
 from simulations.local.http_requests import request
 from simulations.local.process import Process
 from simulations.local.wait import eventually
+from simulations.peers.release import LAST_RELEASE
 from tests import ROOT
 from tests.docs.docker.engine import (
     BUILD,
@@ -24,7 +25,6 @@ from tests.docs.docker.engine import (
     shell,
 )
 from tests.support.pages import blocks, section
-from tests.support.releases import LAST_RELEASE
 
 pytestmark = [pytest.mark.system, pytest.mark.timeout(900)]
 

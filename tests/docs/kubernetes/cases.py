@@ -14,10 +14,10 @@ from functools import partial
 import pytest
 import yaml
 
+from simulations.peers.release import LAST_RELEASE
 from tests import ROOT
 from tests.docs.kubernetes.cluster import new_namespace, repeating, until
 from tests.support.pages import blocks, page, section
-from tests.support.releases import LAST_RELEASE
 
 pytestmark = [pytest.mark.system, pytest.mark.timeout(600)]
 

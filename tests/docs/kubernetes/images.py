@@ -11,9 +11,9 @@ import tempfile
 from pathlib import Path
 
 from agent.version import VERSION
+from simulations.peers.release import LAST_RELEASE
 from tests import ROOT
 from tests.docs.docker.engine import BUILD, copy_checkout, shell
-from tests.support.releases import LAST_RELEASE
 
 IMAGE = f"registry.example.com/gossip-agent:{VERSION}"
 PAUSE_IMAGE = "registry.example.com/pause:1"

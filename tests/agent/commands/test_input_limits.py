@@ -53,3 +53,14 @@ def test_a_file_may_have_the_size_of_the_largest_payload(fake, gossip, tmp_path)
 
     assert gossip(*command) == (1, "", f"Error! {file} exceeds the limit of {MIB} bytes\n")
     assert [len(request.body) for request in fake.requests] == [MIB]
+
+
+@pytest.mark.parametrize("command", ["members -token=-", "keyring -install=-"])
+def test_a_secret_in_utf_16_on_stdin_is_neither_sent_nor_shown(fake, gossip, stdin, command):
+    stdin("s3cret\r\n".encode("utf-16"))
+
+    code, out, err = gossip(*command.split())
+
+    assert (code, out, fake.requests) == (1, "", [])
+    assert "the secret on standard input is not UTF-8" in err
+    assert "s3cret" not in err.replace("\0", "")

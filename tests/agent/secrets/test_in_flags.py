@@ -99,3 +99,32 @@ def test_files_with_secrets_are_known(
     secrets = SecretFlags(SECRET_FLAGS)
     parse([DATA, f"-config-file={file}"], secrets)
     assert secrets.files == ([str(file)] if secret else [])
+
+
+@pytest.mark.parametrize("flag", ["-rpc-auth-file", "-notify-file"])
+def test_a_file_in_another_encoding_is_refused_with_its_line(tmp_path, flag):
+    file = tmp_path / "secret"
+    file.write_bytes("https://hooks.example/s3cret\n# café\n".encode("latin-1"))
+
+    assert errors_of(f"{flag}={file}") == (
+        f"flag {flag}: {file}: not UTF-8 in line 2: save it as UTF-8",
+    )
+
+
+@pytest.mark.parametrize("errors", ["strict", "surrogateescape"])  # the locale decides
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "utf-16-be", "latin-1"])
+def test_a_secret_on_stdin_that_is_not_utf_8_is_refused(monkeypatch, encoding, errors):
+    secret = "s3cret-café" if encoding == "latin-1" else "s3cret"
+    data = io.BytesIO(f"{secret}\r\n".encode(encoding))
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(data, "utf-8", errors))
+
+    assert errors_of("-rpc-auth=-") == (
+        "the secret on standard input is not UTF-8: convert it to UTF-8",
+    )
+
+
+def test_a_secret_on_stdin_is_utf_8_in_an_ascii_locale(monkeypatch):
+    data = io.BytesIO("\ufeffcafé\n".encode())
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(data, "ascii", "surrogateescape"))
+
+    assert parse([DATA, "-rpc-auth=-"]).rpc_auth == "café"

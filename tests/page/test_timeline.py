@@ -141,7 +141,7 @@ async def test_many_members_share_lanes_and_routine_entries_push_out_no_incident
         assert not await page.evaluate(OVERFLOWS)
 
 
-@pytest.mark.parametrize(("status", "text"), [(403, "refused to show"), (404, "does not serve")])
+@pytest.mark.parametrize(("status", "text"), [(403, "refused to show"), (404, "Cannot load")])
 async def test_a_refusal_leaves_the_page_working_and_claims_no_health(page, status, text):
     async with staged(2) as pool:
         pool.history_status = status

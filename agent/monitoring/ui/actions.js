@@ -8,7 +8,7 @@ import { setView, state, view } from "./state.js";
 
 const GOSSIP_MAX = 512; // bytes of a payload
 const LARGE_MAX = 1024 * 1024;
-// An older agent, as behind a load balancer, refuses this pattern instead of firing at all members.
+// Consul, as behind a load balancer, refuses this pattern instead of firing at all members.
 const EXACT_GUARD = "(where and member need gossip-agent 0.5.0";
 
 /** Ask, then call `write`. If that returns a function, call it after the dialog has closed. */
@@ -59,7 +59,7 @@ function confirmEvent(event) {
   const members = `Every member of ${state.overview.Datacenter}${names}${tags}`;
   const text = event.isLarge
     ? `This event is too large for gossip, and has not been fired. ${members} that supports large ` +
-      "events can fetch it and run its handlers. Serf, Consul and older agents will not get it, " +
+      "events can fetch it and run its handlers. Serf and Consul will not get it, " +
       "and it will not be in the list of events."
     : `${members} receives it and runs its handlers.`;
   confirmThen(event.isLarge ? "Fire large event" : "Fire", event.name, text, async () => {

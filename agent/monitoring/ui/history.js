@@ -52,7 +52,7 @@ async function load(own) {
   if (signal.aborted || own !== current) return;
   state.history = { ...result, range };
   changed(PATIENCE.detail);
-  if ([403, 404].includes(result.error?.status)) return; // the next stream or range asks again
+  if (result.error?.status === 403) return; // the next stream or range asks again
   own.rest = Math.min(RESTS * (performance.now() - began), LONGEST_REST);
   if (result.error) own.step = Math.min(own.step, PAUSES.length - 1); // retry until it answers
   schedule(own);

@@ -18,7 +18,7 @@ const STATES = { // the worst first: [tone, explanation]
   silent: ["suspect", "Has not answered. It may have the event."],
   pending: ["suspect", "Answered, but does not have the event yet."],
   running: ["suspect", "A handler is still running or queued."],
-  unsupported: ["left", "Cannot confirm events, like Serf, Consul and older agents."],
+  unsupported: ["left", "Cannot confirm events, like Serf and Consul."],
   filtered: ["left", "The event's filters exclude it."],
   received: ["alive", "Got the event, and has no handler for it."],
   superseded: ["alive", "Skipped the event for a newer one of its name."],

@@ -28,7 +28,7 @@ function buildCheck(label, { CheckID, Name, ServiceName, Output }, details) {
   return html("li", {}, html("p", {}, label, " ", name, service), details, text && output(text));
 }
 
-/** An older member sends no list, but may still name some checks. */
+/** A member that gave no answer has no list of warnings, but the pool may know of failing checks. */
 function checks({ Known, Problem, Reports, Failing = [], Omitted, OutputHidden, Warnings, WarningsOmitted }) {
   const warnings = Warnings ?? [];
   const isCalm = Known && !Failing.length && !Omitted && !warnings.length;
@@ -39,7 +39,7 @@ function checks({ Known, Problem, Reports, Failing = [], Omitted, OutputHidden, 
     Omitted > 0 && `Not shown: ${plural(Omitted, "failing check")}.`,
     WarningsOmitted > 0 && `Not shown: ${plural(WarningsOmitted, "warning")}.`,
     warnings.length > 0 && "Warnings are not reported. A program's exit status 1 is a warning, and 2 is critical.",
-    Known && Warnings === null && "Its warnings are unknown: it runs release 0.8.0.",
+    Known && Warnings === null && "Its warnings are unknown.",
     Failing.length + warnings.length > 0 && OutputHidden,
   ];
   return [
@@ -66,8 +66,8 @@ function buildTrouble(trouble, failing) {
   return buildCheck(label, isRepeat ? { ...trouble, Output: null } : trouble, timesOf(trouble));
 }
 
-function troubles({ Known, Reports, Failing = [], Troubles, TroublesOmitted, OutputHidden }) {
-  if (!Troubles) return note(Known ? "Unknown: it runs release 0.8.0." : "Unknown.");
+function troubles({ Reports, Failing = [], Troubles, TroublesOmitted, OutputHidden }) {
+  if (!Troubles) return note("Unknown.");
   const isEmpty = !Troubles.length && !TroublesOmitted;
   const notes = [
     isEmpty && (Reports ? "It remembers none." : "It keeps none without report_checks."),

@@ -9,7 +9,6 @@ from collections import deque
 from agent.commands.support.base import (
     HTTP_FLAGS,
     Command,
-    CommandError,
     columns,
     no_args,
     printable,
@@ -56,10 +55,10 @@ def run(context: Context) -> int:
     context.following = context.flags.on("follow")
     with heading("Error listing events"):
         client = context.client()
-        if after:  # 0.3.0 does not know ?after=oldest
+        if after:  # without ?after, the feed begins with its oldest entry
             _read_feed(context, client, query | ({} if after == OLDEST else {"after": after}))
         else:
-            # Consul and earlier releases ignore this parameter.
+            # Consul ignores this parameter.
             (_follow if context.following else _list)(context, client, query | {"detailed": ""})
     return 0
 
@@ -146,16 +145,7 @@ def _shows_time(context: Context) -> bool:
 
 def _read_feed(context: Context, client: Client, query: dict[str, object]) -> None:
     """Print the log's entries up to its end, or until interrupted, then the cursor to resume from."""
-    try:
-        entries, cursor = _page(client.get(FEED_PATH, query))
-    except ApiError as error:
-        if error.status != 404:
-            raise
-        raise CommandError(
-            f"the agent at {client.address} has no event log: -after needs gossip-agent 0.3.0 or"
-            " later, not Consul. Leave it out to list the recent events",
-            Status=error.status,
-        ) from None
+    entries, cursor = _page(client.get(FEED_PATH, query))
     printed = query.get("after")
     try:
         while True:

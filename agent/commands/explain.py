@@ -7,7 +7,7 @@ import sys
 import textwrap
 
 from agent.commands.support.base import HTTP_FLAGS, Command, CommandError, printable
-from agent.commands.support.client import ApiError, segment
+from agent.commands.support.client import ApiError, MissingRouteError, segment
 from agent.commands.support.last_runs import run_text
 from agent.commands.support.moments import length_of, local_moment
 from agent.commands.support.requests import heading, known, unknown
@@ -39,9 +39,10 @@ def run(context: Context) -> int:
         try:
             found = client.get(f"/v1/agent/members/{segment(name)}/explain", query).json()
         except ApiError as error:
-            if error.status != 404:
+            if error.status != 404 or isinstance(error, MissingRouteError):
                 raise
-            raise CommandError(_not_found(client, name, wan="wan" in query)) from None
+            _check_member(client, name, wan="wan" in query)
+            raise
     try:
         text = "\n".join(_lines(found))
     except (KeyError, TypeError):
@@ -53,16 +54,17 @@ def run(context: Context) -> int:
     return 0
 
 
-def _not_found(client: Client, name: str, *, wan: bool) -> str:
+def _check_member(client: Client, name: str, *, wan: bool) -> None:
+    """Raise `CommandError` unless the agent lists the member."""
     members = known(client, "/v1/agent/members", {"wan": "1"} if wan else None)
     names = [str(member.get("Name")) for member in members or () if isinstance(member, dict)]
     if name in names:
-        return "this agent keeps no journal; point -http-addr at a gossip-agent"
+        return
     if wan and is_client(client):
-        return f"A client {NOT_IN_WAN}"
+        raise CommandError(f"A client {NOT_IN_WAN}")
     if wan:
-        return unknown("member", name, names, "gossip members -wan")
-    return unknown_here(client, "explain", "member", name, names)
+        raise CommandError(unknown("member", name, names, "gossip members -wan"))
+    raise CommandError(unknown_here(client, "explain", "member", name, names))
 
 
 def _lines(found: dict[str, Any]) -> Iterator[str]:
@@ -71,7 +73,7 @@ def _lines(found: dict[str, Any]) -> Iterator[str]:
         f"{found['Member']} is {str(found['State']).upper()} since {local_moment(found['Since'])}, "
         f"for {found['For']}, as {found['Observer'] or 'this agent'} sees it.",
     )
-    for entry in found.get("Past", ()):  # older agents report none
+    for entry in found["Past"]:
         if all(entry["Reason"] != change["Text"] for change in found["Changes"]):
             more = f" ({length_of(entry)}). {entry['Reason']}" if entry["Incident"] else "."
             yield _line(f"  {local_moment(entry['Start'])}  ", f"{entry['Text']}{more}")
@@ -81,15 +83,15 @@ def _lines(found: dict[str, Any]) -> Iterator[str]:
         yield _line(f"  {local_moment(change['Time'])}  ", change["Text"])
     for note in found["Notes"]:
         yield _line("  ", note)
-    # Older agents ask no member. Nobody expects checks of one that is down.
-    doubt = found["Checks"]["Problem"] if "Checks" in found and found["State"] == "alive" else ""
+    # Nobody expects checks of one that is down.
+    doubt = found["Checks"]["Problem"] if found["State"] == "alive" else ""
     if doubt:
         yield _line("  ", f"Its checks are unknown: {doubt}.")
-    for lead, text in trouble_lines(found.get("Checks", {})):
+    for lead, text in trouble_lines(found["Checks"]):
         yield _line(lead, text)
-    for last in found.get("LastRuns", ()):
+    for last in found["LastRuns"]:
         yield _line("  Last run: ", run_text(last))
-    for problem in found.get("Problems", ()):  # older agents report none
+    for problem in found["Problems"]:
         yield _line("  In the cluster: ", problem)
     nothing = "Nothing to do. But a check may be failing there." if doubt else "Nothing to do."
     # Never wrapped, so that a command in it can be copied.

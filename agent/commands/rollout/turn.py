@@ -69,7 +69,7 @@ class Turn:
 
     def see(self, observed: ObservedState, now: float) -> None:
         """Update the state."""
-        # The first outcome counts, because a member of an earlier release forgets it at a restart.
+        # The first outcome counts, because a member may forget it at a restart.
         if not self._outcome and observed.receipt and observed.receipt["State"] in OUTCOMES:
             self._outcome = observed.receipt
         if observed.status != MemberStatus.ALIVE or observed.unhealthy or not self._outcome:
@@ -104,8 +104,8 @@ class Turn:
     def _with_memory(self, observed: ObservedState, now: float) -> ObservedState:
         """Return `observed`, corrected by what earlier polls of this member have shown.
 
-        * The first outcome of the handler replaces the present receipt, since a member of an earlier
-          release forgets it at a restart. So a machine that has lost its disk since still counts.
+        * The first outcome of the handler replaces the present receipt, since a member may forget it
+          at a restart. So a machine that has lost its disk since still counts.
         * `healthy_for` is at most the time for which this command has seen the member alive and healthy.
         * Silence is ignored if the member has an outcome and was absent before its turn too, or if it
           has a receipt but no outcome yet.

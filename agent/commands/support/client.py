@@ -26,7 +26,16 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Iterator, Mapping
     from typing import Any
 
-__all__ = ["DEFAULT_ADDRESS", "ApiError", "Client", "Response", "TlsSettings", "refusal", "segment"]
+__all__ = [
+    "DEFAULT_ADDRESS",
+    "ApiError",
+    "Client",
+    "MissingRouteError",
+    "Response",
+    "TlsSettings",
+    "refusal",
+    "segment",
+]
 
 DEFAULT_PORT = 8500
 _PORTS = {"http": 80, "https": 443}  # defaults for a URL without a port
@@ -35,6 +44,25 @@ DEFAULT_TIMEOUT = 75.0  # seconds; a join may try several dead addresses for 10 
 CONNECT_TIMEOUT = 10.0
 MAX_BODY = 64 * 1024 * 1024  # bytes; 10,000 members take about 8 MiB
 MAX_LINE = 64 * 1024  # bytes; longer lines are split
+
+_OWN_ROUTES = (
+    "/v1/agent/agreement",
+    "/v1/agent/changes",
+    "/v1/agent/history",
+    "/v1/agent/members/",
+    "/v1/agent/notify/",
+    "/v1/agent/overview",
+    "/v1/agent/query/",
+    "/v1/agent/record",
+    "/v1/agent/stream",
+    "/v1/agent/tags",
+    "/v1/event/aside/",
+    "/v1/event/feed",
+    "/v1/event/receipts/",
+    "/v1/event/retained",
+    "/v1/internal/rollout/",
+)
+"""Prefixes of the paths that commands request and that Consul does not have."""
 
 
 class ApiError(Exception):
@@ -49,6 +77,10 @@ class ApiError(Exception):
         super().__init__(message)
         self.status = status
         self.sent = sent
+
+
+class MissingRouteError(ApiError):
+    """The agent lacks a route of ours, as opposed to the member or event that was asked for."""
 
 
 class TlsSettings:
@@ -250,7 +282,7 @@ class Client:
         if missing_ok and answer.status == 404 and "X-Consul-Index" in answer.headers:
             return Response(self.address, answer.headers, b"null")
         if answer.status != 200 and not (answer.status == accept and data.startswith(b"{")):
-            raise refusal(answer.status, data, answer.getheader("Location", ""))
+            raise self._refusal(path, answer, data)
         if answer.headers.get_content_type() == "text/html":  # this 200 does not mean success
             raise ApiError(f"{self.address} answers with a web page and is not an agent", sent=True)
         return Response(self.address, answer.headers, data)
@@ -276,14 +308,28 @@ class Client:
             with self._connection_errors(timeout or DEFAULT_TIMEOUT):
                 answer = self._ask(connection, method, path, query, body=body, timeout=timeout)
                 if answer.status != 200:
-                    location = answer.getheader("Location", "")
-                    raise refusal(answer.status, answer.read(MAX_LINE), location)
+                    raise self._refusal(path, answer, answer.read(MAX_LINE))
                 while line := answer.readline(max_line):
                     yield line.decode("utf-8", "replace").removesuffix("\n")
             if body is None:
                 raise ApiError(f"{self.address} ended the connection", sent=True)
         finally:
             connection.close()
+
+    def _refusal(self, path: str, answer: http.client.HTTPResponse, data: bytes) -> ApiError:
+        """Return the error for a response whose status is not accepted.
+
+        The 404 for an unknown route is empty at Consul 1.8, and says "Invalid URL path" at later
+        versions and at our agents. Any other text names a missing object, or comes from a proxy.
+        """
+        is_unknown = answer.status == 404 and (not data or data.startswith(b"Invalid URL path"))
+        if is_unknown and path.startswith(_OWN_ROUTES):
+            message = (
+                f"the agent at {self.address} does not have this feature: "
+                "it needs a current gossip-agent, not Consul or an older release"
+            )
+            return MissingRouteError(message, status=404, sent=True)
+        return refusal(answer.status, data, answer.getheader("Location", ""))
 
     def _connection(self) -> http.client.HTTPConnection:
         return http.client.HTTPConnection(self._host, self._port, timeout=CONNECT_TIMEOUT)

@@ -29,7 +29,7 @@ def read_keys(context: Context) -> list[bytes]:
         for line in further:
             try:
                 keys.append(_key(line.text, _KEY_FILE))
-            except UsageError:  # release 0.4.0 ignored these lines
+            except UsageError:  # the file may have notes below its key
                 context.note(f"Warning: {line.place} is not a key, and is skipped.")
     return keys
 

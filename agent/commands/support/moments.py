@@ -36,9 +36,9 @@ def spoken_moment(stamp: object) -> str:
 
 
 def absence_notes(overview: Mapping[str, Any]) -> dict[str, str]:
-    """Return a few words on each member that an overview expects back. Older agents list none."""
+    """Return a few words on each member that an overview expects back."""
     notes = {}
-    for one in overview.get("Expected", ()):
+    for one in overview["Expected"]:
         words = "missing, was due" if one["Late"] else "expected back by"
         notes[one["Name"]] = f"{words} {spoken_moment(one['Due'])}"
     return notes

@@ -22,10 +22,10 @@ _ENDINGS = {
 
 def trouble_lines(checks: dict[str, Any]) -> Iterator[tuple[str, str]]:
     """Yield the lead and the text of each line, oldest trouble first. They still have to be escaped."""
-    if "Troubles" not in checks or not checks["Known"]:  # older agents ask for none
+    if not checks["Known"]:
         return
     if checks["Troubles"] is None:
-        yield "  ", "Its warnings and past troubles are unknown: it runs release 0.8.0."
+        yield "  ", "Its warnings and past troubles are unknown: it did not list them."
         return
     shown = {check["CheckID"]: check["Output"] for check in checks["Failing"]}
     for trouble in reversed(checks["Troubles"]):

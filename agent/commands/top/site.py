@@ -61,7 +61,7 @@ _UNREAD = {
 
 def is_reachable(datacenter: dict[str, Any]) -> bool:
     """Whether an entry of the overview's ``Datacenters`` is worth a request."""
-    return datacenter["State"] == "alive" and not datacenter.get("Suspected")
+    return datacenter["State"] == "alive" and not datacenter["Suspected"]
 
 
 def unread(datacenter: dict[str, Any]) -> Summary:

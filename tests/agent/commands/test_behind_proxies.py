@@ -18,8 +18,8 @@ def test_an_event_that_was_fired_without_its_selectors_fails(fake, gossip, flag)
 
 
 def test_a_plan_is_not_used_if_the_agent_gets_no_query(fake, gossip):
-    plan = Answer.of({"Members": {}, "Unknown": [], "Agent": "one"})
-    fake.answer(PLAN, plan, plan)
+    plan = Answer.of({"Members": {}, "Unknown": [], "Agent": "one", "Parameters": []})
+    fake.answer(PLAN, plan)
     code, _, err = gossip("event", "-batch=1", "-where=app=web", "deploy")
     assert code == 1
     assert "has lost its query" in err

@@ -50,12 +50,12 @@ def test_each_release_is_named(
 ) -> None:
     fake.members = [
         member("a", build="0.1.0:pygossip"),
-        member("b", build="0.1.0:gossip-agent"),
+        member("b", build="0.9.8:gossip-agent"),
         member("c", build="0.3.0:gossip-agent", role="web"),
         member("d", build="1.8.7:abcdef01"),
     ]
     rows = gossip("members").out.splitlines()[1:]
-    assert [row.split()[4] for row in rows] == ["0.1.0", "0.2.0", "0.3.0", "1.8.7"]
+    assert [row.split()[4] for row in rows] == ["0.1.0", "0.9.8", "0.3.0", "1.8.7"]
     monkeypatch.setattr("sys.stdout.isatty", lambda: True)
     assert re.findall(r"Consul \S+", gossip("members").out) == ["Consul 1.8.7"]
 
@@ -308,7 +308,7 @@ def test_where_and_member_compare_whole_values(fake, gossip, flags, code, names)
     result = gossip("members", "-format=json", *flags.split())
     assert (result.code, result.err) == (code, "")
     assert [one["Name"] for one in json.loads(result.out)] == names
-    assert [request.query for request in fake.requests] == [{}], "older agents need no support"
+    assert [request.query for request in fake.requests] == [{}], "the command filters by itself"
 
 
 def test_an_unknown_member_is_named_and_gives_status_2(fake, gossip):

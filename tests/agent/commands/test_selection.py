@@ -60,7 +60,7 @@ def test_a_plain_word_that_matches_a_part_gets_a_warning(fake, gossip, command, 
     fake.answer("/v1/agent/query/x", Answer.of({"Replies": []}))
     listed = {"Status": 1, "Confirms": True, "MayLackService": False, "Sent": False}
     plan = {"Members": {"web-1": listed | {"Unconfirmed": False}}, "Unknown": [], "Agent": "db"}
-    plan["Parameters"] = ["member-tag", "maintenance"]
+    plan |= {"Parameters": ["member-tag", "maintenance"], "Failures": 0, "Maintenance": []}
     fake.answer("/v1/internal/rollout/plan/x", Answer.of(plan))
 
     code, _, err = gossip(*command.split(), "x")

@@ -20,7 +20,7 @@ def stage(fake, *, is_server=False, **states):
 def test_a_client_names_a_live_server_for_the_wan_pool(fake, gossip, command, code, is_server):
     stage(fake, is_server=is_server)
     fake.answer("/v1/agent/members", Answer.of([]))
-    fake.answer("/v1/agent/members/w1.west/explain", Answer(404))
+    fake.answer("/v1/agent/members/w1.west/explain", Answer(404, b"Unknown member"))
     result = gossip(*command.split())
     assert (result.code, result.out, ON_SERVER in result.err) == (code, "", not is_server)
 
@@ -28,7 +28,18 @@ def test_a_client_names_a_live_server_for_the_wan_pool(fake, gossip, command, co
 @pytest.mark.parametrize("states", [{}, {"west": "lost"}])
 def test_the_history_of_a_client_lacks_other_datacenters(fake, gossip, states):
     stage(fake, **states)
-    fake.answer("/v1/agent/history", Answer.of({"Entries": [], "Since": "2026-01-01T00:00:00Z"}))
+    fake.answer(
+        "/v1/agent/history",
+        Answer.of(
+            {
+                "Entries": [],
+                "Rollouts": [],
+                "Retained": [],
+                "Events": [],
+                "Since": "2026-01-01T00:00:00Z",
+            }
+        ),
+    )
     result = gossip("history")
     assert (result.code, result.out, ON_SERVER in result.err) == (0, "", bool(states))
 

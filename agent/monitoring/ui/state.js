@@ -74,7 +74,6 @@ export const ownTags = (row) =>
 
 /** The release that a member runs; see `release_of` and `is_ours` in agent/version.py. */
 export function version({ Tags: { build = "", vsn } }) {
-  if (build === "0.1.0:gossip-agent") return "0.2.0";
   const [release, revision] = build.split(":");
   const isConsul = release && vsn && !["gossip-agent", "pygossip"].includes(revision);
   return isConsul ? `Consul ${release}` : release;

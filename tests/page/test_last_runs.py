@@ -130,6 +130,7 @@ async def test_an_answer_of_a_thousand_members_is_capped_and_moves_nothing(page,
     members["web-20"] = {"State": "left", "Right": False, "Remark": "it left after its step"}
     unfinished = {"ID": ROLLOUT, "Payload": None}
     answer = {"Complete": False, "Reason": "bad", "Members": members, "Unfinished": unfinished}
+    answer |= {"Retained": [], "Ahead": []}
     requests = asyncio.Queue()
     async with staged(2) as pool:
         pool.mark("older", 9000)
@@ -257,6 +258,7 @@ async def test_each_payload_of_one_id_has_its_own_card(page):
     run = {"State": "handled", "Right": True, "ID": ROLLOUT, "LTime": 9, "At": ago(60)}
     members = {"web-1": run | {"Payload": "djE="}, "web-2": run | {"Payload": "djI="}}
     answer = {"Complete": False, "Reason": "bad", "Members": members}
+    answer |= {"Retained": [], "Ahead": []}
     async with staged(2) as pool:
         pool.mark("deploy", 900)
         await page.route("**/event/receipts/*", lambda route: route.fulfill(json=answer))

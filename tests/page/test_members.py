@@ -37,6 +37,7 @@ async def test_no_name_note_or_verdict_is_cut_off_at_any_width(page):
     name = "ip-10-120-100-200.eu-central-1.compute.internal"
     reason = "some members have failed, or cannot confirm what they ran"
     answer = {"Complete": False, "Reason": reason, "Members": {name: {"State": "down"}}}
+    answer |= {"Retained": [], "Ahead": []}
     async with staged(2) as pool:
         pool.add(name, **SERVER_TAGS)
         pool.overview["Flapping"] = [{"Name": "web-0", "Count": 12}]

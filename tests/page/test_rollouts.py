@@ -100,6 +100,7 @@ class Answers:
         members = {"web-1": run | progress | {"Problem": f"answer {len(self.names)}"}}
         unfinished = {"ID": ROLLOUT, "Payload": "djI="}
         answer = {"Complete": False, "Reason": "bad", "Members": members, "Unfinished": unfinished}
+        answer |= {"Retained": [], "Ahead": []}
         await route.fulfill(json=answer | progress)
 
 

@@ -18,7 +18,7 @@ export function buildCheck({ Node, Name, ServiceName, Output, Notes, Maintenance
 }
 
 export function renderOutages() {
-  const { Checks = [], ChecksOmitted } = state.overview;
+  const { Checks, ChecksOmitted } = state.overview;
   $("checks").hidden = !Checks.length;
   list($("check-list"), Checks, buildCheck);
   fill($("checks-note"), ChecksOmitted && `And ${number(ChecksOmitted)} more.`);

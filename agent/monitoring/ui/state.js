@@ -41,7 +41,7 @@ const absencesByName = new WeakMap(); // overview -> its `Expected` as a Map, li
 export function absences() {
   const { overview } = state;
   if (!absencesByName.has(overview)) {
-    absencesByName.set(overview, new Map(overview.Expected?.map((one) => [one.Name, one])));
+    absencesByName.set(overview, new Map(overview.Expected.map((one) => [one.Name, one])));
   }
   return absencesByName.get(overview);
 }
@@ -68,7 +68,7 @@ export function roleOf({ Name, State, Tags }) {
 export const isUnreachable = (row) => ["failed", "suspect"].includes(statusOf(row));
 export const isTroubled = (row) => isUnreachable(row) || statusOf(row) === "unhealthy";
 export const flapCounts = () =>
-  new Map(state.overview.Flapping?.map(({ Name, Count }) => [Name, Count]));
+  new Map(state.overview.Flapping.map(({ Name, Count }) => [Name, Count]));
 export const ownTags = (row) =>
   Object.entries(row.Tags).filter(([key, value]) => value && !INTERNAL_TAGS.has(key));
 

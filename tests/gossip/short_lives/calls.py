@@ -21,15 +21,14 @@ EXCUSED = {
     "its data ends with the member, and its digest is a tag": "set_data",
     "it reads from another member, and changes nothing": "data_of ping",
     "it reads this member's own state": """
-        accused_by address_claim age_of case_of changed changes changes_of changes_version closed
-        coordinate coordinate_of coordinates coordinates_changed coordinates_version count departure
-        departures event_log_errors event_time failed_incarnation first_event_time gives_receipts
-        gone_for gossip_keys handles_query has_former_pool has_joined incarnation
-        incarnation_changed incarnation_of is_our_kind keeper last_changes last_refusal last_seen
-        last_seen_with leave_announced left_for local_address local_member log_members member
-        members members_changed members_version missing_events node owner owners path_to paths
-        query_timeout record rejoining reports set_aside_events set_aside_reason stalls state_of
-        stats suspects suspicion_timeout telemetry troubled_accusers view_digest was_removed
+        accused_by address_claim case_of changed changes changes_of changes_version closed
+        coordinate coordinate_of coordinates coordinates_changed coordinates_version count
+        failed_incarnation first_event_time gives_receipts gone_for gossip_keys handles_query
+        incarnation incarnation_changed is_our_kind last_changes last_refusal leave_announced
+        local_address local_member log_members member members members_changed members_version
+        missing_events node owner owners path_to paths query_timeout record rejoining
+        set_aside_events set_aside_reason stalls state_of stats suspects suspicion_timeout telemetry
+        troubled_accusers view_digest
     """,
 }
 

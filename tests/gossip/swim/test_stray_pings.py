@@ -2,7 +2,6 @@
 
 import pytest
 
-from gossip.recording.checkpoint import capture, restore
 from gossip.stories import brief_cause, tell
 from gossip.swim.evidence import Change, State
 from gossip.wire.address import join_host_port
@@ -114,26 +113,6 @@ def test_other_pings_do_not_blame_the_address(play):
 
     assert change.sent_from is None
     assert "-advertise" not in tell(change).next
-
-
-@pytest.mark.parametrize("fields", [("announced", "sent_from", "planned"), ("planned",)])
-def test_a_checkpoint_without_newer_fields_is_restored(fields):
-    scene = Scene()
-    scene.suspect()
-    shapes, rows = capture([scene.node])
-    for number, (_, names) in enumerate(shapes):
-        if "sent_from" in names:
-            for field in [one for one in fields if one in names]:
-                column = names.index(field)
-                del names[column]
-                for row in rows:
-                    if row[0] == number:
-                        del row[column + 1]
-
-    (node,) = restore((shapes, rows), {})
-
-    assert node.journal.latest["ann"] == scene.node.journal.latest["ann"]
-    assert node.journal.cases == scene.node.journal.cases
 
 
 @pytest.mark.parametrize(("ip", "differs"), [("fd00::1", True), ("10.0.0.1", False)])

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import os
 import json
 from typing import TYPE_CHECKING
 
@@ -101,14 +102,33 @@ def test_files_with_secrets_are_known(
     assert secrets.files == ([str(file)] if secret else [])
 
 
-@pytest.mark.parametrize("flag", ["-rpc-auth-file", "-notify-file"])
-def test_a_file_in_another_encoding_is_refused_with_its_line(tmp_path, flag):
+@pytest.mark.parametrize(
+    ("flag", "text", "line"),
+    [
+        ("-rpc-auth-file", "s3cret-café\n", 1),
+        ("-notify-file", "https://hooks.example/s3cret\n# café\n", 2),
+    ],
+)
+def test_a_file_in_another_encoding_is_refused_with_its_line(tmp_path, flag, text, line):
     file = tmp_path / "secret"
-    file.write_bytes("https://hooks.example/s3cret\n# café\n".encode("latin-1"))
+    file.write_bytes(text.encode("latin-1"))
 
     assert errors_of(f"{flag}={file}") == (
-        f"flag {flag}: {file}: not UTF-8 in line 2: save it as UTF-8",
+        f"flag {flag}: {file}: not UTF-8 in line {line}: save it as UTF-8",
     )
+
+
+@pytest.mark.timeout(10)
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-be"])
+def test_only_the_first_line_is_read_so_a_pipe_may_stay_open(encoding):
+    reader, writer = os.pipe()
+    try:
+        os.write(writer, "s3cret\r\n".encode(encoding) + "# café\n".encode("latin-1"))
+
+        assert parse([DATA, f"-rpc-auth-file=/dev/fd/{reader}"]).rpc_auth == "s3cret"
+    finally:
+        os.close(reader)
+        os.close(writer)
 
 
 @pytest.mark.parametrize("errors", ["strict", "surrogateescape"])  # the locale decides

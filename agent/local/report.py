@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING
 from agent.check_runners.alias import ALIAS
 from agent.check_runners.periodic import Periodic
 from agent.local.checks import MAX_HEARTBEAT
-from agent.model.definitions import MAINTENANCE, is_maintenance
+from agent.model.definitions import MAINTENANCE
 from agent.model.entries import ServiceEntry, Status
 from gossip.consul_events import has_service
 from gossip.wire.report import CriticalCheck
@@ -77,7 +77,7 @@ def _is_excused(check: Check, question: Question, local: LocalState) -> bool:
     """Whether it may show maintenance. An alias without a runner repeats other checks of this node."""
     defined = check.definition
     if defined.kind != ALIAS or check.runner is not None:
-        return is_maintenance(check.entry.check_id)
+        return defined.kind == MAINTENANCE
     lacks_service = bool(defined.alias_service) and defined.alias_service not in local.services
     return not (question.confirms_run and lacks_service)
 

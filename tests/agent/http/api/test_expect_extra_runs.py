@@ -193,6 +193,19 @@ async def test_maintenance_is_excused_on_request_with_the_aliases_that_repeat_it
 
 
 @pytest.mark.slow
+async def test_maintenance_that_was_registered_by_hand_is_excused_too(fleet):
+    await fleet.register("w1")
+    await deploy(fleet)
+    check = {"ID": "_node_maintenance", "Name": "work", "TTL": "1h", "Status": "critical"}
+    await fleet.agents["w1"].put("/v1/agent/check/register", json.dumps(check).encode())
+
+    strict, _ = await confirm(fleet)
+    excusing, _ = await confirm(fleet, "&allow-maintenance")
+
+    assert (strict["Complete"], excusing["Complete"]) == (False, True)
+
+
+@pytest.mark.slow
 async def test_a_dead_application_is_not_excused_even_behind_many_maintenances(fleet):
     await maintain(fleet, "maintenance")
     for number in range(9):  # more than a report names

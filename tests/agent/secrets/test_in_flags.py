@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import io
-import os
 import json
+import os
 from typing import TYPE_CHECKING
 
 import pytest

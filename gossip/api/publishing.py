@@ -95,11 +95,12 @@ class Publisher:
         self._publish_slice()
 
     async def stored(self, node: Node) -> None:
-        """Wait until the node's entries are released."""
+        """Wait until the node's entries are released and synced."""
         if self.writer is None:
             self._feed.release(node.event_log.entries.extent)
         else:
             await self._feed.stored()
+            await self.writer.synced()
 
     async def close(self) -> None:
         """Write and publish the rest at once, and end the feed."""

@@ -9,9 +9,9 @@ While nobody waits for new entries, their write is *put off*. It then takes plac
 driver that was due anyway, which saves a wake-up, and it serves all events since the last one.
 After a write of several entries, the next one *gathers*: it waits until the loop stops adding more.
 
-Appends are not synced, because other members supply what a power cut takes. The exceptions are the
-first write of a start, and those that store the floor: a log without one makes a newcomer of its
-member, which then skips the events that it has missed.
+Each append is then synced by another thread, for which only `synced` waits. The exceptions are the
+first write of a start, and those that store the floor, which sync before their release: a log without
+one makes a newcomer of its member, which then skips the events that it has missed.
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ from gossip.errors import ConfigError
 from gossip.serf.event_log.entries import size_of
 from gossip.serf.event_log.stored import NewerFormatError, StoredLog
 from gossip.system.locked_file import InUseError, LockedFile
+from gossip.system.syncs import Syncs
 
 if TYPE_CHECKING:
     from collections import Counter
@@ -86,6 +87,8 @@ class EventLogWriter:
         self._path = path
         self._file = LockedFile(path, "event log")
         self._stored = StoredLog(log)
+        self._syncs = Syncs("event log syncs", self._failed)
+        self._to_sync: Path | None = None  # after the write in flight
         self._entries = log.entries
         self._stats = stats
         self._machine = machine
@@ -190,6 +193,10 @@ class EventLogWriter:
         if self._node is not None:
             self.write_changes(self._node)
 
+    async def synced(self) -> None:
+        """Wait until the written entries would outlast a power cut, unless the disk is slow."""
+        await self._syncs.wait()
+
     async def close(self) -> None:
         """Write the rest and close the file, waiting at most `CLOSE_TIMEOUT` for the disk."""
         if self._closing:
@@ -216,6 +223,7 @@ class EventLogWriter:
             for timer in (self._timer, self._later):
                 if timer is not None:
                     timer.cancel()
+            await self._syncs.close()
 
     def _puts_off(self, node: Node) -> bool:
         taken, _ = self._writing
@@ -249,6 +257,7 @@ class EventLogWriter:
             self._whole = False
         elif stored.unsaved:
             sync = stored.has_new_floor
+            self._to_sync = None if sync else file.path
             frames = stored.take(now, self._machine.wall())
             self._stats["event_log_writes"] += 1
             self._submit(lambda: self._append(frames, sync=sync))
@@ -276,12 +285,11 @@ class EventLogWriter:
     def _done(self, error: OSError | None) -> None:
         self._idle.set()
         self._is_late = False
+        path, self._to_sync = self._to_sync, None
+        if path is not None and error is None:
+            self._syncs.request(path)
         if error is not None:
-            self._whole = True
-            self._pause = min(2 * self._pause or FIRST_RETRY, LAST_RETRY)
-            self._retry_at = self._loop.time() + self._pause
-            self._stats["event_log_errors"] += 1
-            self._report(f"the event log cannot be written, trying again: {error}")
+            self._failed(error)
         elif not self._closing:
             if self._is_logged:
                 logger.info("event log writes have recovered")
@@ -289,6 +297,13 @@ class EventLogWriter:
         self._release_until(self._writing)
         if self._node is not None:
             self.write_changes(self._node)
+
+    def _failed(self, error: OSError) -> None:
+        self._whole = True
+        self._pause = min(2 * self._pause or FIRST_RETRY, LAST_RETRY)
+        self._retry_at = self._loop.time() + self._pause
+        self._stats["event_log_errors"] += 1
+        self._report(f"the event log cannot be written, trying again: {error}")
 
     def _report(self, problem: str) -> None:
         if not self._is_logged:

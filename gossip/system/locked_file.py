@@ -55,6 +55,11 @@ class LockedFile:
         self.image_size = 0
         """Size in bytes after the last rewrite."""
 
+    @property
+    def path(self) -> Path:
+        """Its path, which is absolute from `open` on."""
+        return self._opened_as
+
     def descriptors(self) -> list[int]:
         """Return the descriptor with which a child would keep the lock."""
         return [self._file]

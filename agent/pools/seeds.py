@@ -85,7 +85,6 @@ class Seeds:
         self.settings = settings
         self.created_at = asyncio.get_running_loop().time()
         self._log = cluster.joiner.log = log
-        cluster.joiner.expects_pool = bool(settings.addresses)
         cluster.joiner.environment = _environment
         cluster.joiner.is_wanting = self._has_lost_its_servers
         self._had_server = False

@@ -23,6 +23,7 @@ from gossip.events import (
     MemberJoined,
     MemberLeft,
     MemberReaped,
+    MemberStatus,
     MemberUpdated,
     NameConflictLost,
     OldFailure,
@@ -72,6 +73,7 @@ class MergedEvents:
         cluster: a started cluster.
         on_missed: called for every event dropped before it is merged.
         known: existing members to report as joined first.
+        were_alive: those that the previous start reported as alive. Their old failures are news.
     """
 
     def __init__(
@@ -80,6 +82,7 @@ class MergedEvents:
         on_missed: Callable[[], None],
         *,
         known: Iterable[Member] = (),
+        were_alive: Iterable[str] = (),
     ) -> None:
         self._cluster = cluster
         self._source = cluster.subscribe(limit=BACKLOG, on_missed=on_missed, kinds=_MERGED)
@@ -93,9 +96,14 @@ class MergedEvents:
         self._members = Coalescer(PERIOD, QUIET, self._timers, self._ready.append)
         self._user = Coalescer(PERIOD, QUIET, self._timers, self._ready.append)
         joining = {member.name: member for member in known}
-        self._members.assume(one for one in cluster.members() if one.name not in joining)
+        self._untold = set(were_alive) - joining.keys()
+        others = [one for one in cluster.members() if one.name not in joining]
+        self._members.assume(one for one in others if one.name not in self._untold)
         for member in joining.values():
             self._take(MemberJoined(member))
+        for member in others:
+            if member.name in self._untold and member.status is MemberStatus.FAILED:
+                self._take(MemberFailed(member))
 
     def __len__(self) -> int:
         return len(self._subscriptions)
@@ -143,6 +151,9 @@ class MergedEvents:
                 self._members.catch_up(members, self._loop.time())
             case UserEvent() | QueryReceived():
                 self._user.offer(event, self._loop.time())
+            case OldFailure(member) if member.name in self._untold:
+                self._untold.remove(member.name)
+                self._members.offer(MemberFailed(member), self._loop.time())
             case _:
                 self._members.offer(event, self._loop.time())
         self._publish()

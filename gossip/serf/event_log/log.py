@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from hashlib import blake2b
+from math import inf
 from typing import TYPE_CHECKING
 
 from gossip.events import EventsMissed, UserEvent
@@ -37,6 +38,8 @@ class EventLog:
         settled: True once a newcomer knows the first event that it should get from each sender.
             The floor then no longer applies.
         highest: the highest Lamport time ever logged.
+        level_at: the Unix time of the last push/pull, also if that was in an earlier start.
+        joined_at: the Unix time of the first join, or 0.
         reserved: the bytes of held events. They count against the log's size.
     """
 
@@ -57,6 +60,8 @@ class EventLog:
         self.floor: int | None = None
         self.settled = False
         self.highest = 0
+        self.level_at = inf
+        self.joined_at = 0.0
         self.reserved = 0
         self.hides = hides
         self.withholds = withholds

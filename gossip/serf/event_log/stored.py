@@ -9,6 +9,7 @@ further on never causes a repeat of the events in it. Reading stops at the first
     start     the ID of this one           total     where the rewritten part ends
     clock     [log time, Unix time]        state     [floor, settled, highest Lamport time]
     runs      [[ID, origin, head, expired, log time of its last event]]
+    dates     [of the last push/pull, of the first join or 0]
     entries   [[kind, log time, ...]]      end       the position after them
 
 *Log time* is in seconds and continues across restarts. The Unix time only measures the downtime.
@@ -76,6 +77,7 @@ class StoredLog:
         self.damaged = False
         self._shift = 0.0  # the node's time minus the log's
         self._appended = 0
+        self._joined_at = 0.0
         self._state: tuple[int | None, bool, int] | None = None
         self._expired = 0  # entries that had expired at the last rewrite
         self._rewritten_at: float | None = None
@@ -90,6 +92,7 @@ class StoredLog:
             log.entries.appended != self._appended
             or bool(log.runs.changed)
             or self._state != (log.floor, log.settled, log.highest)
+            or self._joined_at != log.joined_at
         )
 
     @property
@@ -140,11 +143,12 @@ class StoredLog:
         """Return the keys other than the entries, and mark everything as saved."""
         log = self.log
         self._state = log.floor, log.settled, log.highest
-        self._appended = log.entries.appended
+        self._appended, self._joined_at = log.entries.appended, log.joined_at
         rows = [(ident, s.origin, s.head, s.expired, s.last_at - self._shift) for ident, s in runs]
         log.runs.changed.clear()
         clock = now - self._shift, wall
-        return {"start": log.entries.start, "clock": clock, "state": self._state, "runs": rows}
+        summary = {"start": log.entries.start, "clock": clock, "state": self._state, "runs": rows}
+        return summary | {"dates": (min(log.level_at, wall), log.joined_at)}
 
     def _rows(self, entries: list[tuple[float, Entry]]) -> list[tuple[object, ...]]:
         return [_row(entry, at - self._shift) for at, entry in entries]
@@ -169,6 +173,8 @@ class StoredLog:
             # Limited, so that a clock that was set wrong cannot erase the heads.
             self._shift = now - then - min(max(wall - wall_then, 0.0), ADVERTISED_FOR)
             self._restore(content, now)
+            self.log.level_at, self.log.joined_at = content.dates or (wall_then, 0.0)
+            self._joined_at = self.log.joined_at
         self.log.trim(now)
 
     def _restore(self, content: _Content, now: float) -> None:
@@ -204,6 +210,7 @@ class _Content:
     def __init__(self) -> None:
         self.clock: tuple[float, float] | None = None
         self.state: tuple[int | None, bool, int] = None, False, 0
+        self.dates: tuple[float, float] | None = None
         self.starts: dict[str, int] = {}
         self.runs: dict[bytes, tuple[str, int, int, float]] = {}
         self.entries: list[tuple[float, Entry, bool]] = []
@@ -220,6 +227,7 @@ class _Content:
         self.entries += entries
         self.end, self.total = frame["end"], frame.get("total", self.total)
         self.clock, self.state = frame.get("clock", self.clock), frame.get("state", self.state)
+        self.dates = frame.get("dates", self.dates)
         self.runs.update((row[0], row[1:]) for row in frame.get("runs", ()))
         self.starts.update(frame.get("starts", ()))
         self._start = frame.get("start", self._start)

@@ -10,7 +10,7 @@ They do not know the class that combines them. The folders:
 
 The other files, by subject:
 
-    members      view, insight, internals, own_failures, subscriptions, workers
+    members      view, insight, internals, own_failures, participants, subscriptions, workers
     user events  firing, publishing, event_feed
     queries      queries, reports
     gossip keys  keys, key_result, rotation

@@ -120,16 +120,30 @@ async def test_the_script_fails_if_no_seed_answers(ports):
     assert "deploy is incomplete: this member has not joined its pool yet" in output
 
 
-async def test_a_killed_run_fails_later_ones_until_it_is_forced_to_leave(pool):
+async def test_a_killed_run_fails_no_later_one_on_its_machine(pool):
+    seeds = [member.local_address for member in pool.members]
+    program = (
+        "import os; from gossip import *; "
+        f"SyncCluster(Config.lan('job-killed', bind='127.0.0.1'), seeds={seeds!r}, "
+        f"workers=Workers({pool.ports_of_runs!r})).start(); os._exit(9)"
+    )
+    killed = await asyncio.create_subprocess_exec(sys.executable, "-c", program)
+    assert await killed.wait() == 9
+    await eventually(lambda: pool.members[0].member("job-killed"))
+
+    assert await pool.run_script("v1") == (0, "")
+
+
+async def test_a_failed_member_fails_the_runs_until_it_is_forced_to_leave(pool):
     seed = pool.members[0]
-    async with Cluster(Config.lan("job-killed", bind="127.0.0.1", port=0)) as killed:
+    async with Cluster(Config.lan("four", bind="127.0.0.1", port=0)) as killed:
         await killed.join([member.local_address for member in pool.members])
         await eventually(lambda: pool.all_list(MemberStatus.ALIVE, 4))
     await eventually(lambda: pool.all_list(MemberStatus.FAILED, 1), within=30)
     status, output = await pool.run_script("v1")
-    assert (status, "job-killed" in output) == (1, True)
+    assert (status, "four" in output) == (1, True)
 
-    await seed.force_leave("job-killed")
+    await seed.force_leave("four")
     await eventually(lambda: pool.all_list(MemberStatus.FAILED, 0))
 
     assert await pool.run_script("v2") == (0, "")

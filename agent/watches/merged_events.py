@@ -23,7 +23,6 @@ from gossip.events import (
     MemberJoined,
     MemberLeft,
     MemberReaped,
-    MemberStatus,
     MemberUpdated,
     NameConflictLost,
     OldFailure,
@@ -73,7 +72,7 @@ class MergedEvents:
         cluster: a started cluster.
         on_missed: called for every event dropped before it is merged.
         known: existing members to report as joined first.
-        were_alive: those that the previous start reported as alive. Their old failures are news.
+        on_change: gets each member change before the subscribers do.
     """
 
     def __init__(
@@ -82,9 +81,10 @@ class MergedEvents:
         on_missed: Callable[[], None],
         *,
         known: Iterable[Member] = (),
-        were_alive: Iterable[str] = (),
+        on_change: Callable[[MemberChange], None] = lambda _change: None,
     ) -> None:
         self._cluster = cluster
+        self._on_change = on_change
         self._source = cluster.subscribe(limit=BACKLOG, on_missed=on_missed, kinds=_MERGED)
         self._subscriptions: list[Subscription[Shown]] = []
         self._ready: list[Emitted] = []
@@ -96,14 +96,9 @@ class MergedEvents:
         self._members = Coalescer(PERIOD, QUIET, self._timers, self._ready.append)
         self._user = Coalescer(PERIOD, QUIET, self._timers, self._ready.append)
         joining = {member.name: member for member in known}
-        self._untold = set(were_alive) - joining.keys()
-        others = [one for one in cluster.members() if one.name not in joining]
-        self._members.assume(one for one in others if one.name not in self._untold)
+        self._members.assume(one for one in cluster.members() if one.name not in joining)
         for member in joining.values():
             self._take(MemberJoined(member))
-        for member in others:
-            if member.name in self._untold and member.status is MemberStatus.FAILED:
-                self._take(MemberFailed(member))
 
     def __len__(self) -> int:
         return len(self._subscriptions)
@@ -113,6 +108,10 @@ class MergedEvents:
         subscription = Subscription[Shown](limit, self._subscriptions.remove, on_missed)
         self._subscriptions.append(subscription)
         return subscription
+
+    def assume_reported(self, members: Iterable[Member]) -> None:
+        """Publish no event for the present state of these listed members."""
+        self._members.assume(members)
 
     async def wait_turn(self) -> None:
         """Admit one subscriber per turn of the loop, so that probes are answered between them."""
@@ -151,9 +150,6 @@ class MergedEvents:
                 self._members.catch_up(members, self._loop.time())
             case UserEvent() | QueryReceived():
                 self._user.offer(event, self._loop.time())
-            case OldFailure(member) if member.name in self._untold:
-                self._untold.remove(member.name)
-                self._members.offer(MemberFailed(member), self._loop.time())
             case _:
                 self._members.offer(event, self._loop.time())
         self._publish()
@@ -163,6 +159,8 @@ class MergedEvents:
         records = _joined(self._ready)
         self._ready.clear()  # first, so that none is published twice after an exception
         for shown in records:
+            if isinstance(shown, MemberChange):
+                self._on_change(shown)
             for subscription in self._subscriptions:
                 subscription.publish(shown)
         due = self._timers.next_at()

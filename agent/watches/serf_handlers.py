@@ -42,12 +42,14 @@ class Invocation:
         kind: Serf's name for the kind of event.
         name: the name of a user event or query; otherwise empty.
         env: the variables specific to the event.
+        members: those of a member event.
     """
 
     kind: str
     name: str
     env: dict[str, str]
     stdin: bytes
+    members: tuple[Member, ...] = ()
 
     def environment(self, own: Member) -> dict[str, str]:
         """Return the variables that describe the event and the local member, `own`."""
@@ -90,7 +92,7 @@ def query(name: str, ltime: int, payload: bytes) -> Invocation:
 
 def member_event(kind: str, members: Sequence[Member]) -> Invocation:
     """Build the handler input for a member event."""
-    return Invocation(kind, "", {}, b"".join(map(_member_line, members)))
+    return Invocation(kind, "", {}, b"".join(map(_member_line, members)), tuple(members))
 
 
 def _line(payload: bytes) -> bytes:

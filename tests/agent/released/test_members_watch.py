@@ -9,18 +9,15 @@ from tests.support.agents import eventually, running
 
 pytestmark = pytest.mark.slow
 
-HANDLER = 'cd "$0"; if [ -e skipped ]; then cat >new; mv new backends; else cat >skipped; fi'
+HANDLER = 'cd "$0"; cat >new; [ -e first ] || cp new first; mv new backends'
 
 
 def names_in(file):
     return sorted(one["Name"] for one in json.loads(file.read_text()))
 
 
-async def test_a_handler_that_skips_its_first_run_gets_the_whole_pool(tmp_path, ports):
-    """The manual says that the watch first runs with the agent alone, so a handler skips that run.
-
-    It must run again for the join. Otherwise it writes no backends until the pool changes.
-    """
+async def test_the_first_run_gets_the_whole_pool(tmp_path, ports):
+    """A run with the agent alone would empty a load balancer."""
     watch = {"type": "members", "args": ["sh", "-c", HANDLER, str(tmp_path)]}
     config = tmp_path / "watch.json"
     config.write_text(json.dumps({"watches": [watch]}))
@@ -36,5 +33,5 @@ async def test_a_handler_that_skips_its_first_run_gets_the_whole_pool(tmp_path, 
         finally:
             await proxy.process.close()
 
-    assert names_in(tmp_path / "skipped") == ["proxy"]
+    assert names_in(tmp_path / "first") == ["proxy", "web-1"]
     assert names_in(backends) == ["proxy", "web-1"]

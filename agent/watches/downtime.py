@@ -10,8 +10,9 @@ Nothing is reported until the agent has reached its pool. Say that A's handlers 
     no trace of F, which was pruned or reaped     member-leave, member-reap   after `PATIENCE`
 
 The last two rest on a lack of news. A may have met only a newcomer or a rebuilt seed, so the rest
-of the pool gets time to find it. A member without a trace counts as left, as it does when a running
-agent misses its events (see `gossip.serf.coalesce`). Many handlers take no ``member-reap``.
+of the pool gets time to find it. Strangers never knew F, so a missing trace counts only once A has
+met one of B to E again. F then counts as left, as it does when a running agent misses its events (see
+`gossip.serf.coalesce`). Many handlers take no ``member-reap``.
 """
 
 from __future__ import annotations
@@ -51,6 +52,7 @@ class Downtime:
     def __init__(self, cluster: Cluster, members: Iterable[Member]) -> None:
         self._cluster = cluster
         self._open = {member.name: member for member in members}
+        self._former_peers = set(self._open)
 
     def drop(self, members: Iterable[Member]) -> None:
         """Report nothing about these members, because the handlers have newer news."""
@@ -81,9 +83,12 @@ class Downtime:
         cluster = self._cluster
         patience = PATIENCE_WITHOUT_SEED if cluster.joiner.misses_seeds else PATIENCE
         trusts_silence = joined_for >= patience and cluster.count(MemberStatus.ALIVE) > 1
+        has_witness = any(map(self._is_alive, self._former_peers))
         left, failed, reaped = [], [], []
         for name, fate in cluster.internals.fates(self._open).items():
             if fate in {Fate.UNHEARD, Fate.NO_TRACE} and not trusts_silence:
+                continue
+            if fate is Fate.NO_TRACE and not has_witness:
                 continue
             member = self._open.pop(name)
             if fate in {Fate.LEFT, Fate.NO_TRACE}:
@@ -101,6 +106,10 @@ class Downtime:
             MemberJoined: self._successors([*left, *failed]),
         }
         return [MemberChange(kind, tuple(members)) for kind, members in kinds.items() if members]
+
+    def _is_alive(self, name: str) -> bool:
+        member = self._cluster.member(name)
+        return member is not None and member.status is MemberStatus.ALIVE
 
     def _successors(self, departed: list[Member]) -> list[Member]:
         """Return the live members that have taken over the address of a departed one.

@@ -256,6 +256,15 @@ async def test_meeting_a_newcomer_while_a_seed_is_missing_proves_nothing(site):
 
 
 @pytest.mark.slow
+async def test_strangers_cannot_tell_that_a_member_has_gone(site):
+    await site.form()
+    await site.leave("a")
+    site.loop.network.partition("cut", [["b", "seed"]])
+    await site.start("new")
+    assert await site.restart(LONG, ["new"]) == []
+
+
+@pytest.mark.slow
 async def test_a_member_that_stays_off_after_a_power_cut_has_failed(site):
     await site.form()
     for name in ("a", "b", "seed"):

@@ -99,8 +99,9 @@ class Publisher:
         if self.writer is None:
             self._feed.release(node.event_log.entries.extent)
         else:
+            extent = node.event_log.entries.extent
             await self._feed.stored()
-            await self.writer.synced()
+            await self.writer.synced(extent)
 
     async def close(self) -> None:
         """Write and publish the rest at once, and end the feed."""

@@ -9,9 +9,9 @@ While nobody waits for new entries, their write is *put off*. It then takes plac
 driver that was due anyway, which saves a wake-up, and it serves all events since the last one.
 After a write of several entries, the next one *gathers*: it waits until the loop stops adding more.
 
-Each append is then synced by another thread, for which only `synced` waits. The exceptions are the
-first write of a start, and those that store the floor, which sync before their release: a log without
-one makes a newcomer of its member, which then skips the events that it has missed.
+Each append is then synced by another thread; see `gossip.system.syncs`. Only `synced` and `close`
+wait for that, and neither readers nor later appends do. A rewrite syncs before it replaces the file,
+in the writing thread, because a power cut could otherwise take the whole log.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from gossip.errors import ConfigError
 from gossip.serf.event_log.entries import size_of
 from gossip.serf.event_log.stored import NewerFormatError, StoredLog
 from gossip.system.locked_file import InUseError, LockedFile
-from gossip.system.syncs import Syncs
+from gossip.system.syncs import Syncs, SyncThreads
 
 if TYPE_CHECKING:
     from collections import Counter
@@ -60,6 +60,10 @@ FIRST_RETRY, LAST_RETRY = 1.0, 8.0
 """The pause after an error doubles between these many seconds."""
 CLOSE_TIMEOUT = 3.0
 """Seconds that closing waits for the disk."""
+_LATE = (
+    "a write is late because this process lacks CPU or the disk is slow;"
+    " events do not wait for the event log"
+)
 
 
 class EventLogWriter:
@@ -87,8 +91,8 @@ class EventLogWriter:
         self._path = path
         self._file = LockedFile(path, "event log")
         self._stored = StoredLog(log)
-        self._syncs = Syncs("event log syncs", self._failed)
-        self._to_sync: Path | None = None  # after the write in flight
+        self._sync_threads = SyncThreads("event log", "a power cut could lose confirmed events")
+        self._syncs = Syncs(self._sync_threads, self._file.sync, self._sync_ended)
         self._entries = log.entries
         self._stats = stats
         self._machine = machine
@@ -99,7 +103,7 @@ class EventLogWriter:
         self._idle.set()
         self._node: Node | None = None
         self._whole = True
-        self._released = self._writing = log.entries.extent
+        self._released = self._writing = self._written = log.entries.extent
         self._began_at = self._retry_at = self._pause = 0.0
         self._deadlines: tuple[float, float] | None = None  # of the write in flight, and the next
         self._timer: asyncio.TimerHandle | None = None
@@ -120,7 +124,7 @@ class EventLogWriter:
         is_usable = await self._file.load(self._load)
         if is_usable:
             self._worker = self._machine.worker("event log")
-            self._released = self._writing = self._entries.extent
+            self._released = self._writing = self._written = self._entries.extent
         return is_usable
 
     def _load(self) -> bool:
@@ -166,10 +170,7 @@ class EventLogWriter:
             else:
                 self._write_if_needed(node)
         if not self._idle.is_set() and self._loop.time() - self._began_at >= SLOW:
-            self._report(
-                "a write is late because this process lacks CPU or the disk is slow;"
-                " events do not wait for the event log"
-            )
+            self._report(_LATE)
         if self._entries.extent > self._released:
             if self._pause or self._is_late:
                 self._release_until(self._entries.extent)
@@ -193,12 +194,18 @@ class EventLogWriter:
         if self._node is not None:
             self.write_changes(self._node)
 
-    async def synced(self) -> None:
-        """Wait until the written entries would outlast a power cut, unless the disk is slow."""
-        await self._syncs.wait()
+    async def synced(self, extent: Extent) -> None:
+        """Wait until the released entries up to an extent would outlast a power cut.
+
+        If the disk is slow or fails, this returns without that, and there is a warning.
+        """
+        if extent <= self._written:
+            await self._syncs.wait()
+        else:  # their write has failed, or has used up the wait
+            self._report(_LATE)
 
     async def close(self) -> None:
-        """Write the rest and close the file, waiting at most `CLOSE_TIMEOUT` for the disk."""
+        """Write and sync the rest and close the file, waiting at most `CLOSE_TIMEOUT` for the disk."""
         if self._closing:
             if self._freed is not None:
                 await asyncio.wait([self._freed], timeout=CLOSE_TIMEOUT)
@@ -210,7 +217,8 @@ class EventLogWriter:
                 if self._node is not None:
                     self._write_if_needed(self._node)
                 await self._idle.wait()
-                self._submit(self._file.close)
+                await self._syncs.wait()
+                self._submit(self._file.close, self._done)
                 await self._idle.wait()
         except TimeoutError:
             logger.warning("timed out writing the event log; recent events may repeat")
@@ -218,12 +226,12 @@ class EventLogWriter:
             self._freed = self._worker.begin(self._file.close)
             raise
         finally:  # also after cancellation or a timeout
+            self._sync_threads.close()
             self._worker.end(self._file.close)
             self._release_until(self._entries.extent)
             for timer in (self._timer, self._later):
                 if timer is not None:
                     timer.cancel()
-            await self._syncs.close()
 
     def _puts_off(self, node: Node) -> bool:
         taken, _ = self._writing
@@ -253,44 +261,46 @@ class EventLogWriter:
         if self._whole or stored.must_be_rewritten(file.size, node.config.event_retention, now):
             frames = stored.image(now, self._machine.wall())
             self._stats["event_log_rewrites"] += 1
-            self._submit(lambda: self._rewrite(frames))
+            self._submit(lambda: self._rewrite(frames), self._done)
             self._whole = False
         elif stored.unsaved:
-            sync = stored.has_new_floor
-            self._to_sync = None if sync else file.path
             frames = stored.take(now, self._machine.wall())
             self._stats["event_log_writes"] += 1
-            self._submit(lambda: self._append(frames, sync=sync))
+            self._submit(lambda: self._append(frames), self._appended)
 
     def _rewrite(self, frames: Iterable[bytes]) -> None:
         """Replace the file. Blocks."""
         self._file.rewrite(frames)
         self._is_deleted = False
 
-    def _append(self, frames: Iterable[bytes], *, sync: bool) -> None:
+    def _append(self, frames: Iterable[bytes]) -> None:
         """Append to the file, which succeeds even if the next start will not find it. Blocks."""
-        self._file.append(b"".join(frames), sync=sync)
+        self._file.append(b"".join(frames), sync=False)
         was_deleted = self._is_deleted
         with contextlib.suppress(OSError):  # the open file works, whatever hides its folder
             self._is_deleted = not self._file.is_in_place()
         if self._is_deleted and not was_deleted:
             logger.warning("event log %s was deleted or replaced; restart to repair it", self._path)
 
-    def _submit(self, work: Callable[[], None]) -> None:
+    def _submit(self, work: Callable[[], None], done: Callable[[OSError | None], None]) -> None:
         self._idle.clear()
         self._was_shared = self._entries.appended > self._writing[0] + 1
         self._writing, self._began_at = self._entries.extent, self._loop.time()
-        self._worker.submit(work, self._done)
+        self._worker.submit(work, done)
+
+    def _appended(self, error: OSError | None) -> None:
+        if error is None:
+            self._syncs.request()
+        self._done(error)
 
     def _done(self, error: OSError | None) -> None:
         self._idle.set()
         self._is_late = False
-        path, self._to_sync = self._to_sync, None
-        if path is not None and error is None:
-            self._syncs.request(path)
         if error is not None:
-            self._failed(error)
-        elif not self._closing:
+            self._failed("written", error)
+        else:
+            self._written = self._writing
+        if not (self._whole or self._closing):  # otherwise a write or a sync has failed
             if self._is_logged:
                 logger.info("event log writes have recovered")
             self._pause, self._is_logged = 0.0, False
@@ -298,12 +308,19 @@ class EventLogWriter:
         if self._node is not None:
             self.write_changes(self._node)
 
-    def _failed(self, error: OSError) -> None:
+    def _sync_ended(self, error: OSError | None) -> None:
+        if error is not None:
+            self._failed("synced", error)
+
+    def _failed(self, action: str, error: OSError) -> None:
+        """Have the file rewritten after a pause."""
+        if not self._pause:  # also after a warning that the disk is only slow
+            self._is_logged = True
+            logger.warning("the event log cannot be %s, trying again: %s", action, error)
         self._whole = True
         self._pause = min(2 * self._pause or FIRST_RETRY, LAST_RETRY)
         self._retry_at = self._loop.time() + self._pause
         self._stats["event_log_errors"] += 1
-        self._report(f"the event log cannot be written, trying again: {error}")
 
     def _report(self, problem: str) -> None:
         if not self._is_logged:

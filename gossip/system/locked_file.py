@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
 import fcntl
 import logging
 import os
+import threading
 from concurrent.futures import Future
 from typing import TYPE_CHECKING, TypeVar
 
@@ -39,7 +41,7 @@ class LockedFile:
     """A file that is locked while open. All methods but `load` block on the disk.
 
     A missing folder is created with mode 0700. `what` names the file in messages. With `max_size`,
-    only that many bytes are read, from the end.
+    only that many bytes are read, from the end. One thread writes, and another may call `sync`.
 
     Raises:
         ConfigError: from `open`, if the file is unusable, writable by others or in use.
@@ -51,14 +53,13 @@ class LockedFile:
         self._what = what
         self._max_size = max_size
         self._file = -1
+        self._syncing = -1  # the descriptor that `sync` is using
+        self._guard = threading.Lock()  # of those two; never held while the disk works
+        self._is_folder_synced = False
+        self._has_folder_failed = False
         self.size = 0
         self.image_size = 0
         """Size in bytes after the last rewrite."""
-
-    @property
-    def path(self) -> Path:
-        """Its path, which is absolute from `open` on."""
-        return self._opened_as
 
     def descriptors(self) -> list[int]:
         """Return the descriptor with which a child would keep the lock."""
@@ -130,6 +131,42 @@ class LockedFile:
             os.fsync(self._file)
             try_to_sync_folder(self._path.parent)  # `open` may have created the file
 
+    def sync(self) -> None:
+        """Put the appended data on the disk, without holding up `append`, `rewrite` or `close`.
+
+        Raises:
+            OSError: it failed, or the file is closed.
+        """
+        with self._guard:
+            file = self._syncing = self._file
+        if file < 0:
+            raise OSError(errno.EBADF, "it was closed before its sync")
+        try:
+            os.fsync(file)
+        finally:
+            with self._guard:
+                self._syncing = -1
+                is_given_up = file != self._file
+            if is_given_up:
+                os.close(file)
+        if not self._is_folder_synced:  # `open` may have created the file
+            self._sync_folder()
+
+    def _sync_folder(self) -> None:
+        """Sync the folder, or leave that to the next `sync`.
+
+        An error is not raised, because the owner would stop appending until a rewrite succeeds. In
+        a process without free descriptors that fails too, while appends work.
+        """
+        try:
+            sync_folder(self._opened_as.parent)
+        except OSError as error:
+            if not self._has_folder_failed:
+                logger.warning("cannot sync the folder of %s %s: %s", self._what, self._path, error)
+            self._has_folder_failed = True
+        else:
+            self._is_folder_synced = True
+
     def rewrite(self, pieces: Iterable[bytes]) -> None:
         """Replace the file atomically.
 
@@ -151,9 +188,7 @@ class LockedFile:
             with contextlib.suppress(OSError):
                 new_path.unlink()
             raise
-        if self._file >= 0:
-            os.close(self._file)
-        self._file = file
+        self._replace_descriptor(file)
         self.size = self.image_size = size
         sync_folder(self._path.parent)
 
@@ -166,9 +201,19 @@ class LockedFile:
 
     def close(self) -> None:
         """Close and unlock it; safe to call again."""
-        if self._file >= 0:
-            os.close(self._file)
-        self._file = -1
+        self._replace_descriptor(-1)
+
+    def _replace_descriptor(self, new: int) -> None:
+        """Close the old descriptor, or leave that to a `sync` that is using it."""
+        with self._guard:
+            old, self._file = self._file, new
+            if old < 0:
+                return
+            if old == self._syncing:
+                with contextlib.suppress(OSError):  # a file system without locks
+                    fcntl.flock(old, fcntl.LOCK_UN)  # a hung sync must not keep the next start out
+                return
+        os.close(old)
 
     def _lock(self, file: int) -> None:
         try:

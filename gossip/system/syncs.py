@@ -1,82 +1,172 @@
-"""Syncs written files in a thread of its own, so that no write waits behind a sync.
+"""Group commit: files are synced in threads of their own, so that no write waits behind a sync.
 
-A write that did would be lost to a mere kill. One sync serves all writes since the one before.
+A write that did would be lost to a mere kill. Each file has one sync in flight, and the next one
+serves all writes that have ended meanwhile. With syncs of 20 ms:
+
+    ms    what happens              who may go on
+     0    write A ends; sync 1
+     5    write B ends
+     9    write C ends
+    20    sync 1 ends; sync 2       the caller that waits for A
+    40    sync 2 ends               those that wait for B and C
+
+A caller waits `MAX_WAIT` at most. The sync in flight is then *late*: there is a warning, and nobody
+waits until it has ended. So a hung disk costs one wait, and does not stop the member.
 """
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
-import os
-from functools import partial
-from math import inf
+import logging
+import sys
 from typing import TYPE_CHECKING
 
-from gossip.system.files import try_to_sync_folder
+from gossip.system.machine import machine_of
 from gossip.system.waiters import Waiters
-from gossip.system.writer import Job, Writer
 
 if TYPE_CHECKING:
     from collections.abc import Callable
-    from pathlib import Path
 
-__all__ = ["Syncs"]
+    from gossip.system.worker import Worker
+    from gossip.system.writer import Job
+
+__all__ = ["SyncThreads", "Syncs"]
+
+logger = logging.getLogger(__name__)
 
 MAX_WAIT = 0.25
-"""Seconds that a caller waits for a sync at most. Nobody waits behind one that is older."""
+"""Seconds that a caller waits for its syncs at most."""
+MAX_THREADS = 8
+"""Files of one kind that are synced at once. A file system serves them with one commit."""
+
+
+class SyncThreads:
+    """The threads for the syncs of one kind of file, which `what` names. They start when needed.
+
+    `risk` completes the warning about a slow disk, which all the files share.
+    """
+
+    def __init__(self, what: str, risk: str) -> None:
+        self._what = what
+        self._risk = risk
+        self._jobs: dict[Worker, int] = {}  # the unfinished ones of each thread
+        self._has_warned = False
+        self._is_closed = False
+
+    def submit(self, sync: Job, done: Callable[[OSError | None], None]) -> None:
+        """Run a sync, and pass its error or None to `done`. After `close`, do neither."""
+        if self._is_closed:
+            return
+        if len(self._jobs) < MAX_THREADS and all(self._jobs.values()):
+            self._jobs[machine_of().worker(f"{self._what} syncs")] = 0
+        worker = min(self._jobs, key=self._jobs.__getitem__)
+        self._jobs[worker] += 1
+
+        def ended(error: OSError | None) -> None:
+            self._jobs[worker] -= 1
+            done(error)
+
+        worker.submit(lambda: _in_native_thread(sync), ended)
+
+    def note_late(self) -> None:
+        """Warn that a caller goes on without its sync, once until `note_in_time`."""
+        if not self._has_warned:
+            self._has_warned = True
+            logger.warning(
+                "a sync is late because this process lacks CPU or the disk is slow; %s", self._risk
+            )
+
+    def note_in_time(self) -> None:
+        """Note that a caller has got its sync."""
+        if self._has_warned:
+            self._has_warned = False
+            logger.info("%s syncs have recovered", self._what)
+
+    def close(self) -> None:
+        """End each thread after its last sync, without waiting for that. Idempotent."""
+        if not self._is_closed:
+            self._is_closed = True
+            for worker in self._jobs:
+                worker.end(lambda: None)
 
 
 class Syncs:
-    """The syncs of some files. `on_error` is called if one fails."""
+    """The syncs of one file or folder.
 
-    def __init__(self, name: str, on_error: Callable[[OSError], None]) -> None:
-        self._writer = Writer(name, self._next_job, self._done)
-        self._on_error = on_error
-        self._wanted: set[Path] = set()
-        self._known: set[Path] = set()  # their folder is synced
+    Args:
+        threads: run `sync`.
+        sync: blocks until the file is on the disk, or raises `OSError`.
+        on_result: gets that error or None, before any caller goes on. It must report an error, and
+            write the file again: Linux drops the data of a failed sync, and lets the next succeed.
+    """
+
+    def __init__(
+        self, threads: SyncThreads, sync: Job, on_result: Callable[[OSError | None], None]
+    ) -> None:
+        self._threads = threads
+        self._sync = sync
+        self._on_result = on_result
         self._waiters: Waiters[None] = Waiters()
-        self._requested = self._begun = self._ended = 0
-        self._began_at = inf
+        # Requests are counted. A sync serves those from before its beginning.
+        self._requested = 0
+        self._begun = 0
+        self._ended = 0
+        self._is_late = False
+        self._has_failed = False  # the last sync
 
-    def request(self, path: Path) -> None:
-        """Have a file synced, after a write to it has ended."""
-        self._wanted.add(path)
+    def request(self) -> None:
+        """Have the file synced. Call it after a write has ended."""
         self._requested += 1
-        self._writer.write()
+        self._begin_if_due()
 
-    async def wait(self) -> None:
-        """Wait until the files requested so far are synced, unless the disk is slow."""
-        requested = self._requested
-        if asyncio.get_running_loop().time() - self._began_at < MAX_WAIT:
-            await self._waiters.until(None, lambda: self._ended >= requested, MAX_WAIT)
+    async def wait(self, *others: Syncs) -> None:
+        """Wait for the syncs requested so far, here and of `others`, unless the disk is slow."""
+        clock = asyncio.get_running_loop().time
+        deadline = clock() + MAX_WAIT
+        due = [(one, one._requested) for one in (self, *others)]  # noqa: SLF001 - the same class
+        for one, request in due:
+            await one._wait_for(request, deadline - clock())  # noqa: SLF001
 
-    async def close(self) -> None:
-        """Begin no further sync, after a short wait for those that are due."""
-        await self._writer.close(MAX_WAIT)
+    async def _wait_for(self, request: int, seconds: float) -> None:
+        if self._ended >= request or self._is_late:
+            return
+        if not await self._waiters.until(None, lambda: self._ended >= request, seconds):
+            self._is_late = True
+            self._threads.note_late()
+        elif not self._has_failed:
+            self._threads.note_in_time()
 
-    def _next_job(self) -> Job | None:
-        if not self._wanted:
-            return None
-        paths, self._wanted = self._wanted, set()
-        folders = {path.parent for path in paths - self._known}
-        self._known |= paths
-        self._begun, self._began_at = self._requested, asyncio.get_running_loop().time()
-        return partial(_sync, paths, folders)
+    def _begin_if_due(self) -> None:
+        if self._ended == self._begun < self._requested:
+            self._begun = self._requested
+            self._threads.submit(self._sync, self._done)
 
     def _done(self, error: OSError | None) -> None:
-        self._ended, self._began_at = self._begun, inf
+        self._ended = self._begun
+        self._is_late = False
+        self._has_failed = error is not None
         self._waiters.wake(None)
-        if error is not None:
-            self._on_error(error)
+        self._on_result(error)
+        self._begin_if_due()
 
 
-def _sync(paths: set[Path], folders: set[Path]) -> None:
-    for path in paths:
-        with contextlib.suppress(FileNotFoundError):  # its owner notices that
-            file = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
-            try:
-                os.fsync(file)
-            finally:
-                os.close(file)
-    for folder in folders:
-        try_to_sync_folder(folder)
+def _in_native_thread(sync: Job) -> None:
+    """Run a sync. Under gevent a `Worker` is a greenlet, whose sync would stop the whole program."""
+    monkey = sys.modules.get("gevent.monkey")
+    if monkey is None or not monkey.is_module_patched("threading"):
+        sync()
+        return
+
+    def attempt() -> OSError | None:  # the pool would print an exception
+        try:
+            sync()
+        except OSError as error:
+            return error
+        return None
+
+    try:
+        error = sys.modules["gevent"].get_hub().threadpool.apply(attempt)
+    except RuntimeError:  # the system refuses a thread
+        error = attempt()
+    if error is not None:
+        raise error

@@ -11,7 +11,8 @@ After a write of several entries, the next one *gathers*: it waits until the loo
 
 Each append is then synced by another thread; see `gossip.system.syncs`. Only `synced` and `close`
 wait for that, and neither readers nor later appends do. A rewrite syncs before it replaces the file,
-in the writing thread, because a power cut could otherwise take the whole log.
+in the writing thread, because a power cut could otherwise take the whole log. So a rewrite that
+only drops expired entries is postponed while syncs are slow.
 """
 
 from __future__ import annotations
@@ -188,6 +189,16 @@ class EventLogWriter:
         hangs = not self._idle.is_set() and self._loop.time() - self._began_at >= HUNG
         return self._pause > 0 or hangs or self._is_deleted
 
+    @property
+    def keeps_up(self) -> bool:
+        """Whether new entries are written before their release, to a file that will be found."""
+        return not (self._pause or self._is_late or self._is_deleted)
+
+    @property
+    def was_damaged(self) -> bool:
+        """Whether `open` could load only a part of the file."""
+        return self._stored.damaged
+
     def hurry(self) -> None:
         """Do not put off the write of the entries that the log has now."""
         self._hurried = self._entries.appended
@@ -258,7 +269,8 @@ class EventLogWriter:
 
     def _write_if_needed(self, node: Node) -> None:
         stored, file, now = self._stored, self._file, node.local_time
-        if self._whole or stored.must_be_rewritten(file.size, node.config.event_retention, now):
+        is_stale = stored.must_be_rewritten(file.size, node.config.event_retention, now)
+        if self._whole or (is_stale and not self._syncs.is_slow):
             frames = stored.image(now, self._machine.wall())
             self._stats["event_log_rewrites"] += 1
             self._submit(lambda: self._rewrite(frames), self._done)

@@ -111,8 +111,15 @@ class Syncs:
         self._requested = 0
         self._begun = 0
         self._ended = 0
-        self._is_late = False
+        self._began_at = 0.0
+        self._is_late = False  # the sync in flight has made a caller give up
         self._has_failed = False  # the last sync
+
+    @property
+    def is_slow(self) -> bool:
+        """Whether the sync in flight has lasted `MAX_WAIT`."""
+        is_in_flight = self._ended < self._begun
+        return is_in_flight and asyncio.get_running_loop().time() - self._began_at >= MAX_WAIT
 
     def request(self) -> None:
         """Have the file synced. Call it after a write has ended."""
@@ -139,6 +146,7 @@ class Syncs:
     def _begin_if_due(self) -> None:
         if self._ended == self._begun < self._requested:
             self._begun = self._requested
+            self._began_at = asyncio.get_running_loop().time()
             self._threads.submit(self._sync, self._done)
 
     def _done(self, error: OSError | None) -> None:

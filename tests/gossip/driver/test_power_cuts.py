@@ -164,7 +164,7 @@ async def test_a_first_start_needs_no_sync_of_a_folder(tmp_path, monkeypatch, ca
     assert "Invalid argument" not in caplog.text
 
 
-async def test_ordinary_events_and_their_runs_cost_no_sync(tmp_path, synced):
+async def test_an_ordinary_event_and_its_run_cost_one_sync_each_at_most(tmp_path, synced):
     file, ran = tmp_path / "log", asyncio.Queue()
     cluster = Cluster(config("member"), event_log=file)
     cluster.on_event("job", ran.put)
@@ -174,8 +174,8 @@ async def test_ordinary_events_and_their_runs_cost_no_sync(tmp_path, synced):
             await ran.get()
 
     assert not outcomes(synced)
-    assert not [path for path, _ in synced if path.parent.name == "log.cursors"]
-    assert [path for path, _ in synced].count(file) <= 1  # the first event sets the floor
+    assert 1 <= sum(path.parent.name == "log.cursors" for path, _ in synced) <= 20
+    assert 1 <= [path for path, _ in synced].count(file) <= 21  # the start may write too
 
 
 @pytest.mark.slow

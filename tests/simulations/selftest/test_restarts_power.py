@@ -36,11 +36,11 @@ def test_two_passes_cut_each_kind_at_one_member_and_at_all(kinds):
 
 @pytest.fixture
 def record():
-    """A correct record. At time 100, ``one`` loses its power, and its event job-3 with it."""
+    """A correct record. At time 100, ``one`` loses its power."""
     cut = Cut(Kind.HANDLERS, ("one",), at=100, acknowledged=2)
     cut.node_ids = {name: f"id-{name}" for name in MEMBERS}
     cut.promises = Promises({"kv/1"}, {"kv/2"}, "deploy-2")
-    cut.fired = {"job-1": "two", "deploy-2": "one", "job-3": "one"}
+    cut.fired = {"job-1": "two", "deploy-2": "one"}
     cut.later = ["job-4", "deploy-5"]
     record = Record([cut])
     times = {"job-1": 10, "deploy-2": 20, "job-4": 110, "deploy-5": 120}
@@ -74,9 +74,9 @@ def broken_rules(record):
     return {line.partition(":")[0] for wrong in judge(record) for line in wrong}
 
 
-def test_a_correct_record_passes_and_its_lost_event_is_counted(record):
+def test_a_correct_record_passes_and_its_events_are_counted(record):
     assert judge(record) == [[]]
-    assert costs(record)["events lost everywhere"] == 1
+    assert costs(record)["events accepted"] == 2
 
 
 @pytest.mark.parametrize(
@@ -93,6 +93,7 @@ def test_a_correct_record_passes_and_its_lost_event_is_counted(record):
         ("retained", lambda r: vars(found(r)).update(version="")),
         ("retained", lambda r: vars(found(r)).update(doubts="its file was damaged")),
         ("missing", lambda r: lose_everywhere(r, "job-1")),  # its sender kept its power
+        ("missing", lambda r: lose_everywhere(r, "deploy-2")),  # its sender lost its power
         ("missing", lambda r: lose_everywhere(r, "job-4")),  # it was fired after the cut
         ("missing", lambda r: found(r).feed.remove(("series", "deploy-2"))),  # others have it
         ("twice", lambda r: found(r).feed.append(("other", "job-1"))),

@@ -3,9 +3,9 @@
 docs/reference/delivery.md#after-a-power-cut has events and handlers. The page on the data directory has
 the agent's other data.
 
-The event log is synced at each start and at the first join. A retained event is synced before the
-response, and the beginning of a `latest` run before that run. Other runs, cursors, outcomes and the
-progress of a rollout are not synced.
+An event is synced at its sender before the response, and the beginning of a run before that run. In
+a burst, only the runs of `latest` handlers wait for that. Outcomes and the progress of a rollout are
+not synced.
 """
 
 from __future__ import annotations
@@ -54,7 +54,6 @@ def costs(record: Record) -> Counter[str]:
     for cut in record.cuts:
         if cut.found:
             counted["events accepted"] += len(cut.fired)
-            counted["events lost everywhere"] += len(cut.fired.keys() - _held(cut))
     jobs = [(run.member, *run.events) for run in record.runs if run.handler == JOB]
     counted["ordinary runs"] = len(jobs)
     counted["ordinary runs repeated"] = len(jobs) - len(set(jobs))
@@ -92,9 +91,8 @@ def _kept(cut: Cut, member: str, found: Found) -> Iterator[str]:
 
 
 def _delivered(cut: Cut, found: Found) -> Iterator[str]:
-    """An event is due if its sender kept its power, or if any member still has it."""
-    due = {label for label, sender in cut.fired.items() if sender not in cut.members}
-    due |= {*cut.later, *(cut.fired.keys() & _held(cut))}
+    """Every accepted event is due."""
+    due = {*cut.fired, *cut.later}
     labels = Counter(label for _, label in found.feed)
     if lacking := due - labels.keys():
         yield f"missing: the feed lacks {_some(lacking)}"
@@ -119,7 +117,7 @@ def _unhandled(cut: Cut, found: Found, runs: list[Run]) -> Iterator[str]:
 
 
 def _repeated(record: Record, runs: list[Run], since: float) -> Iterator[str]:
-    """An ordinary handler may repeat an event only across a cut of its member."""
+    """An ordinary handler may repeat an event only across a cut of its member, which ends a burst."""
     starts: dict[str, int] = {}
     for run in (run for run in runs if run.handler == JOB):
         (label,) = run.events
@@ -134,10 +132,6 @@ def _not_newer(runs: list[Run], since: float) -> Iterator[str]:
     for before, run in pairwise(run for run in runs if run.handler == LATEST):
         if run.start > since and run.events <= before.events:
             yield f"latest: {run.events[0]} ran after {before.events[0]}"
-
-
-def _held(cut: Cut) -> set[str]:
-    return {label for found in cut.found.values() for _, label in found.feed}
 
 
 def _number(label: str) -> int:

@@ -115,6 +115,14 @@ def test_a_broken_record_breaks_its_rule_and_no_other(record, rule, damage):
     assert broken_rules(record) == {rule}
 
 
+def test_an_event_may_be_lost_after_a_warning_of_its_sender(record):
+    record.cuts[0].warned = {"one"}
+    lose_everywhere(record, "deploy-2")
+
+    assert judge(record) == [[]]
+    assert costs(record)["events lost everywhere"] == 1
+
+
 def test_an_ordinary_run_may_repeat_across_a_cut_of_its_member(record):
     add_run(record, "one", "job-1", 105)
 

@@ -70,6 +70,10 @@ class Machines:
         found = os.walk(self._disks[member].folder)
         return [Path(folder, name) for folder, _, names in found for name in names]
 
+    def has_warned_of_its_disk(self, member: str) -> bool:
+        """Whether an agent has logged that it answers without a late write or sync."""
+        return b" is late because " in self.agents[member].process.log.read_bytes()
+
     def write_back(self, dice: random.Random) -> None:
         """Save one file of each disk, as the kernel does in its own time and order."""
         for member in MEMBERS:

@@ -72,6 +72,7 @@ class Cut:
         acknowledged: the requests that the work of this kind had completed.
         node_ids: by member, from before the cut.
         fired: the sender of each event of this round that was accepted before the cut.
+        warned: those of `members` that have warned of a slow disk.
         later: the labels of the events that were accepted during the outage and after it.
         stuck: what the pool failed to do. `found` is then empty.
     """
@@ -83,6 +84,7 @@ class Cut:
     node_ids: dict[str, str] = field(default_factory=dict)
     promises: Promises = field(default_factory=Promises)
     fired: dict[str, str] = field(default_factory=dict)
+    warned: set[str] = field(default_factory=set)
     later: list[str] = field(default_factory=list)
     found: dict[str, Found] = field(default_factory=dict)
     stuck: str = ""

@@ -146,6 +146,7 @@ class _Pool:
 
     def _cut(self, cut: Cut) -> None:
         self._machines.cut(cut.members)
+        cut.warned = set(filter(self._machines.has_warned_of_its_disk, cut.members))
         cut.promises = copy.deepcopy(self._clients.promises)
 
     async def _recover(self, cut: Cut) -> None:

@@ -54,6 +54,7 @@ def costs(record: Record) -> Counter[str]:
     for cut in record.cuts:
         if cut.found:
             counted["events accepted"] += len(cut.fired)
+            counted["events lost everywhere"] += len(cut.fired.keys() - _held(cut))
     jobs = [(run.member, *run.events) for run in record.runs if run.handler == JOB]
     counted["ordinary runs"] = len(jobs)
     counted["ordinary runs repeated"] = len(jobs) - len(set(jobs))
@@ -91,8 +92,9 @@ def _kept(cut: Cut, member: str, found: Found) -> Iterator[str]:
 
 
 def _delivered(cut: Cut, found: Found) -> Iterator[str]:
-    """Every accepted event is due."""
-    due = {*cut.fired, *cut.later}
+    """An accepted event is due, unless its sender has warned of a slow disk and nobody has it."""
+    due = {label for label, sender in cut.fired.items() if sender not in cut.warned}
+    due |= {*cut.later, *(cut.fired.keys() & _held(cut))}
     labels = Counter(label for _, label in found.feed)
     if lacking := due - labels.keys():
         yield f"missing: the feed lacks {_some(lacking)}"
@@ -132,6 +134,10 @@ def _not_newer(runs: list[Run], since: float) -> Iterator[str]:
     for before, run in pairwise(run for run in runs if run.handler == LATEST):
         if run.start > since and run.events <= before.events:
             yield f"latest: {run.events[0]} ran after {before.events[0]}"
+
+
+def _held(cut: Cut) -> set[str]:
+    return {label for found in cut.found.values() for _, label in found.feed}
 
 
 def _number(label: str) -> int:

@@ -92,7 +92,9 @@ class EventLogWriter:
         self._path = path
         self._file = LockedFile(path, "event log")
         self._stored = StoredLog(log)
-        self._sync_threads = SyncThreads("event log", "a power cut could lose confirmed events")
+        self._sync_threads = SyncThreads(
+            machine, "event log", "a power cut could lose confirmed events"
+        )
         self._syncs = Syncs(self._sync_threads, self._file.sync, self._sync_ended)
         self._entries = log.entries
         self._stats = stats

@@ -21,12 +21,12 @@ import logging
 import sys
 from typing import TYPE_CHECKING
 
-from gossip.system.machine import machine_of
 from gossip.system.waiters import Waiters
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from gossip.system.machine import Machine
     from gossip.system.worker import Worker
     from gossip.system.writer import Job
 
@@ -46,7 +46,8 @@ class SyncThreads:
     `risk` completes the warning about a slow disk, which all the files share.
     """
 
-    def __init__(self, what: str, risk: str) -> None:
+    def __init__(self, machine: Machine, what: str, risk: str) -> None:
+        self._machine = machine
         self._what = what
         self._risk = risk
         self._jobs: dict[Worker, int] = {}  # the unfinished ones of each thread
@@ -58,7 +59,7 @@ class SyncThreads:
         if self._is_closed:
             return
         if len(self._jobs) < MAX_THREADS and all(self._jobs.values()):
-            self._jobs[machine_of().worker(f"{self._what} syncs")] = 0
+            self._jobs[self._machine.worker(f"{self._what} syncs")] = 0
         worker = min(self._jobs, key=self._jobs.__getitem__)
         self._jobs[worker] += 1
 

@@ -3,9 +3,9 @@
 docs/reference/delivery.md#after-a-power-cut has events and handlers. The page on the data directory has
 the agent's other data.
 
-The event log is synced at each start and at the first join. A retained event is synced before the
-response, and the beginning of a `latest` run before that run. Other runs, cursors, outcomes and the
-progress of a rollout are not synced.
+An event is synced at its sender before the response, and the beginning of a run before that run. In
+a burst, only the runs of `latest` handlers wait for that. Outcomes and the progress of a rollout are
+not synced.
 """
 
 from __future__ import annotations
@@ -92,8 +92,8 @@ def _kept(cut: Cut, member: str, found: Found) -> Iterator[str]:
 
 
 def _delivered(cut: Cut, found: Found) -> Iterator[str]:
-    """An event is due if its sender kept its power, or if any member still has it."""
-    due = {label for label, sender in cut.fired.items() if sender not in cut.members}
+    """An accepted event is due, unless its sender has warned of a slow disk and nobody has it."""
+    due = {label for label, sender in cut.fired.items() if sender not in cut.warned}
     due |= {*cut.later, *(cut.fired.keys() & _held(cut))}
     labels = Counter(label for _, label in found.feed)
     if lacking := due - labels.keys():
@@ -119,7 +119,7 @@ def _unhandled(cut: Cut, found: Found, runs: list[Run]) -> Iterator[str]:
 
 
 def _repeated(record: Record, runs: list[Run], since: float) -> Iterator[str]:
-    """An ordinary handler may repeat an event only across a cut of its member."""
+    """An ordinary handler may repeat an event only across a cut of its member, which ends a burst."""
     starts: dict[str, int] = {}
     for run in (run for run in runs if run.handler == JOB):
         (label,) = run.events

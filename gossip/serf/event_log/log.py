@@ -38,7 +38,8 @@ class EventLog:
         settled: True once a newcomer knows the first event that it should get from each sender.
             The floor then no longer applies.
         highest: the highest Lamport time ever logged.
-        level_at: the Unix time of the last push/pull, also if that was in an earlier start.
+        level_at: the Unix time of the last push/pull that left no absence to ask about, also in an
+            earlier start. Infinite before the first. `gossip.serf.event_log.absence` decides it.
         joined_at: the Unix time of the first join, or 0.
         reserved: the bytes of held events. They count against the log's size.
     """

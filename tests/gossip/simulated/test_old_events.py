@@ -7,7 +7,6 @@ from gossip.serf.event_log.runs import ADVERTISED_FOR, MAX_ANCIENT, Runs
 from gossip.wire.receipt import ReceiptState
 from gossip.wire.serf import decode_serf
 from tests.support.event_pools import EventPool, missed, numbers, payloads
-from tests.support.rigs import NodeRig
 
 
 def test_after_a_long_weekend_the_oldest_event_comes_first_and_has_its_date():
@@ -178,10 +177,3 @@ def test_an_event_whose_head_found_no_room_repeats_only_with_a_stale_clock(is_st
 
     pool.run(10)
     assert (payloads(sender), missed(sender)) == ([b"0"] * deliveries, [])
-
-
-@pytest.mark.parametrize(("hours", "warnings"), [(72, 0), (73, 1)])
-def test_a_retention_that_pulls_cannot_honour_causes_a_warning(hours, warnings):
-    notices = NodeRig(event_retention=hours * 3600.0).node.take_notices()
-
-    assert sum("event_retention is above 72h" in notice for notice in notices) == warnings

@@ -18,7 +18,8 @@ if TYPE_CHECKING:
 __all__ = ["Poisoner"]
 
 NUMBERS = (0, 1, 2, 3, 255, 2**16, 2**24, 2**31, 2**32 - 2, 2**32 - 1)
-TIMES = (0, 1, 2, 100, 2**31, 2**32 - 1, 2**32, 2**40, 2**63 - 1, 2**63, 2**64 - 1)
+TIMES = (0, 1, 2, 100, 2**32, 2**48 - 1, 2**48, 2**56, 2**63 - 1, 2**63, 2**64 - 1)
+"""Lamport times, also on both sides of the default `max_ltime_jump`."""
 
 
 class Poisoner:

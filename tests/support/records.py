@@ -32,7 +32,8 @@ def examples(release):
         receipt,
         receipt.state,
         keys,
-        gossip.Config.lan("web-1", bind="127.0.0.1", tags={"app": "web"}),
+        # The stored pickles have this limit, which was the default of their releases.
+        gossip.Config.lan("web-1", bind="127.0.0.1", tags={"app": "web"}, max_ltime_jump=2**32),
         gossip.Coordinate((0.5,) * 8, 1.5, 0.0, 0.25),
         gossip.DeclaredFailed("web-2", 4.5),
         gossip.EventsMissed("web-2", b"12345678", 3, 5, cursor="a-1"),

@@ -54,7 +54,7 @@ FEW = settings(max_examples=100, deadline=None)
 
 names = st.sampled_from(["me", "ann", "bob", "new", "", "x" * 255, "\udcff", "a b\n"])
 u32s = st.sampled_from([0, 1, 2, 3, 2**31, 2**32 - 2, 2**32 - 1])
-u64s = st.sampled_from([0, 1, 2, 5, 600, 2**32, 2**32 + 1, 2**63 - 1, 2**63, 2**64 - 1])
+u64s = st.sampled_from([0, 1, 2, 5, 600, 2**48, 2**48 + 1, 2**63 - 1, 2**63, 2**64 - 1])
 ports = st.sampled_from([0, 1, PORT, 65535])
 addrs = st.sampled_from([
     b"", b"\x0a", bytes(4), ip_of("me"), ip_of("ann"), ip_of("new"), b"\xe0\0\0\1", b"\xff" * 4,
@@ -157,7 +157,7 @@ def check_bounds(rig: NodeRig) -> None:
     )
     assert membership.own.info.addr == ip_of("me")
     assert node.members.get("me") is not None
-    assert max(c.time for c in (node.member_clock, node.event_clock, node.query_clock)) < 2**40
+    assert max(c.time for c in (node.member_clock, node.event_clock, node.query_clock)) < 2**56
     for data, (host, port) in node.take_packets():
         assert 0 < len(data) <= 65_507
         assert 1 <= port <= 65535

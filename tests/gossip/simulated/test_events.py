@@ -144,7 +144,7 @@ def test_r43_one_poisoned_peer_does_not_stop_the_events_of_the_others() -> None:
     dice = random.Random(9)
     fired = 0
     for _ in range(40):
-        poison = Message(dice.choice((2**40, 2**63, 2**64 - 1)), "evil", b"", coalesce=True)
+        poison = Message(dice.choice((2**56, 2**63, 2**64 - 1)), "evil", b"", coalesce=True)
         pool.inject(dice.choice(hosts), UserMessage(poison.encode()).encode())
         pool.fire(dice.choice(hosts), "good", b"%d" % fired)
         fired += 1

@@ -30,7 +30,7 @@ _DISPENSABLE = frozenset({
 """Without these, a request still does what the user has asked for."""
 _PING = "/v1/agent/query/_serf_ping"
 """This query has no responses, so without ``ack`` every member would seem unreachable."""
-_DEFAULTS = {"coalesce": "true", "flags": "0", "loglevel": "INFO"}
+_DEFAULTS = {"flags": "0", "loglevel": "INFO"}
 _AGENT_KNOWS_DEFAULT = ("dc", "serf")
 _LOOPBACK = ("127.0.0.1", "::1", "localhost")
 

@@ -102,7 +102,9 @@ _FIRE = (
     parameter("large", BOOLEAN, "Permit a payload of up to 1 MiB."),
     parameter("retain", BOOLEAN, "Keep the event for members that come later."),
     parameter("serf", BOOLEAN, "Fire a plain Serf event."),
-    parameter("coalesce", BOOLEAN, "Let a newer Serf event of this name replace this one."),
+    parameter(
+        "coalesce", BOOLEAN, "Let a newer Serf event of this name replace this one. Off by default."
+    ),
 )
 _RESUME = (
     parameter("id", TEXT, "Resume after the message with this ID."),

@@ -13,6 +13,7 @@ import pytest
 
 from agent.config.schema import Ports
 from agent.forward.forwarder import ATTEMPTS, Forwarder
+from agent.http.api.fire_options import fire_options
 from agent.http.endpoint import Call, Methods, Reply
 from agent.http.forward_listener import ForwardListener
 from agent.pools.servers import Server
@@ -34,6 +35,8 @@ from tests.support.forwarding import (
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
+
+    from agent.events.firing import FireOptions
 
 pytestmark = pytest.mark.usefixtures("no_sync")
 
@@ -57,6 +60,26 @@ async def test_an_event_travels_over_a_server_into_the_other_datacenter(key: byt
         shown = (await one.get("/v1/agent/self")).json["Stats"]
         assert shown["forward"]["served"] == "1"
         assert shown["consul"]["known_datacenters"] == "2"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("query", "coalesce"), [("", False), ("&coalesce", True)])
+async def test_a_forwarded_event_spells_out_that_it_is_not_coalesced(
+    query: str, coalesce: bool
+) -> None:
+    async with server("one", "dc1") as one, server("two", "dc2") as two:
+        await join_wan(two, one)
+        forwarded = []
+
+        def read(call: Call) -> FireOptions:
+            forwarded.append(call.target)
+            return fire_options(call)
+
+        with patch("agent.http.api.fire.fire_options", read):
+            assert (await one.put(f"/v1/event/fire/x?dc=dc2&serf{query}")).status == 200
+
+    assert forwarded
+    assert all(("coalesce=false" in target) != coalesce for target in forwarded)
 
 
 @pytest.mark.slow

@@ -39,7 +39,7 @@ class EventLog:
             The floor then no longer applies.
         highest: the highest Lamport time ever logged.
         level_at: the Unix time of the last push/pull, also if that was in an earlier start.
-        joined_at: the Unix time of the first join, or 0.
+        joined_at: the Unix time of this member's entry into a pool, or 0. `Past` decides it too.
         reserved: the bytes of held events. They count against the log's size.
     """
 

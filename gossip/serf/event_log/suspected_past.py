@@ -11,6 +11,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from gossip.events import UserEvent
+    from gossip.serf.event_log.pulls import Pulls
     from gossip.swim.runtime.timers import Timers
     from gossip.wire.user_event import Stamp
 
@@ -18,6 +19,8 @@ __all__ = ["SuspectedPast"]
 
 AGE_WAIT = 5.0
 """Seconds that an unclear event waits for a pull to tell its age."""
+MAX_EXTRA_WAIT = 30.0
+"""Most seconds that it waits longer for a stuck pull. After a minute, it would count as missed."""
 NOTICE_INTERVAL = 5.0
 """Least seconds between two notices, so that the log's limit on notices drops no name."""
 
@@ -27,6 +30,8 @@ class SuspectedPast:
 
     Args:
         timers: the node's.
+        pulls: tell the ages.
+        pull_timeout: the seconds after which a stuck pull ends.
         notice: writes a line for the operator.
         offer: gets an event whose wait is over, its stamp, the time of its series' last event, and
             the present time.
@@ -35,10 +40,14 @@ class SuspectedPast:
     def __init__(
         self,
         timers: Timers,
+        pulls: Pulls,
+        pull_timeout: float,
         notice: Callable[[str], None],
         offer: Callable[[UserEvent, Stamp, float, float], object],
     ) -> None:
         self._timers = timers
+        self._pulls = pulls
+        self._extra_wait = min(pull_timeout, MAX_EXTRA_WAIT)
         self._notice = notice
         self._offer = offer
         self._waiting: dict[Stamp, tuple[UserEvent, float]] = {}  # the oldest first
@@ -47,14 +56,24 @@ class SuspectedPast:
         self._is_naming = False
 
     def wait(self, event: UserEvent, stamp: Stamp, last_at: float, now: float) -> bool:
-        """Offer an event after `AGE_WAIT`. Return False if too many are waiting."""
+        """Offer an event when a pull has had its chance. Return False if too many are waiting."""
         if stamp in self._waiting:
             return True
         if len(self._waiting) >= MAX_BUFFERED_EVENTS:
             return False
         self._waiting[stamp] = event, last_at
-        self._timers.call_at(now + AGE_WAIT, self._release_oldest)
+        self._timers.call_at(now + AGE_WAIT, self._end_wait)
         return True
+
+    def _end_wait(self, now: float) -> None:
+        """Release one event, or extend its wait once if a pull is still open.
+
+        Pulls that are stuck, as when a black hole has just ended, delay the one that tells the age.
+        """
+        if self._pulls.is_running:
+            self._timers.call_at(now + self._extra_wait, self._release_oldest)
+        else:
+            self._release_oldest(now)
 
     def _release_oldest(self, now: float) -> None:
         stamp = next(iter(self._waiting))

@@ -77,18 +77,32 @@ def test_user_events():
 
 def test_past():
     a = NodeRig()
-    skipped = a.node.user_events.past
+    date = 10_000.0
+    a.node.set_epoch(date - a.now, a.now)
+    a.advance(60)
+
+    def fired(origin, seq, ago):
+        return stamp_of(origin, seq)._replace(fired_at=date + 62 - ago)
+
     with history(past) as row:
-        a.merge(state("B", 10, lists=["C"]), join=True, ignore_old=True)
-        row("B's answer: event clock 10, lists C", skipped.floor)
+
+        def step(what):
+            delivered = [event for event in a.events() if isinstance(event, UserEvent)]
+            row(what, a.node.past.floor, times(delivered))
+
+        a.merge(state("B", 10, lists=["C"]), join=True)
+        step("B dials: event clock 10, lists C but not A")
         a.advance(2)
-        stamps = {(11, 0): (stamp_of("C", 1), 1, False)}
+        stamps = {(11, 0): (fired("C", 1, ago=1), 1, False)}
         a.merge(state("C", 13, events=[11], stamps=stamps), join=True, ignore_old=True)
-        row("2 s later, C's: clock 13, event 11 is 1 s old", skipped.floor)
+        step("2 s later, C answers: clock 13, 11 is 1 s old")
         a.merge(state("D", 20), join=True, ignore_old=True)
-        row("D's answer: clock 20", skipped.floor)
-        a.merge(state("B", 30))
-        row("an ordinary push/pull from B: clock 30", skipped.floor)
+        step("D answers: clock 20")
+        stamps = {(25, 0): (fired("E", 1, ago=3600), 3600, False)}
+        a.merge(state("B", 30, events=[25], stamps=stamps))
+        step("a push/pull: clock 30, E's 25 is an hour old")
+        a.hear_serf(stamped(31, "x", b"", False, fired("E", 2, ago=0)))
+        step("gossip: E's 31")
 
 
 def test_receipts():

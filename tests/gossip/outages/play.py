@@ -70,7 +70,6 @@ def _restart(world, story, host, seed):
     """Restart a member as a program with seeds does."""
     new = world.restart(host, with_memory=story.has_files)
     is_new = new.node.past.is_new
-    new.node.skip_old_events(is_new, world.now)
     world.run(story.joins_after)
     world.join(new, seed, ignore_old=is_new)
     world.run(0.05)

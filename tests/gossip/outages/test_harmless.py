@@ -176,7 +176,6 @@ def test_what_rebooted_the_machines_does_not_run_at_a_later_process(
     lose_power(world, hosts[7:])
 
     later = world.add("new") if is_new else world.restart(hosts[1])
-    later.node.skip_old_events(True, world.now)
     world.run(joins_after)
     world.join(later, hosts[2], ignore_old=True)
     world.run_until(lambda: total(hosts, "survivor_searches") > 0, 15, every=0.1)

@@ -170,7 +170,6 @@ class FirstMinute(Story):
 
         silent = self.add("s")
         self.pause(silent, 1e6)
-        member.node.skip_old_events(True, self.time_of(member))
         (exchange,) = self.join(member, silent, ignore_old=True)
         exchange.on_done(wait_for_founder)
 

@@ -38,9 +38,10 @@ def test_a_member_is_new_until_it_has_merged_the_state_of_another():
 @pytest.mark.parametrize("dials", [True, False], ids=["it dials", "a member dials it"])
 def test_a_newcomer_skips_the_events_before_its_first_contact(dials):
     member = start()
-    member.past.skip_at_first_contact(skip=not dials)
+    member.past.set_epoch(1000.0, 0.0, ())
+    first = StateSync(1, {"ann": 1, "bob": 1}, [], 600, [], 1, sender="ann")
 
-    member.past.merge(state(600), 0.0, ignore_old=dials, has_peer=True)
+    member.past.merge(first, 0.0, ignore_old=dials, has_peer=True)
     member.past.merge(state(700, "bob"), 1.0, ignore_old=False, has_peer=True)
 
     assert (member.past.floor, member.ring.min_time, member.skipped) == (600, 600, [600])

@@ -72,6 +72,8 @@ class JoinHistory:
         if self._alone_since is not None and self._snapshot is not None:
             has_fired_alone = self._alone_since < self._snapshot.event_clock
             node.past.resume(self._alone_since + 1, has_fired_alone=has_fired_alone)
+        else:
+            node.past.confirm_new()
 
     def note_contact(self, node: Node) -> None:
         """Note the node's contact with other members, and the events that it skipped."""

@@ -7,6 +7,7 @@ import pytest
 from gossip.config import Config
 from gossip.serf.event_log.log import EventLog
 from gossip.serf.event_log.past import Past
+from gossip.serf.snapshot import Snapshot
 from gossip.serf.user_events.ring import EventRing
 from gossip.wire.state import StateSync
 
@@ -97,3 +98,20 @@ def test_gossip_is_dropped_only_while_the_answer_to_a_first_join_is_due():
 
     past.merge(state(1), 1.0, ignore_old=True, has_peer=True)
     assert not past.excludes_gossip(1.0)
+
+
+@pytest.mark.parametrize(("is_confirmed", "floor"), [(True, 600), (False, 9)])
+def test_a_dialed_member_with_a_snapshot_skips_only_if_its_driver_says_that_it_is_new(
+    is_confirmed, floor
+):
+    past = start().past
+    past.skip_before(9)
+    past.recall(Snapshot.replay(b"").delivered)
+    past.set_epoch(1000.0, 0.0, ())
+    if is_confirmed:
+        past.confirm_new()
+
+    first = StateSync(1, {"ann": 1, "bob": 1}, [], 600, [], 1, sender="ann")
+    past.merge(first, 0.0, ignore_old=False, has_peer=True)
+
+    assert past.floor == floor

@@ -116,12 +116,16 @@ async def test_a_founder_gets_the_event_of_a_first_guest_of_the_previous_release
     assert agents.ran("founder") == ["early", "late"]
 
 
+@pytest.fixture(params=["serf", "consul"])
+def start_other(request):
+    return request.getfixturevalue(f"start_{request.param}")
+
+
 @either_dials
-@pytest.mark.parametrize("software", ["serf", "consul"])
 async def test_a_newcomer_skips_the_past_of_other_software(
-    agents, start_ours, software, is_dialed, start_serf, start_consul
+    agents, start_ours, start_other, is_dialed
 ):
-    member = await (start_serf if software == "serf" else start_consul)("member")
+    member = await start_other("member")
     await fire_and_end(start_ours, member, "old")
     newcomer = await agents.start("newcomer")
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from contextlib import AsyncExitStack
 from typing import TYPE_CHECKING, Any
@@ -199,11 +200,12 @@ async def test_a_late_seed_gives_its_earlier_events_only_to_a_member_with_histor
 @pytest.mark.sampled
 @pytest.mark.virtual_time
 @pytest.mark.parametrize("setting", ["retry_join", "start_join", None])
-async def test_a_newcomer_with_seeds_skips_the_old_events_of_a_member_that_dials_it_first(
+async def test_a_newcomer_skips_the_old_events_of_a_member_that_dials_it_first(
     setting: str | None,
 ) -> None:
     async with running("pool") as pool:
         await pool.agent.user_events.sender.fire("old")
+        await asyncio.sleep(0.1)  # or it would be fired at the very instant of the start
         settings: dict[str, Any] = {setting: (pool.gossip,)} if setting else {}
         async with running("new", **settings) as new:
             await pool.agent.join(new.gossip)
@@ -212,7 +214,7 @@ async def test_a_newcomer_with_seeds_skips_the_old_events_of_a_member_that_dials
             await pool.agent.user_events.sender.fire("later")
             await eventually(lambda: bool(new.agent.events.recent("later")))
 
-            assert bool(new.agent.events.recent("old")) == (setting is None)
+            assert not new.agent.events.recent("old")
 
 
 @pytest.mark.slow

@@ -40,7 +40,7 @@ class EventLog:
         highest: the highest Lamport time ever logged.
         level_at: the Unix time of the last push/pull that left no absence to ask about, also in an
             earlier start. Infinite before the first. `gossip.serf.event_log.absence` decides it.
-        joined_at: the Unix time of the first join, or 0.
+        joined_at: the Unix time of this member's entry into a pool, or 0. `Past` decides it too.
         reserved: the bytes of held events. They count against the log's size.
     """
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from gossip.errors import WireError
-from gossip.wire.codec import FieldError, Fields, MapStream, boolean, uint
+from gossip.wire.codec import FieldError, Fields, MapStream, boolean, name, uint
 from gossip.wire.limits import (
     META_MAX,
     NAME_MAX,
@@ -114,12 +114,12 @@ class BodyReader:
             return
         self._nodes_missing = uint(header, b"Nodes", PUSH_PULL_NODES_MAX)
         self._tail_missing = uint(header, b"UserStateLen", USER_STATE_MAX)
-        self._push_pull = PushPull(boolean(header, b"Join"), [], b"")
+        self._push_pull = PushPull(boolean(header, b"Join"), [], b"", recipient=name(header, b"G"))
 
     def _add_node(self, record: Fields) -> None:
         assert self._push_pull is not None  # noqa: S101 - only a push/pull has nodes
-        name, meta = record.get(b"Name"), record.get(b"Meta")
-        if not name or _longer(name, NAME_MAX) or _longer(meta, META_MAX):
+        member, meta = record.get(b"Name"), record.get(b"Meta")
+        if not member or _longer(member, NAME_MAX) or _longer(meta, META_MAX):
             self._push_pull.skipped += 1
             return
         self._push_pull.nodes.append(push_pull_node_from(record))

@@ -52,12 +52,16 @@ class PushPull:
 
     `skipped` counts received records that were dropped for an oversized name or meta. Serf agents
     forward such records, so rejecting the whole state would let one bad member isolate this node.
+
+    `recipient` names the only node that may accept the state, or is empty. It is our addition, which
+    memberlist ignores.
     """
 
     join: bool
     nodes: list[PushPullNode]
     user_state: bytes
     skipped: int = field(default=0, compare=False)
+    recipient: str = ""
 
     def encode(self) -> bytes:
         """Write the message with its type byte."""
@@ -65,11 +69,13 @@ class PushPull:
 
     def around(self, records: list[bytes]) -> bytes:
         """Write the message, given the encoding of its records."""
-        header = {
+        header: dict[str, object] = {
             "Join": self.join,
             "Nodes": len(self.nodes),
             "UserStateLen": len(self.user_state),
         }
+        if self.recipient:
+            header["G"] = self.recipient
         return b"".join([b"\x06", pack(header), *records, self.user_state])
 
 

@@ -82,6 +82,26 @@ def test_s12_a_snapshot_does_not_lead_into_another_pool():
     assert again.node.stats["addresses_not_confirmed"]
 
 
+def test_s12_an_address_that_changes_hands_after_the_ping_is_not_joined():
+    world = World()
+    (dialer,), (old,) = pool_of(world, "stage", 1), pool_of(world, "old", 1)
+    ends, state_exchange = [], dialer.node.membership.state_exchange
+    ping = state_exchange.join_member(
+        old.name, old.address, lambda exchange, _: ends.append(exchange.error), world.now, pause=0.3
+    )
+    world.drain(dialer)
+    world.run(0.1)
+    assert ping.answered
+
+    world.kill(old)
+    heir = world.add("heir", ip=old.address[0], pool="prod")
+    world.run(5)
+
+    assert (list(dialer.statuses()), list(heir.statuses())) == ([dialer.name], [heir.name])
+    assert heir.node.stats["states_for_another_name"] == 1
+    assert [bool(error) for error in ends] == [True]
+
+
 @pytest.mark.slow
 def test_a_member_found_absent_gets_only_its_own_accusations():
     world = World(

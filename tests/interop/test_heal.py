@@ -35,7 +35,7 @@ async def test_the_sender_is_listed_before_its_event(previous_release, start_our
             return stats["serf_lan"]["event_queue"] == "0"
 
         # The sender leaves us, and runs again in a pool that we do not know. That needs no cut.
-        ours = await start_ours("ours")
+        ours = await start_ours("ours", probe_timeout=WITHIN, probe_interval=20 * WITHIN)
         former, informer = await asyncio.gather(start("sender", "1"), start("informer", "2"))
         await ours.join([join_host_port(*former.gossip)])
         await former.leave(WITHIN)
@@ -48,7 +48,12 @@ async def test_the_sender_is_listed_before_its_event(previous_release, start_our
             await eventually(lambda agent=agent: has_stopped_gossiping(agent), within=WITHIN)
         events = ours.subscribe(kinds=(MemberJoined, UserEvent))
 
-        await ours.join([join_host_port(*informer.gossip)])
+        sender.process.pause()  # over the loopback, its ack could be as quick as the event
+        joining = asyncio.create_task(ours.join([join_host_port(*informer.gossip)]))
+        await eventually(lambda: ours.stats().get("returns_checked"), within=WITHIN)
+        await informer.members()
+        sender.process.resume()
+        await joining
 
         joined = set()
         async with asyncio.timeout(WITHIN):
@@ -57,4 +62,3 @@ async def test_the_sender_is_listed_before_its_event(previous_release, start_our
                     break
                 joined.add(event.member.name)
         assert joined == {"informer", "sender"}
-        assert ours.stats()["returns_checked"]

@@ -456,11 +456,17 @@ def test_rule_29_a_member_that_still_answers_a_minute_after_its_leave_is_alive()
     leaving = ann(LEAVING, 5, gone_at=NOW)
 
     def status(later, record):
-        return after(rules.leave_due, replace(leaving), now=NOW + later, record=record).status
+        return after(rules.answered, replace(leaving), now=NOW + later, record=record).status
 
     assert status(61, Status.ALIVE) is ALIVE
     assert status(60, Status.ALIVE) is LEAVING
     assert status(61, Status.SUSPECT) is LEAVING
+    assert after(rules.answered, leaving, now=NOW + 61, **OWN).status is LEAVING
+
+
+@pytest.mark.parametrize("status", [NONE, LEFT, FAILED])
+def test_rule_29_an_answer_that_comes_after_the_verdict_changes_nothing(status):
+    assert after(rules.answered, ann(status, 5), record=Status.ALIVE) == ann(status, 5)
 
 
 def test_rule_30_a_forgotten_member_keeps_its_entry_without_tags():

@@ -22,7 +22,7 @@ GROUPS_WITHIN = 90.0
 """Seconds until all groups have met."""
 LOOK_EVERY = 0.5
 _PRESENT = (MemberStatus.ALIVE, MemberStatus.LEAVING)
-"""A running member can be listed as leaving for a while; see `gossip.serf.status.rules.leave_due`."""
+"""A running member can be listed as leaving for a while; see `gossip.serf.status.rules.answered`."""
 
 
 class BecomesWhole:

@@ -61,6 +61,8 @@ class Facts(NamedTuple):
         now: local time, which leaves out stalls.
         at: `now` in the driver's time, like `Entry.at`.
         started_at: the driver's time of this node's start.
+        met_ltime: the member clock when this node met its pool, or the latest part of it that was new
+            to it (`Judge.note_state`). It is infinite before the first meeting.
         is_backlog: the news may have waited during a stall of this node.
         is_own: the name is this node's own.
         may_refute: the name is this node's own, and this node is not leaving.
@@ -74,6 +76,7 @@ class Facts(NamedTuple):
     now: float = 0.0
     at: float = 0.0
     started_at: float = -inf
+    met_ltime: float = inf
     is_backlog: bool = False
     is_own: bool = False
     may_refute: bool = False

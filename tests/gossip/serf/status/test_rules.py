@@ -77,7 +77,7 @@ def test_each_rule_has_a_test():
     in_source = set(re.findall(r"Rule (\d+)", getsource(rules)))
     tested = {name.split("_")[2] for name in globals() if name.startswith("test_rule_")}
 
-    assert in_source == tested == {str(number) for number in range(1, 31)}
+    assert in_source == tested == {str(number) for number in range(1, 32)}
 
 
 def test_a_rule_cannot_change_the_facts():
@@ -474,3 +474,17 @@ def test_rule_30_a_forgotten_member_keeps_its_entry_without_tags():
     assert (held.status, held.entry, held.effects) == (NONE, end(5), Effects(event=MemberReaped))
 
     assert after(rules.forget, ann(FAILED, 5, failure(5))).entry == failure(5)
+
+
+@pytest.mark.parametrize(("met_ltime", "is_older"), [(6, True), (5, False)])
+def test_rule_31_an_end_predates_our_start_only_if_its_lamport_time_agrees(met_ltime, is_older):
+    known = {"started_at": AT - 10, "met_ltime": met_ltime}
+
+    accused = after(rules.verdict, ann(ALIVE, 3, end(5, age=20), outlived=-1), **known)
+    assert accused.status is (FAILED if is_older else LEFT)
+
+    failed = hear_end(ann(FAILED, 3, failure(3), outlived=-1), end(5, age=20), **known)
+    assert failed.status is (FAILED if is_older else NONE)
+
+    returned = after(rules.verdict, ann(ALIVE, 3, end(5, age=20), outlived=5), **known)
+    assert returned.status is FAILED

@@ -1,11 +1,10 @@
 #!/bin/sh
 # Usage: list-members.sh FILE [-where=KEY=VALUE ...]
 # Rewrites FILE with a line "ADDRESS NAME" for each live member. Run it as the handler of
-# member-join,member-leave,member-failed,member-update. It ignores its input, which lacks the
-# members that went while the agent was down.
+# member-join,member-leave,member-failed,member-update. It ignores its input, which has only the
+# changes.
 #
 # An agent that reaches nobody lists only itself.
-# Do not run this from a "members" watch: at every start, that first runs with the agent alone.
 set -eu
 file=${1:?give the file to write}
 shift

@@ -9,6 +9,7 @@ import subprocess
 import sys
 import threading
 from contextlib import AsyncExitStack
+from importlib.util import find_spec
 
 import pytest
 
@@ -22,6 +23,7 @@ from gossip.wire.messages import UserMessage
 from gossip.wire.serf import UserEvent
 from simulations.peers.rpc import SerfRpc
 from tests.support.agents import eventually, running
+from tests.support.prerequisites import missing
 from tests.support.slow_syncs import Disk
 
 virtual = pytest.mark.virtual_time
@@ -462,5 +464,6 @@ with SyncCluster(Config.local("app", bind="127.0.0.1", port=0), event_log=sys.ar
 
 @pytest.mark.slow
 def test_a_hung_sync_does_not_stop_a_program_under_gevent(tmp_path):
-    pytest.importorskip("gevent")
+    if find_spec("gevent") is None:
+        missing("gevent is not installed; it is in the extra dev")
     subprocess.run([sys.executable, "-c", UNDER_GEVENT, tmp_path / "log"], check=True, timeout=40)

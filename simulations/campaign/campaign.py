@@ -1,6 +1,6 @@
 """Campaigns: run one pool per seed under randomly generated faults.
 
-    chaos, under the safety checkers --> calm, under the liveness checks --> result
+    chaos, under the safety checkers --> calm, under the liveness checks --> story --> result
 
 The seed and the duration determine a run completely, so they are enough to replay a failure.
 """
@@ -22,6 +22,8 @@ from simulations.campaign.faults import Faults
 from simulations.campaign.moves import with_moves
 from simulations.campaign.skipped import has_liar, skipped_invariants
 from simulations.campaign.sleepers import with_sleeper
+from simulations.campaign.stories.site import play
+from simulations.campaign.stories.story import story_of
 from simulations.campaign.strangers import reuse_steps
 from simulations.plans.maker import MEAN_GAP, Maker
 from simulations.plans.plan import Plan, Step
@@ -39,6 +41,7 @@ if TYPE_CHECKING:
 __all__ = [
     "COMPLETE_MINUTES",
     "COVERAGE",
+    "STORY",
     "Checks",
     "Result",
     "is_from_campaign",
@@ -110,11 +113,23 @@ COVERAGE = {
     "receipts_pending": "a receipt said that the event had not arrived",
     "receipts_down": "a failed member gave no receipt",
     "receipts_unsupported": "a member without the mark gave no receipt",
+    "newcomers_dialing": "a new member dialed the pool",
+    "newcomers_dialed": "the pool dialed a new member",
+    "newcomers_met_first": "two new members met each other first",
+    "returns_with_files": "a library member returned with its files",
+    "returns_without_files": "a library member returned without files",
+    "fired_by_wrong_clocks": "a member with a wrong clock fired an event",
+    "clocks_set": "a wrong clock was set",
+    "unsynced_data_dropped": "a power cut dropped unsynced data",
+    "forced_after_outage": "most members lost power and were forced to leave",
+    "events_owed": "a confirmed event was due at a library member",
 }
 """The situations that a complete campaign must exercise, by counter name."""
 COMPLETE_MINUTES = 300.0
 """Total virtual minutes from which full coverage is required. A default campaign has this many."""
 TRACE_LINES = 40
+STORY = "story"
+"""The profile of a result whose plan passed, and whose story failed."""
 
 
 @dataclass
@@ -220,11 +235,23 @@ _MAKERS = {
 def run_seed(
     seed: int, minutes: float, *, on_progress: Callable[[str], None] = lambda _step: None
 ) -> Result:
-    """Run one seed, chaos and calm."""
+    """Run one seed: its plan's chaos and calm, and then its story."""
     plan, profile = plan_of(seed, minutes)
     exactly = str(minutes).removesuffix(".0")
     replay = f"gossip simulate campaign --replay {seed} --minutes {exactly}"
-    return run_plan(plan, seed, profile=profile, replay=replay, on_progress=on_progress)
+    result = run_plan(plan, seed, profile=profile, replay=replay, on_progress=on_progress)
+    if not result.violations:
+        _add_story(result)
+    return result
+
+
+def _add_story(result: Result) -> None:
+    story = story_of(result.seed)
+    outcome = play(story, result.seed)
+    result.covered.update(outcome.covered)
+    if outcome.violations:
+        result.violations, result.trace = outcome.violations, outcome.log[-TRACE_LINES:]
+        result.profile, result.nodes = STORY, len(story.names)
 
 
 def run_plan(

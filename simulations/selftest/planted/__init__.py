@@ -8,6 +8,7 @@ something only if the checker catches its planted bug.
     bugs          the table: one line per bug
     mistakes      the faulty replacements
     experiments   the faults under which they show
+    stories       bugs of the whole library, which the stories of a campaign catch
     hunt          tries seeds until the checker reports the bug
 """
 

@@ -1,0 +1,183 @@
+"""Judges a story by when each event was fired, confirmed and run: E15 to E17, and S25.
+
+It imports nothing of the product, and knows neither Lamport times nor floors.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass, field
+from math import inf
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+__all__ = ["Witness"]
+
+BURST = 0.25
+"""A run that begins within this many seconds of the one before need not wait for its sync."""
+BURST_SYNCS = 2
+"""The syncs whose runs a power cut may then repeat."""
+
+
+@dataclass(eq=False)
+class _Memory:
+    """What a member can remember: all its processes if it has files, and otherwise one."""
+
+    name: str
+    has_files: bool
+    started_at: float
+    has_asked: bool = False
+    """It has dialed, or was dialed by a pool that does not know it. Its start no longer counts."""
+    came_at: float = inf
+    """It is owed the events from then on. Set at its first contact."""
+    runs: dict[int, float] = field(default_factory=dict)
+    may_repeat: set[int] = field(default_factory=set)
+    told: int = 0
+    """Events that were reported to it as missed."""
+    shown: set[int] = field(default_factory=set)
+    """The events that its first contact had run by then."""
+
+
+@dataclass
+class _Event:
+    sender: _Memory
+    fired_at: float
+    clock_error: float
+    is_large: bool
+    confirmed_at: float = inf
+    """The event took its place at some time between `fired_at` and this."""
+
+
+class Witness:
+    """Hears what happens, at the true time that `clock` returns.
+
+    Attributes:
+        violations: each begins with its rule's number.
+        covered: how often each situation happened.
+    """
+
+    def __init__(self, clock: Callable[[], float], sync_time: float) -> None:
+        self.violations: list[str] = []
+        self.covered: Counter[str] = Counter()
+        self._clock = clock
+        self._sync_time = sync_time
+        self._events: list[_Event] = []
+        self._memories: dict[str, _Memory] = {}
+        self._first_starts: dict[str, tuple[float, float]] = {}  # the true time, and the date
+        self._removed: dict[str, set[str]] = {}  # who has shown each dead member as removed
+
+    def violated(self, rule: str, text: str) -> None:
+        """Note a violation."""
+        self.violations.append(f"{rule} at {self._clock():.3f}: {text}")
+
+    # Members
+
+    def started(self, name: str, clock_error: float, *, has_files: bool) -> None:
+        """A process starts."""
+        now = self._clock()
+        if name in self._memories:
+            self.covered["returns_with_files" if has_files else "returns_without_files"] += 1
+        self._first_starts.setdefault(name, (now, now + clock_error))
+        if not (has_files and name in self._memories):
+            self._memories[name] = _Memory(name, has_files, now)
+        self._memories[name].started_at = now
+        self._removed.pop(name, None)
+        for observers in self._removed.values():
+            observers.discard(name)
+
+    def lost_power(self, name: str) -> None:
+        """A machine loses power. It may repeat the last runs of a burst."""
+        memory, before = self._memories[name], -inf
+        unsynced_from = self._clock() - BURST_SYNCS * self._sync_time
+        for number, at in memory.runs.items():
+            if at >= unsynced_from and at - before <= BURST:
+                memory.may_repeat.add(number)
+            before = at
+
+    def dials(self, name: str, other: str, *, is_stranger: bool) -> None:
+        """A member dials another. `is_stranger`: it has company, and does not list the other."""
+        dialer, dialed = self._memories[name], self._memories[other]
+        dialer.has_asked = True
+        dialed.has_asked |= is_stranger
+        if dialer.came_at == dialed.came_at == inf:
+            self.covered["newcomers_met_first"] += 1
+        elif dialer.came_at == inf:
+            self.covered["newcomers_dialing"] += 1
+        elif dialed.came_at == inf:
+            self.covered["newcomers_dialed"] += 1
+        for one, contact in ((dialer, dialed), (dialed, dialer)):
+            if one.came_at == inf:
+                one.shown = set(contact.runs)
+
+    def has_company(self, name: str) -> None:
+        """A member lists another as alive."""
+        memory = self._memories[name]
+        if memory.came_at == inf:
+            memory.came_at = self._clock() if memory.has_asked else memory.started_at
+
+    # Events
+
+    def fired(self, name: str, clock_error: float, *, large: bool) -> int:
+        """A member calls `fire`. Return the event's number."""
+        self._events.append(_Event(self._memories[name], self._clock(), clock_error, large))
+        self.covered["fired_by_wrong_clocks"] += bool(clock_error)
+        return len(self._events) - 1
+
+    def confirmed(self, number: int) -> None:
+        """That call returns."""
+        self._events[number].confirmed_at = self._clock()
+
+    def missed(self, name: str, count: int) -> None:
+        """A member is told that it has missed events."""
+        self._memories[name].told += count
+
+    def ran(self, name: str, number: int) -> None:
+        """A handler begins."""
+        memory, event = self._memories[name], self._events[number]
+        start, date = self._first_starts[name]
+        # Only dates can expose an old event that the first contact's state did not show.
+        is_shown = number in memory.shown and not event.is_large
+        is_misdated = event.confirmed_at + event.clock_error >= date
+        if event.confirmed_at < start and (is_shown or not is_misdated):
+            early = start - event.fired_at
+            self.violated("E15", f"{name} runs event {number}, from {early:.3f} s before its start")
+        if number in memory.runs and number not in memory.may_repeat:
+            self.violated("E16", f"{name} runs event {number} twice")
+        memory.may_repeat.discard(number)
+        memory.runs.pop(number, None)  # keeps them in order
+        memory.runs[number] = self._clock()
+
+    def close(self, running: list[str]) -> None:
+        """E17: judge what the members have got, once all have met and had time to catch up."""
+        memories = [self._memories[name] for name in running]
+        held = [
+            (number, event)
+            for number, event in enumerate(self._events)
+            if event.confirmed_at < inf
+            and any(event.sender is m or number in m.runs for m in memories)
+        ]
+        for memory in memories:
+            owed = [number for number, event in held if event.fired_at >= memory.came_at]
+            lacking = [number for number in owed if number not in memory.runs]
+            self.covered["events_owed"] += len(owed)
+            if len(lacking) > memory.told:
+                text = f"{memory.name} never ran events {lacking}, and was told of {memory.told}"
+                self.violated("E17", text)
+
+    # Force-leaves
+
+    def forced(self, name: str, dead: str) -> None:
+        """A member force-leaves another, whose process has ended."""
+        self._removed.setdefault(dead, set()).add(name)
+
+    def lists(self, name: str, statuses: Mapping[str, str]) -> None:
+        """S25: judge a member's list, which has the statuses in lower case."""
+        for dead, observers in self._removed.items():
+            status = statuses.get(dead)
+            if status in {"leaving", "left"}:
+                observers.add(name)
+            elif status is not None and name in observers:
+                observers.remove(name)
+                self.violated("S25", f"{name} lists {dead} as {status} after its force-leave")

@@ -16,6 +16,7 @@ from simulations.campaign.calm import PROMISES
 from simulations.campaign.campaign import (
     COMPLETE_MINUTES,
     COVERAGE,
+    STORY,
     Result,
     plan_of,
     run_plan,
@@ -23,6 +24,8 @@ from simulations.campaign.campaign import (
     uncovered,
 )
 from simulations.campaign.checkers.deliveries import FIGURES
+from simulations.campaign.stories.site import shortest
+from simulations.campaign.stories.story import story_of
 from simulations.commands.chaos import (
     SMALLEST,
     repeat_command,
@@ -221,8 +224,13 @@ def finish(results: Sequence[Result], options: argparse.Namespace, *, missing: l
 
 def _shorten(failed: Result, minutes: float, path: Path) -> Iterable[str]:
     """Write the shortest plan that breaks the same invariant, and describe it."""
-    plan, _ = plan_of(failed.seed, minutes)
     invariant = failed.violations[0].split()[0]
+    if failed.profile == STORY:
+        yield f"Seed {failed.seed} breaks {invariant} in its story. These acts suffice:"
+        story = shortest(story_of(failed.seed), failed.seed, invariant)
+        yield from (f"  {line}" for line in story.lines())
+        return
+    plan, _ = plan_of(failed.seed, minutes)
     search = Shortening(plan.steps)
     for steps in search:
         shortening_progress(search, "steps")

@@ -83,6 +83,10 @@ def shortest(story: Story, seed: int, rule: str) -> Story:
     return replace(story, acts=tuple(search.items))
 
 
+def _is_alone(statuses: dict[str, str]) -> bool:
+    return list(statuses.values()).count("alive") <= 1
+
+
 class _Site:
     """The machines of one story."""
 
@@ -191,8 +195,8 @@ class _Site:
         self._look()
 
     async def _fire(self, name: str, *, large: bool) -> None:
-        member = self._running[name]
-        number = self.witness.fired(name, self.clock_error(name), large=large)
+        member, alone = self._running[name], _is_alone(self._statuses(name))
+        number = self.witness.fired(name, self.clock_error(name), large=large, alone=alone)
         self._note(f"  {name} fires {number}")
         payload = str(number).ljust(LARGE * large).encode()
         await member.fire(EVENT, payload, coalesce=False, large=large)
@@ -243,7 +247,7 @@ class _Site:
         for name in self._running:
             statuses = self._statuses(name)
             self.witness.lists(name, statuses)
-            if list(statuses.values()).count("alive") > 1:
+            if not _is_alone(statuses):
                 self.witness.has_company(name)
 
     def _statuses(self, name: str) -> dict[str, str]:

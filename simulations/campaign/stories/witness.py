@@ -46,6 +46,9 @@ class _Event:
     fired_at: float
     clock_error: float
     is_large: bool
+    was_alone: bool
+    """The sender listed no other member as alive."""
+    run_at: dict[str, float] = field(default_factory=dict)
     confirmed_at: float = inf
     """The event took its place at some time between `fired_at` and this."""
 
@@ -66,6 +69,7 @@ class Witness:
         self._events: list[_Event] = []
         self._memories: dict[str, _Memory] = {}
         self._first_starts: dict[str, tuple[float, float]] = {}  # the true time, and the date
+        self._old_runs: list[tuple[str, int, str | None]] = []
         self._removed: dict[str, set[str]] = {}  # who has shown each dead member as removed
 
     def violated(self, rule: str, text: str) -> None:
@@ -119,9 +123,9 @@ class Witness:
 
     # Events
 
-    def fired(self, name: str, clock_error: float, *, large: bool) -> int:
+    def fired(self, name: str, clock_error: float, *, large: bool, alone: bool) -> int:
         """A member calls `fire`. Return the event's number."""
-        self._events.append(_Event(self._memories[name], self._clock(), clock_error, large))
+        self._events.append(_Event(self._memories[name], self._clock(), clock_error, large, alone))
         self.covered["fired_by_wrong_clocks"] += bool(clock_error)
         return len(self._events) - 1
 
@@ -136,13 +140,9 @@ class Witness:
     def ran(self, name: str, number: int) -> None:
         """A handler begins."""
         memory, event = self._memories[name], self._events[number]
-        start, date = self._first_starts[name]
-        # Only dates can expose an old event that the first contact's state did not show.
-        is_shown = number in memory.shown and not event.is_large
-        is_misdated = event.confirmed_at + event.clock_error >= date
-        if event.confirmed_at < start and (is_shown or not is_misdated):
-            early = start - event.fired_at
-            self.violated("E15", f"{name} runs event {number}, from {early:.3f} s before its start")
+        event.run_at[name] = self._clock()
+        if event.confirmed_at < self._first_starts[name][0]:
+            self._old_runs.append((name, number, self._excuse(memory, number)))
         if number in memory.runs and number not in memory.may_repeat:
             self.violated("E16", f"{name} runs event {number} twice")
         memory.may_repeat.discard(number)
@@ -150,8 +150,42 @@ class Witness:
         memory.runs[number] = self._clock()
 
     def close(self, running: list[str]) -> None:
-        """E17: judge what the members have got, once all have met and had time to catch up."""
-        memories = [self._memories[name] for name in running]
+        """Judge what the members have run, once all have met and had time to catch up."""
+        self._judge_old_runs()
+        self._judge_losses([self._memories[name] for name in running])
+
+    def _excuse(self, memory: _Memory, number: int) -> str | None:
+        """Name the limit that lets a member run an old event, or return "" if none shows yet.
+
+        None means that nothing can excuse it, because the first contact's state had the event.
+        """
+        event = self._events[number]
+        start, date = self._first_starts[memory.name]
+        if number in memory.shown and not event.is_large:
+            return None
+        if event.confirmed_at + event.clock_error >= date:
+            return "misdated"
+        if memory.started_at > (memory.came_at if memory.has_files else start):
+            return "after_restart"
+        if event.was_alone and (memory.runs or memory.shown):
+            return "queued"  # until the sender had company, and gossip has no age
+        return ""
+
+    def _judge_old_runs(self) -> None:
+        """E15. It waits for the end, because a member passes an event on before it runs it."""
+        for name, number, excuse in self._old_runs:
+            event, (start, _) = self._events[number], self._first_starts[name]
+            ends = name, event.sender.name
+            # An age counts only from when the member that passes the event on has got it.
+            is_relayed = any(at > start for one, at in event.run_at.items() if one not in ends)
+            if excuse or (excuse is not None and is_relayed):
+                self.covered[f"old_runs_{excuse or 'relayed'}"] += 1
+            else:
+                early = start - event.fired_at
+                self.violated("E15", f"{name} ran event {number}, {early:.3f} s older than itself")
+
+    def _judge_losses(self, memories: list[_Memory]) -> None:
+        """E17. A notice has only a count, so it may stand for any event."""
         held = [
             (number, event)
             for number, event in enumerate(self._events)

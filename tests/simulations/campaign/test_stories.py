@@ -26,7 +26,7 @@ class Court:
 
     def fire(self, *runners, after=1.0, is_confirmed=True):
         self.now += after
-        number = self.witness.fired("a", 0, large=False)
+        number = self.witness.fired("a", 0, large=False, alone=False)
         if is_confirmed:
             self.witness.confirmed(number)
         for name in runners:
@@ -49,6 +49,7 @@ def test_e15_a_slow_clock_excuses_only_what_the_first_contact_lacked(clock_error
     court.witness.dials("b", "c", is_stranger=True)
 
     court.witness.ran("c", number)
+    court.witness.close([])
 
     assert court.broken() == broken
 

@@ -15,6 +15,8 @@ if TYPE_CHECKING:
 
 __all__ = ["Witness"]
 
+AGE_STEP = 1.0
+"""The ages in a state are whole seconds."""
 BURST = 0.25
 """A run that begins within this many seconds of the one before need not wait for its sync."""
 BURST_SYNCS = 2
@@ -37,7 +39,7 @@ class _Memory:
     told: int = 0
     """Events that were reported to it as missed."""
     shown: set[int] = field(default_factory=set)
-    """The events that its first contact had run by then."""
+    """The events that its first contact's state shows to be old."""
 
 
 @dataclass
@@ -86,7 +88,8 @@ class Witness:
         self._first_starts.setdefault(name, (now, now + clock_error))
         if not (has_files and name in self._memories):
             self._memories[name] = _Memory(name, has_files, now)
-        self._memories[name].started_at = now
+        memory = self._memories[name]
+        memory.started_at, memory.has_asked = now, False
         self._removed.pop(name, None)
         for observers in self._removed.values():
             observers.discard(name)
@@ -113,7 +116,18 @@ class Witness:
             self.covered["newcomers_dialed"] += 1
         for one, contact in ((dialer, dialed), (dialed, dialer)):
             if one.came_at == inf:
-                one.shown = set(contact.runs)
+                one.shown = {n for n in contact.runs if one.has_asked or self._is_aged(n, one)}
+
+    def _is_aged(self, number: int, memory: _Memory) -> bool:
+        """Whether a state shows that an event is older than a member that counts from its start.
+
+        A state has no large events, and only the age of each sender's last event.
+        """
+        event = self._events[number]
+        is_hidden = any(
+            one.is_large and one.sender is event.sender for one in self._events[number:]
+        )
+        return not is_hidden and event.confirmed_at < memory.started_at - AGE_STEP
 
     def has_company(self, name: str) -> None:
         """A member lists another as alive."""
@@ -157,11 +171,11 @@ class Witness:
     def _excuse(self, memory: _Memory, number: int) -> str | None:
         """Name the limit that lets a member run an old event, or return "" if none shows yet.
 
-        None means that nothing can excuse it, because the first contact's state had the event.
+        None means that nothing can excuse it, because the first contact's state showed the event.
         """
         event = self._events[number]
         start, date = self._first_starts[memory.name]
-        if number in memory.shown and not event.is_large:
+        if number in memory.shown:
             return None
         if event.confirmed_at + event.clock_error >= date:
             return "misdated"

@@ -2,7 +2,7 @@
 
 A plan's hosts are bare cores. But whether a dialed newcomer skips the past, when `fire` confirms
 and when a handler begins are decided around the core. So a story's members are whole
-`gossip.Cluster` objects in virtual time, used only through their public interface.
+`gossip.Cluster` objects in virtual time, used as a program would.
 
     story     what happens, and how a seed draws it
     site      plays a story

@@ -244,11 +244,11 @@ class _Site:
             self._look()
 
     def _look(self) -> None:
+        for name, member in self._running.items():
+            if member.node.stats["states_merged"]:
+                self.witness.has_contact(name)
         for name in self._running:
-            statuses = self._statuses(name)
-            self.witness.lists(name, statuses)
-            if not _is_alone(statuses):
-                self.witness.has_company(name)
+            self.witness.lists(name, self._statuses(name))
 
     def _statuses(self, name: str) -> dict[str, str]:
         return {one.name: one.status.name.lower() for one in self._running[name].members()}

@@ -1,6 +1,6 @@
 """Judges a story by when each event was fired, confirmed and run: E15 to E17, and S25.
 
-It imports nothing of the product, and knows neither Lamport times nor floors.
+It imports nothing of the product, and sees no Lamport time and no floor.
 """
 
 from __future__ import annotations
@@ -17,6 +17,8 @@ __all__ = ["Witness"]
 
 AGE_STEP = 1.0
 """The ages in a state are whole seconds."""
+SETTLING = 2.0
+"""Seconds from a first contact until a member has learned where each sender's events begin."""
 BURST = 0.25
 """A run that begins within this many seconds of the one before need not wait for its sync."""
 BURST_SYNCS = 2
@@ -32,6 +34,13 @@ class _Memory:
     started_at: float
     has_asked: bool = False
     """It has dialed, or was dialed by a pool that does not know it. Its start no longer counts."""
+    has_returned: bool = False
+    """An earlier process had its name."""
+    is_unlisted: bool = False
+    """A member that may dial it from its snapshot does not list it."""
+    returned_as_new: bool = False
+    """It had returned before its first contact."""
+    contact_at: float = inf
     came_at: float = inf
     """It is owed the events from then on. Set at its first contact."""
     runs: dict[int, float] = field(default_factory=dict)
@@ -53,6 +62,12 @@ class _Event:
     run_at: dict[str, float] = field(default_factory=dict)
     confirmed_at: float = inf
     """The event took its place at some time between `fired_at` and this."""
+
+
+def _may_be_below_floor(event: _Event, memory: _Memory) -> bool:
+    """Whether a restart can have put a lone sender's Lamport clock behind a newcomer's past."""
+    is_early = event.fired_at < min(event.sender.contact_at, memory.contact_at + SETTLING)
+    return is_early and (event.sender.returned_as_new or memory.returned_as_new)
 
 
 class Witness:
@@ -83,13 +98,14 @@ class Witness:
     def started(self, name: str, clock_error: float, *, has_files: bool) -> None:
         """A process starts."""
         now = self._clock()
-        if name in self._memories:
+        if has_returned := name in self._memories:
             self.covered["returns_with_files" if has_files else "returns_without_files"] += 1
         self._first_starts.setdefault(name, (now, now + clock_error))
-        if not (has_files and name in self._memories):
+        if not (has_files and has_returned):
             self._memories[name] = _Memory(name, has_files, now)
         memory = self._memories[name]
-        memory.started_at, memory.has_asked = now, False
+        memory.started_at, memory.has_returned, memory.has_asked = now, has_returned, False
+        memory.returned_as_new |= has_returned and memory.contact_at == inf
         self._removed.pop(name, None)
         for observers in self._removed.values():
             observers.discard(name)
@@ -129,11 +145,13 @@ class Witness:
         )
         return not is_hidden and event.confirmed_at < memory.started_at - AGE_STEP
 
-    def has_company(self, name: str) -> None:
-        """A member lists another as alive."""
+    def has_contact(self, name: str) -> None:
+        """A member has exchanged states with another."""
         memory = self._memories[name]
         if memory.came_at == inf:
-            memory.came_at = self._clock() if memory.has_asked else memory.started_at
+            memory.contact_at = self._clock()
+            is_stranger = memory.has_asked or memory.is_unlisted
+            memory.came_at = memory.contact_at if is_stranger else memory.started_at
 
     # Events
 
@@ -210,6 +228,9 @@ class Witness:
             owed = [number for number, event in held if event.fired_at >= memory.came_at]
             lacking = [number for number in owed if number not in memory.runs]
             self.covered["events_owed"] += len(owed)
+            if excused := [n for n in lacking if _may_be_below_floor(self._events[n], memory)]:
+                self.covered["losses_below_floor"] += len(excused)
+                lacking = [number for number in lacking if number not in excused]
             if len(lacking) > memory.told:
                 text = f"{memory.name} never ran events {lacking}, and was told of {memory.told}"
                 self.violated("E17", text)
@@ -221,7 +242,11 @@ class Witness:
         self._removed.setdefault(dead, set()).add(name)
 
     def lists(self, name: str, statuses: Mapping[str, str]) -> None:
-        """S25: judge a member's list, which has the statuses in lower case."""
+        """Note a member's list, which has the statuses in lower case, and judge S25."""
+        own = self._memories[name]
+        if own.has_files and own.has_returned and list(statuses.values()).count("alive") > 1:
+            for other in self._memories.values():
+                other.is_unlisted |= other.has_returned and other.name not in statuses
         for dead, observers in self._removed.items():
             status = statuses.get(dead)
             if status in {"leaving", "left"}:

@@ -22,7 +22,7 @@ class Court:
         self.witness = Witness(lambda: self.now, sync_time=0.1)
         for name in "ab":
             self.witness.started(name, 0, has_files=has_files)
-            self.witness.has_company(name)
+            self.witness.has_contact(name)
 
     def fire(self, *runners, after=1.0, is_confirmed=True):
         self.now += after

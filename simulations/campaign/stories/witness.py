@@ -199,6 +199,8 @@ class Witness:
             return "misdated"
         if memory.started_at > (memory.came_at if memory.has_files else start):
             return "after_restart"
+        if self._memories[event.sender.name] is not event.sender:
+            return "namesake"  # the sender's next process lacks the event, and vouches for its name
         if event.was_alone and (memory.runs or memory.shown):
             return "queued"  # until the sender had company, and gossip has no age
         return ""

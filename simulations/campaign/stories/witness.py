@@ -111,9 +111,11 @@ class Witness:
             observers.discard(name)
 
     def lost_power(self, name: str) -> None:
-        """A machine loses power. It may repeat the last runs of a burst."""
+        """A machine loses power. It may forget a contact, and repeat the last runs of a burst."""
         memory, before = self._memories[name], -inf
         unsynced_from = self._clock() - BURST_SYNCS * self._sync_time
+        if memory.contact_at >= unsynced_from:  # `join` does not wait for a sync
+            memory.contact_at = memory.came_at = inf
         for number, at in memory.runs.items():
             if at >= unsynced_from and at - before <= BURST:
                 memory.may_repeat.add(number)

@@ -85,7 +85,10 @@ async def test_a_user_event_is_serfs_record_byte_for_byte(one: RpcAgent) -> None
 
     raw.send(RECORDED["ipc_event_request"])
     expected = RECORDED["ipc_event_response"]
-    assert await raw.exactly(len(expected)) == expected
+    start = expected.rindex(b"\x82\xa5Error")
+    answer, record = expected[:start], expected[start:]
+    # The answer waits for the disk, and the record does not. Clients tell them apart by `Seq`.
+    assert await raw.exactly(len(expected)) in {answer + record, record + answer}
 
 
 @pytest.mark.slow

@@ -104,7 +104,7 @@ long enough for all of them, which the default one is. A shorter one says what i
         "Print the faults that a campaign draws from a seed, as a plan to be changed and run.",
         """examples:
   python -m simulations plan 17 --minutes 5 > faults.json
-  python -m simulations run faults.json --seed 17            the same as campaign --replay 17 --minutes 5
+  python -m simulations run faults.json --seed 17            as in campaign --replay 17 --minutes 5
 """,
         parents=[minutes],
     )

@@ -7,6 +7,7 @@ decides which events a newcomer skips.
     ring           Serf's buffer of recent events, which drops duplicates
     pacing         limits the rate of events to what that buffer holds
     neighbors      forwards a lone event with fewer copies
+    lone           ends the gossip of events that were fired long before a join
     brief          leaves events out of a push/pull that they would not change
     retained       what a push/pull says about retained events
     confirmations  which of our own events a peer is known to have

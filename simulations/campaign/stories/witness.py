@@ -17,8 +17,8 @@ __all__ = ["Witness"]
 
 AGE_STEP = 1.0
 """The ages in a state are whole seconds."""
-SETTLING = 2.0
-"""Seconds from a first contact until a member has learned where each sender's events begin."""
+QUEUE_TIME = 2.0
+"""Seconds after which a sender that lists only itself gives up the gossip of an event."""
 BURST = 0.25
 """A run that begins within this many seconds of the one before need not wait for its sync."""
 BURST_SYNCS = 2
@@ -38,8 +38,6 @@ class _Memory:
     """An earlier process had its name."""
     is_unlisted: bool = False
     """A member that may dial it from its snapshot does not list it."""
-    returned_as_new: bool = False
-    """It had returned before its first contact."""
     contact_at: float = inf
     came_at: float = inf
     """It is owed the events from then on. Set at its first contact."""
@@ -62,12 +60,6 @@ class _Event:
     run_at: dict[str, float] = field(default_factory=dict)
     confirmed_at: float = inf
     """The event took its place at some time between `fired_at` and this."""
-
-
-def _may_be_below_floor(event: _Event, memory: _Memory) -> bool:
-    """Whether a restart can have put a lone sender's Lamport clock behind a newcomer's past."""
-    is_early = event.fired_at < min(event.sender.contact_at, memory.contact_at + SETTLING)
-    return is_early and (event.sender.returned_as_new or memory.returned_as_new)
 
 
 class Witness:
@@ -105,7 +97,6 @@ class Witness:
             self._memories[name] = _Memory(name, has_files, now)
         memory = self._memories[name]
         memory.started_at, memory.has_returned, memory.has_asked = now, has_returned, False
-        memory.returned_as_new |= has_returned and memory.contact_at == inf
         self._removed.pop(name, None)
         for observers in self._removed.values():
             observers.discard(name)
@@ -203,7 +194,8 @@ class Witness:
             return "after_restart"
         if self._memories[event.sender.name] is not event.sender:
             return "namesake"  # the sender's next process lacks the event, and vouches for its name
-        if event.was_alone and (memory.runs or memory.shown):
+        is_given_up = event.fired_at + QUEUE_TIME < min(start, event.sender.contact_at)
+        if event.was_alone and not is_given_up and (memory.runs or memory.shown):
             return "queued"  # until the sender had company, and gossip has no age
         return ""
 
@@ -232,9 +224,6 @@ class Witness:
             owed = [number for number, event in held if event.fired_at >= memory.came_at]
             lacking = [number for number in owed if number not in memory.runs]
             self.covered["events_owed"] += len(owed)
-            if excused := [n for n in lacking if _may_be_below_floor(self._events[n], memory)]:
-                self.covered["losses_below_floor"] += len(excused)
-                lacking = [number for number in lacking if number not in excused]
             if len(lacking) > memory.told:
                 text = f"{memory.name} never ran events {lacking}, and was told of {memory.told}"
                 self.violated("E17", text)

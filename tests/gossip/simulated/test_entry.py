@@ -208,7 +208,69 @@ async def test_a_founder_gets_what_its_first_guest_fired_while_the_network_was_d
     assert site.ran["a"] == ["new"]
 
 
+async def test_a_founder_that_fired_alone_and_restarted_gets_its_first_guests_event(site):
+    await site.start("a", files=True)
+    await site.fire("a", "own")
+    await sleep(1)
+    await site.kill("a")
+    await site.start("a", files=True)
+    await site.start("b")
+    await sleep(1)
+    await site.fire("b", "new")
+
+    await site.join("b", "a")
+    await sleep(10)
+
+    assert site.ran["a"] == ["new"]
+
+
+async def test_an_unsettled_newcomer_gets_the_new_event_of_a_sender_whose_clock_is_behind(site):
+    await site.pool_with_a_past()
+    await site.start("n", "a")
+    site.cut("n")
+    await site.start("s")
+    await sleep(10)
+    await site.fire("s", "new")
+    site.cut("n", "s")
+
+    await site.join("s", "n")
+    await sleep(100)
+
+    assert site.ran["n"] == ["new"]
+
+
+async def test_a_founder_skips_old_events_of_a_guest_whose_clock_was_set_back(site):
+    site.clock_errors["a"] = HOUR
+    await site.start("a")
+    await site.fire("a", "old")
+    site.clock_errors["a"] = 0.0
+    await sleep(30)
+    await site.fire("a", "old")
+    await sleep(30)
+    await site.start("n")
+
+    await site.join("a", "n")
+
+    await site.runs_only_the_next_event("n")
+
+
 # The first contact knows too little
+
+
+async def test_an_event_that_was_fired_alone_reaches_older_members_and_no_newer_one(site):
+    await site.pool("bc")
+    await site.start("a")
+    await site.fire("a", "alone")
+    await sleep(30)
+    await site.start("n", "b")
+    await site.fire("b", "new")
+    await sleep(3)
+
+    await site.join("a", "b")
+    await sleep(3)
+
+    assert site.ran["b"] == site.ran["c"] == ["new", "alone"]
+    assert site.ran["n"] == ["new"]
 
 
 async def test_two_new_machines_that_try_an_event_skip_the_past_of_a_pool_that_they_meet_late(site):

@@ -10,6 +10,7 @@ from gossip.serf.event_log.past import Past
 from gossip.serf.snapshot import Snapshot
 from gossip.serf.user_events.ring import EventRing
 from gossip.wire.state import StateSync
+from simulations.world.world import World
 
 CONFIG = Config.lan("me")
 
@@ -115,3 +116,17 @@ def test_a_dialed_member_with_a_snapshot_skips_only_if_its_driver_says_that_it_i
     past.merge(first, 0.0, ignore_old=False, has_peer=True)
 
     assert past.floor == floor
+
+
+def test_a_pool_with_serf_still_gets_the_gossip_of_an_event_that_was_fired_alone():
+    world = World(1, push_pull_interval=0.0)
+    seed, serf = (world.add(name, plain=True) for name in ("seed", "serf"))
+    world.join(serf, seed)
+    lone = world.add("lone")
+    world.fire(lone, "deploy")
+    world.run(30)
+
+    world.join(lone, seed)
+    world.run(1)
+
+    assert serf.node.stats["events_received"] == 1

@@ -40,6 +40,7 @@ class JoinHistory:
 
     def __init__(self) -> None:
         self._says_member = False
+        self._may_be_member = False  # the file shows a pool, but cannot be trusted or dated
         self.damaged = False
         self.unsaved = False
         self._snapshot: Snapshot | None = None
@@ -56,11 +57,12 @@ class JoinHistory:
         if header:
             # Serf may have used the file since, and its leave resets the event clock.
             reset = not snapshot.event_clock and b"\nevent-clock: " in data
-            is_member = header[2] == b"member" and not reset
+            is_member = self._may_be_member = header[2] == b"member" and not reset
         else:
             # Serf and earlier releases record delivered events only. Without one, the events that
             # the member missed cannot be told from those before its first join.
-            is_member = snapshot.event_clock > 0 and len(set(_ALIVE.findall(data))) > 1
+            self._may_be_member = len(set(_ALIVE.findall(data))) > 1
+            is_member = self._may_be_member and snapshot.event_clock > 0
         self._says_member = is_member and not self.damaged
         if self._says_member:
             self._alone_since = snapshot.event_clock
@@ -72,7 +74,7 @@ class JoinHistory:
         if self._alone_since is not None and self._snapshot is not None:
             has_fired_alone = self._alone_since < self._snapshot.event_clock
             node.past.resume(self._alone_since + 1, has_fired_alone=has_fired_alone)
-        else:
+        elif not self._may_be_member:
             node.past.confirm_new()
 
     def note_contact(self, node: Node) -> None:

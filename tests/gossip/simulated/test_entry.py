@@ -3,10 +3,11 @@
 import asyncio
 import logging
 from asyncio import sleep
+from contextlib import suppress
 
 import pytest
 
-from gossip import Cluster, Config, Workers
+from gossip import Cluster, Config, JoinError, Workers
 from simulations.virtual import VirtualMachine
 
 pytestmark = [pytest.mark.gossip_cluster(nodes=1), pytest.mark.slow]
@@ -205,6 +206,23 @@ async def test_a_founder_gets_what_its_first_guest_fired_while_the_network_was_d
     site.cut()
 
     await sleep(90)
+    assert site.ran["a"] == ["new"]
+
+
+@pytest.mark.parametrize("port", [None, 1], ids=["only itself", "nobody"])
+async def test_a_seed_whose_own_join_reaches_no_other_still_counts_from_its_start(site, port):
+    await site.pool_with_a_past()
+    await site.kill("a")
+    await sleep(60)
+    await site.start("a")
+    host, own_port = site.up["a"].local_address
+    with suppress(JoinError):
+        await site.call("a", "join", [(host, port or own_port)])
+    await sleep(1)
+
+    await site.fire("b", "new")
+    await sleep(200)
+
     assert site.ran["a"] == ["new"]
 
 
@@ -411,3 +429,29 @@ async def test_gossip_of_a_slow_clock_does_not_wait_in_a_pool_that_has_had_event
     await sleep(1)
     assert site.ran["n"] == ["new"]
     assert site.up["n"].node.stats["events_pulled"] == pulls
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        lambda data: data + b"garbage line\n",
+        lambda data: data + bytes(200),
+        lambda data: b"".join(x for x in data.splitlines(keepends=True) if x.startswith(b"alive")),
+    ],
+    ids=["a bad line", "zeros", "as Serf writes it before any event"],
+)
+async def test_a_snapshot_that_only_suggests_a_pool_loses_no_event_of_the_downtime(site, change):
+    await site.pool("bc")
+    file = site.folder / "snapshot"
+    await site.start("a", "b", snapshot=file)
+    await sleep(5)
+    await site.call("a", "close")
+    await sleep(60)
+    await site.fire("b", "new")
+    await sleep(5)
+    file.write_bytes(change(file.read_bytes()))
+
+    await site.start("a", snapshot=file)
+    await sleep(100)
+
+    assert site.ran["a"] == ["new"]

@@ -115,6 +115,19 @@ async def test_a_killed_run_fails_no_later_delivery(pool, stage, is_port_reused)
 
 @pytest.mark.sampled
 @pytest.mark.parametrize("stage", STAGES)
+async def test_a_killed_run_fails_neither_of_two_runs_that_start_together(pool, stage):
+    await kill_a_run(pool, stage)
+
+    async def job(name):
+        await start_run(pool, name)
+        return await pool.call(name, "deliver", "deploy")
+
+    for receipts in await asyncio.gather(job("one"), job("two")):
+        assert receipts.complete
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize("stage", STAGES)
 async def test_a_killed_run_fails_no_later_rotation(pool, stage):
     await kill_a_run(pool, stage)
     await start_run(pool, "job")

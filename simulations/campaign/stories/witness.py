@@ -19,6 +19,8 @@ AGE_STEP = 1.0
 """The ages in a state are whole seconds."""
 QUEUE_TIME = 2.0
 """Seconds after which a sender that lists only itself gives up the gossip of an event."""
+SETTLING = 2.0
+"""Seconds from a first contact until a member has learned where each sender's events begin."""
 BURST = 0.25
 """A run that begins within this many seconds of the one before need not wait for its sync."""
 BURST_SYNCS = 2
@@ -60,6 +62,14 @@ class _Event:
     run_at: dict[str, float] = field(default_factory=dict)
     confirmed_at: float = inf
     """The event took its place at some time between `fired_at` and this."""
+
+
+def _may_be_below_floor(event: _Event, memory: _Memory) -> bool:
+    """Whether both have restarted without files, and the sender fired with its clock reset."""
+    have_forgotten = all(one.has_returned and not one.has_files for one in (event.sender, memory))
+    return (
+        have_forgotten and event.fired_at < event.sender.contact_at < memory.contact_at + SETTLING
+    )
 
 
 class Witness:
@@ -224,6 +234,9 @@ class Witness:
             owed = [number for number, event in held if event.fired_at >= memory.came_at]
             lacking = [number for number in owed if number not in memory.runs]
             self.covered["events_owed"] += len(owed)
+            if excused := [n for n in lacking if _may_be_below_floor(self._events[n], memory)]:
+                self.covered["losses_below_floor"] += len(excused)
+                lacking = [number for number in lacking if number not in excused]
             if len(lacking) > memory.told:
                 text = f"{memory.name} never ran events {lacking}, and was told of {memory.told}"
                 self.violated("E17", text)

@@ -317,6 +317,21 @@ async def test_two_new_machines_that_reboot_before_they_meet_the_pool_skip_its_p
     await site.runs_only_the_next_event("m")
 
 
+async def test_two_new_machines_that_try_an_event_and_reboot_skip_the_past_of_the_pool(site):
+    await site.pool_with_a_past()
+    await site.pool("nm", files=True)
+    await site.fire("n", "trial")
+    await sleep(5)
+    await site.call("m", "close")
+    await sleep(20)
+    await site.start("m", files=True)
+    await sleep(20)
+
+    await site.join("m", "a")
+
+    await site.runs_only_the_next_event("m")
+
+
 async def test_a_newcomer_that_is_cut_off_just_after_its_join_skips_the_past(site):
     await site.pool_with_a_past()
     await site.start("n", "a")

@@ -470,3 +470,35 @@ async def test_a_snapshot_that_only_suggests_a_pool_loses_no_event_of_the_downti
     await sleep(100)
 
     assert site.ran["a"] == ["new"]
+
+
+async def test_a_member_with_seeds_whose_snapshot_is_cut_off_skips_the_past(site):
+    await site.pool_with_a_past()
+    file = site.folder / "snapshot"
+    await site.start("n", "a", snapshot=file)
+    await sleep(5)
+    await site.call("n", "close")
+    file.write_bytes(file.read_bytes()[:40])
+    await site.start("n", snapshot=file)
+
+    await site.join("n", "n")
+
+    await site.runs_only_the_next_event("n", after=100)
+
+
+async def test_a_founder_whose_fast_clock_is_set_while_it_is_off_loses_nothing(site):
+    await site.pool("ab")
+    site.clock_errors["n"] = 300.0
+    await site.start("n", "a", files=True)
+    await site.fire("a", "first")
+    await sleep(5)
+    await site.call("n", "close")
+    site.clock_errors.clear()
+    await site.start("job", "a")
+    await site.fire("job", "new")
+    await sleep(400)
+
+    await site.start("n", "a", files=True)
+    await sleep(90)
+
+    assert site.ran["n"] == ["new"]

@@ -19,8 +19,6 @@ AGE_STEP = 1.0
 """The ages in a state are whole seconds."""
 QUEUE_TIME = 2.0
 """Seconds after which a sender that lists only itself gives up the gossip of an event."""
-SETTLING = 2.0
-"""Seconds from a first contact until a member has learned where each sender's events begin."""
 BURST = 0.25
 """A run that begins within this many seconds of the one before need not wait for its sync."""
 BURST_SYNCS = 2
@@ -65,11 +63,9 @@ class _Event:
 
 
 def _may_be_below_floor(event: _Event, memory: _Memory) -> bool:
-    """Whether both have restarted without files, and the sender fired with its clock reset."""
-    have_forgotten = all(one.has_returned and not one.has_files for one in (event.sender, memory))
-    return (
-        have_forgotten and event.fired_at < event.sender.contact_at < memory.contact_at + SETTLING
-    )
+    """Whether a member has restarted without files, and the sender's event clock was behind."""
+    has_forgotten = memory.has_returned and not memory.has_files
+    return has_forgotten and event.fired_at < event.sender.contact_at
 
 
 class Witness:

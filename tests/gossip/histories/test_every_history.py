@@ -31,7 +31,7 @@ EXCUSED = {
         "UNLISTED": 62,
         "UNPRUNED": 1,
         "NO_HOLDER": 56,
-        "BEFORE_JOIN": 27,
+        "BEFORE_JOIN": 15,
     },
     "3 quick steps with a past": {
         "UNHEARD": 24,
@@ -40,7 +40,7 @@ EXCUSED = {
         "UNLISTED": 62,
         "UNPRUNED": 1,
         "NO_HOLDER": 56,
-        "BEFORE_JOIN": 27,
+        "BEFORE_JOIN": 16,
     },
     "4 slow steps": {
         "UNHEARD": 137,
@@ -48,7 +48,7 @@ EXCUSED = {
         "UNORDERED": 9,
         "UNLISTED": 150,
         "NO_HOLDER": 378,
-        "BEFORE_JOIN": 50,
+        "BEFORE_JOIN": 34,
     },
 }
 """How many histories of each search need an excuse, if any do."""

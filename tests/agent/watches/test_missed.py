@@ -10,6 +10,7 @@ import signal
 import sys
 import threading
 from contextlib import asynccontextmanager
+from functools import partial
 from typing import TYPE_CHECKING
 
 import pytest
@@ -224,7 +225,7 @@ async def test_a_busy_event_handler_gets_the_last_event_of_each_burst(
 ) -> None:
     monkeypatch.setattr(handler_queue, "QUEUE", queue)
     file, fast, gate = tmp_path / "told", tmp_path / "fast", tmp_path / "gate"
-    send = one.agent.user_events.sender.fire_serf
+    send = partial(one.agent.user_events.sender.fire_serf, coalesce=True)
     async with handling(one, f"user={busy(file, gate)}", f"user=cat >>{fast}"):
         await send("a", b"0", coalesce=False)
         await eventually(lambda: told(file))

@@ -138,7 +138,7 @@ def test_only_the_end_of_a_short_split_may_name_the_larger_side(record, rules):
 FOUND = {
     "both sides tell": (
         Plan(
-            2,
+            0,
             NAMES,
             (Fault(Kind.SPLIT, ("m1", "m2", "m3", "m7"), 7, twist=Twist.CLOCK, is_muted=True),),
         ),

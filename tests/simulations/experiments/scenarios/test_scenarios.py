@@ -128,8 +128,10 @@ def test_a_seed_gives_the_same_numbers_again(name) -> None:
     scenario = SCENARIOS[name]
     case = scenario.sizes[Size.TINY].cases[0] | {"nodes": 12}  # tiny pools can tie across seeds
 
-    assert scenario.run(case, 3) == scenario.run(case, 3)
-    assert scenario.run(case, 3) != scenario.run(case, 4)
+    numbers = scenario.run(case, 3)
+
+    assert scenario.run(case, 3) == numbers
+    assert any(scenario.run(case, seed) != numbers for seed in (4, 5))  # two can still tie
 
 
 # Running

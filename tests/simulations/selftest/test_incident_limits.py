@@ -146,7 +146,7 @@ FOUND = {
     ),
     "the smaller side has lost one member": (
         Plan(
-            76,
+            57,
             NAMES[:7],
             (Fault(Kind.SPLIT, ("m1", "m4", "m5"), 7.6, twist=Twist.RESTART, is_muted=True),),
         ),

@@ -48,7 +48,10 @@ def test_a_failure_has_its_true_cause_or_none(fault, phrase):
         assert set() < set(change.accusers) <= {host.name for host in scene.others}
         assert (change.source in scene.hosts) == (change.way == "gossip")
         text, step = tell(change)
-        assert phrase in text or (change.probe is None and "-ask" in step)
+        # An observer that got no packet from the victim cannot tell that the cut is one-way.
+        is_unheard = phrase == "heard nothing" and "paused or cut off" in text
+        assert phrase in text or is_unheard or (change.probe is None and "-ask" in step)
+    assert any(phrase in tell(change).text for change in changes)
 
 
 @pytest.mark.slow

@@ -311,11 +311,12 @@ async def test_a_copied_node_id_is_refused_on_both_sides(
 async def test_strict_merge_keeps_plain_serf_nodes_out(plain: Cluster) -> None:
     host, port = plain.local_address
     async with running("a") as a, running("b", strict_merge=True) as b:
-        assert (await a.put(f"/v1/agent/join/{host}:{port}")).status == 200
         answer = await b.put(f"/v1/agent/join/{host}:{port}")
         assert answer.status == 500
         assert "Member 'plain' part of wrong datacenter ''" in answer.text
         assert await statuses(b) == {"b": 1}
+        # Only now, because the plain node would tell b of this agent.
+        assert (await a.put(f"/v1/agent/join/{host}:{port}")).status == 200
 
 
 async def test_a_plain_serf_node_never_enters_the_wan_pool(plain: Cluster) -> None:

@@ -139,15 +139,24 @@ async def test_a_new_cursor_and_its_folders_are_synced_once_and_off_the_loop(tmp
     assert threading.current_thread() not in threads
 
 
-async def test_many_new_cursors_share_their_syncs(tmp_path, synced):
+async def test_many_new_cursors_share_their_syncs(tmp_path, synced, monkeypatch):
     """With one sync each, a slow disk would delay the last files beyond an early stop."""
+    all_written, sync = threading.Event(), os.fsync
+
+    def slow_for_the_folder(descriptor):
+        if Path(f"/proc/self/fd/{descriptor}").readlink().name == "log.cursors":
+            all_written.wait(20)
+        sync(descriptor)
+
+    monkeypatch.setattr(os, "fsync", slow_for_the_folder)
     cluster = Cluster(config("member"), event_log=tmp_path / "log")
     for number in range(30):
         cluster.on_event(f"job{number}", asyncio.Queue().put)
     async with cluster:
+        await eventually(lambda: len(list(tmp_path.glob("log.cursors/*-1"))) == 30)
+        all_written.set()
         await cluster.deliver("job29", handled=True)
 
-    assert len(list(tmp_path.glob("log.cursors/*-1"))) == 30
     assert 1 <= [path.name for path, _ in synced].count("log.cursors") <= 4
 
 

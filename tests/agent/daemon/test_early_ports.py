@@ -14,7 +14,7 @@ from simulations.local.wait import eventually
 from tests.support.prerequisites import require_process_namespace
 
 HELD_AT_AIOHTTP = """
-import signal, sys
+import select, signal, sys
 from agent.cli import main
 
 def hold(event, arguments):
@@ -26,8 +26,9 @@ def hold(event, arguments):
 sys.addaudithook(hold)
 sys.exit(main())
 """
+# Python runs no handler for a signal that comes just before a call blocks, until that call returns.
 HELD_AT_CONFIG = HELD_AT_AIOHTTP.replace("aiohttp", "agent.config.parse").replace(
-    "signal.sigwait({signal.SIGUSR1})", "sys.stdin.read()"
+    "signal.sigwait({signal.SIGUSR1})", "while not select.select([0], [], [], 0.05)[0]: pass"
 )
 LOADING_AGENT = [sys.executable, "-c", HELD_AT_CONFIG, "agent", "-dev"]
 

@@ -28,7 +28,7 @@ from tests.simulations.cluster.test_verdicts import plan_data, saved
 RESTART = {"at": 2, "do": "restart", "nodes": C}
 SKIPS_AN_EVENT = (
     {"at": 1, "do": "partition", "nodes": C, "seconds": 3},
-    RESTART,
+    RESTART | {"at": 3},  # a later event would be shown to be new by its date and age
     {"at": 3, "do": "fire", "nodes": A, "name": "deploy"},
 )
 MISSING = f"the event deploy of second 3.0 never reached {C}"
@@ -76,8 +76,8 @@ def test_the_expectation_that_the_verdict_suggests_fails_the_run(tmp_path, capsy
 
 @pytest.mark.slow
 def test_an_event_that_is_missing_only_in_another_seed_is_named(tmp_path, capsys):
-    partition, _, fire = SKIPS_AN_EVENT
-    path = saved(tmp_path, partition, RESTART | {"nodes": "random:1"}, fire)
+    partition, restart, fire = SKIPS_AN_EVENT
+    path = saved(tmp_path, partition, restart | {"nodes": "random:1"}, fire)
 
     status, output, data, _ = command("run", tmp_path, capsys, path, "--seeds", "4")
 

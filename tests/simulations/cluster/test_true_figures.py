@@ -28,7 +28,7 @@ from tests.simulations.cluster.test_verdicts import plan_data, saved
 RESTART = {"at": 2, "do": "restart", "nodes": C}
 SKIPS_AN_EVENT = (
     {"at": 1, "do": "partition", "nodes": C, "seconds": 3},
-    RESTART | {"at": 3},  # a later event would be shown to be new by its date and age
+    RESTART | {"at": 2.9},  # an event a second later would be shown to be new by its date and age
     {"at": 3, "do": "fire", "nodes": A, "name": "deploy"},
 )
 MISSING = f"the event deploy of second 3.0 never reached {C}"

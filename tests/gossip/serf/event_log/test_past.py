@@ -51,6 +51,33 @@ def test_a_newcomer_skips_the_events_before_its_first_contact(dials):
     assert not member.past.excludes(600)
 
 
+@pytest.mark.parametrize(("listed", "floor"), [({"bob": 1}, 1), ({}, 4)], ids=["known", "stranger"])
+def test_a_late_answer_raises_the_floor_only_if_no_state_has_listed_its_sender(listed, floor):
+    past = start().past
+    past.set_epoch(1000.0, 0.0, ())
+    past.merge(state(1), 0.0, ignore_old=True, has_peer=True)
+    routine = StateSync(1, {"ann": 1, **listed}, [], 1, [], 1, sender="ann")
+    past.merge(routine, 1.0, ignore_old=False, has_peer=True)
+
+    late = StateSync(1, {"bob": 1}, [], 4, [], 1, sender="bob", digest=b"digest")
+    past.merge(late, 9.0, ignore_old=True, has_peer=True)
+
+    assert past.floor == floor
+
+
+def test_a_late_answer_still_raises_the_floor_if_it_lists_members_that_no_answer_did():
+    past = start().past
+    past.set_epoch(1000.0, 0.0, ())
+    past.merge(state(1), 0.0, ignore_old=True, has_peer=True)
+    pool = {"bob": 1, "cat": 1}
+    past.merge(StateSync(1, pool, [], 4, [], 1, sender="cat"), 1.0, ignore_old=False, has_peer=True)
+
+    late = StateSync(1, pool, [], 4, [], 1, sender="bob", digest=b"digest")
+    past.merge(late, 9.0, ignore_old=True, has_peer=True)
+
+    assert past.floor == 4
+
+
 def test_a_settled_member_has_no_floor():
     past = start().past
     past.merge(state(600), 0.0, ignore_old=True, has_peer=True)

@@ -295,10 +295,13 @@ def test_other_exits_and_errors_fail_only_the_run(body, on_signal):
     assert run(HANDLER.format(body=body, on_signal=on_signal)) == ["failed"]
 
 
-def test_a_member_that_exits_while_it_receives_a_packet_leaves(peer):
-    program = """
+@pytest.mark.parametrize("reopens_after", [0.0, 0.1], ids=["at once", "after the farewell"])
+def test_a_member_that_exits_while_it_receives_a_packet_leaves(peer, reopens_after):
+    program = f"""
+    from gossip.driver import datagrams
     from gossip.serf.node import Node
 
+    datagrams.REOPEN_DELAYS = ({reopens_after},)
     receive = Node.receive_packet
 
     def receive_with_signal(*args):

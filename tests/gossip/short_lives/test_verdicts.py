@@ -128,6 +128,22 @@ async def test_a_killed_run_fails_neither_of_two_runs_that_start_together(pool, 
 
 @pytest.mark.sampled
 @pytest.mark.parametrize("stage", STAGES)
+async def test_a_killed_run_fails_no_run_while_its_successor_leaves(pool, stage):
+    await kill_a_run(pool, stage)
+    await start_run(pool, "successor")
+    closing = pool.call("successor", "close")
+    await until(lambda: pool["a"].member("successor").status is MemberStatus.LEFT)
+
+    await start_run(pool, "job")
+    receipts = await pool.call("job", "deliver", "deploy")
+
+    assert pool["job"].local_address != pool["successor"].local_address
+    assert (receipts.complete, sorted(receipts.members)) == (True, ["a", "b", "c", "job"])
+    await closing
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize("stage", STAGES)
 async def test_a_killed_run_fails_no_later_rotation(pool, stage):
     await kill_a_run(pool, stage)
     await start_run(pool, "job")

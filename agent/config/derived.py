@@ -136,6 +136,10 @@ class UncheckedConfig(AgentSettings):
             return None
         return Path(self.data_dir) / "serf" / f"{pool}.snapshot"
 
+    def owner_path(self, pool: str) -> Path | None:
+        """Return the file that records whose the files of pool ``local`` or ``remote`` are."""
+        return self.local_dir and self.local_dir / ("owner" if pool == "local" else "owner-wan")
+
     @property
     def events_dir(self) -> Path | None:
         """The folder of the event log and its readers' cursors, if they are stored."""

@@ -96,7 +96,8 @@ _PROFILES: Mapping[str, Mapping[str, Any]] = {
 
 def _bind(text: str) -> dict[str, Any]:
     ip, port = _split_port(text)
-    return {"bind_addr": ip or _EVERYWHERE} | ({"ports.serf_lan": port} if port else {})
+    # A port alone, as in "$UNSET:7946", is no choice of an address; see `agent.config.exposure`.
+    return ({"bind_addr": ip} if ip else {}) | ({"ports.serf_lan": port} if port else {})
 
 
 def _advertise(text: str) -> dict[str, Any]:

@@ -4,17 +4,17 @@ Each pool has its own keyring, and a member of either pool may use the server po
 fills a missing keyring, and may have been removed or retired since the agent's first start.
 
 So a WAN pool that is added later inherits the LAN pool's keys. No other pool does, because a keyring
-may have been deleted or supplied on purpose. Those cases get a warning at most.
+may have been deleted or supplied on purpose. `agent.config.exposure` decides whether such a
+pool may start in plain text, and then it gets a warning.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-import os
 from typing import TYPE_CHECKING
 
-from agent.pools.owner import WAN_RECORD
+from agent.config.last_start import has_wan_files
 from gossip.driver.keyring_file import create_keyring
 from gossip.wire.keyring import fingerprint
 
@@ -50,12 +50,7 @@ def _inherits(config: AgentConfig, lan: Pool) -> bool:
         return False
     if config.gossip_keys and not directory.is_configured_key_retired:
         return False
-    files_of_wan = (
-        config.keyring_path("remote"),
-        config.snapshot_path("remote"),
-        config.local_dir and config.local_dir / WAN_RECORD,
-    )
-    return not any(path and os.path.lexists(path) for path in files_of_wan)
+    return not has_wan_files(config)
 
 
 class KeyWarnings:

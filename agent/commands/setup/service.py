@@ -69,11 +69,7 @@ _WITHOUT_SERVICE = "-dir=DIR sets up an agent in one folder, without a service"
 
 def service_files(may_write: Sequence[str], may_restart: Sequence[str]) -> list[File]:
     """Plan the unit, and the files that let handlers write to folders and restart units."""
-    unit = _example(_UNIT)
-    # The flag would override `expect_back` of the configuration.
-    unit = re.sub(r"# Remove -expect-back.*\n| -expect-back=\w+", "", unit)
-    unit = unit.replace("/opt/gossip-agent/bin/gossip", " ".join(map(_quoted, _program())))
-    files = [File(_UNITS / _UNIT, unit)]
+    files = [_former_unit() or _unit()]
     if folders := sorted({_folder(text) for text in may_write}):
         paths = " ".join(_quoted(f"-{folder}") for folder in folders)
         drop_in = _example("systemd/deploy.conf").replace("-/srv/web", paths)
@@ -86,7 +82,12 @@ def service_files(may_write: Sequence[str], may_restart: Sequence[str]) -> list[
 
 
 def service_warnings(may_restart: Sequence[str]) -> Iterator[str]:
-    """Say how to get the rights that an earlier run did not grant."""
+    """Say how to get what an earlier run did not install."""
+    if unit := _former_unit():
+        yield (
+            f"{unit.path} is kept, although `systemctl reload` succeeds with it for an invalid file."
+            " For the better unit, remove it and run this again"
+        )
     kept = _rules_in_place(may_restart) if may_restart else None
     if kept and _VERBS not in kept.text:
         others = "" if _FORMER_VERBS[0] in kept.text else ", reloads or aliases"
@@ -105,6 +106,20 @@ def service_warnings(may_restart: Sequence[str]) -> Iterator[str]:
             f"handlers have no home, as {home} does not exist. If they need one, stop the agent,"
             f" run `sudo usermod --home {HOME} {USER}`, and run this again"
         )
+
+
+def _unit() -> File:
+    # The flag would override `expect_back` of the configuration.
+    text = re.sub(r"# Remove -expect-back.*\n| -expect-back=\w+", "", _example(_UNIT))
+    program = " ".join(map(_quoted, _program()))
+    return File(_UNITS / _UNIT, text.replace("/opt/gossip-agent/bin/gossip", program))
+
+
+def _former_unit() -> File | None:
+    """Return the unit of 0.9.8 and earlier, if the disk has it. It lacks the first `ExecReload`."""
+    unit = _unit()
+    former = unit._replace(text=re.sub(r"#.*\nExecReload=.*\n", "", unit.text, count=1))
+    return former if is_in_place(former) else None
 
 
 def _rules(units: Iterable[str], verbs: str = _VERBS) -> File:

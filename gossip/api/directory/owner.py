@@ -92,6 +92,11 @@ class Owner(NamedTuple):
     late_tags: tuple[str, ...] = ()
     retired: tuple[str, ...] = ()
 
+    @property
+    def insists_on_keys(self) -> bool:
+        """Whether it had a key, and rejected plain text. The next start must not run without one."""
+        return bool(self.keys) and self.verifies
+
 
 class Change(NamedTuple):
     """How a start differs from the record.

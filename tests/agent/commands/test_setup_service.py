@@ -12,6 +12,7 @@ from agent.commands.setup.service import service_files, service_warnings
 from agent.commands.support.base import CommandError
 from tests import ROOT
 
+EXAMPLE_UNIT = ROOT / "docs/examples/gossip-agent.service"
 RULE_OF_0_6_0 = """\
 // A polkit rule: the agent's user may restart cache.service, and gains no other right.
 polkit.addRule(function (action, subject) {
@@ -38,7 +39,7 @@ def machine(tmp_path, monkeypatch):
 
     monkeypatch.setattr(service, "_run", run)
     monkeypatch.setattr("pwd.getpwnam", lambda name: SimpleNamespace(pw_dir=state.homes[name]))
-    for name in ("_RULES", "_RUNS_SYSTEMD"):
+    for name in ("_RULES", "_RUNS_SYSTEMD", "_UNITS"):
         monkeypatch.setattr(service, name, tmp_path)
     return state
 
@@ -60,6 +61,29 @@ def test_the_unit_runs_this_installation_and_leaves_expect_back_to_the_files(tmp
 
     assert f'\nExecStart="{tmp_path}/100%% mine/gossip" agent -config-dir' in unit.text
     assert "expect-back" not in unit.text
+
+
+def test_a_reload_first_validates_with_the_flags_of_the_start():
+    for text in (service_files([], [])[0].text, EXAMPLE_UNIT.read_text()):
+        (start,) = re.findall("^ExecStart=(.*)", text, re.MULTILINE)
+        check, signal = re.findall("^ExecReload=(.*)", text, re.MULTILINE)
+
+        assert check == start.replace(" agent -", " validate -quiet -")
+        assert "kill -HUP" in signal
+
+
+def test_a_unit_whose_reload_checks_nothing_is_kept_until_it_is_removed():
+    unit, _ = service_files([], [])
+    unit.path.write_text(re.sub("ExecReload=.* validate .*\n", "", unit.text))
+
+    assert unit.path not in [file.path for file in missing_files(service_files([], []))]
+    (warning,) = service_warnings([])
+    assert "`systemctl reload` succeeds" in warning
+    assert warning.endswith("remove it and run this again")
+
+    unit.path.unlink()
+    assert unit in missing_files(service_files([], []))
+    assert not list(service_warnings([]))
 
 
 def test_names_stay_text():

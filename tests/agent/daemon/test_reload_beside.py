@@ -88,17 +88,20 @@ async def test_a_definition_that_moves_from_a_file_survives_a_restart(tmp_path, 
 @pytest.mark.parametrize(
     ("kind", "body"), [("service", {"Name": "web", "Check": SCRIPT}), ("check", SCRIPT)]
 )
-async def test_no_script_check_outlasts_the_reload_that_forbids_it(tmp_path, disk, kind, body):
+async def test_no_script_check_runs_after_the_reload_that_forbids_it(tmp_path, disk, kind, body):
     settings = {"data_dir": str(tmp_path), "enable_script_checks": True}
     async with running(**settings) as one:
         async with saving(one, disk, kind, body):
             reloading = await begin_reload(one, enable_script_checks=False)
         await reloading
-        assert await listed(one, "check") == {}
+        (check,) = (await listed(one, "check")).values()
+        assert (check["Type"], check["Status"]) == ("unusable", "critical")
+        assert [check.runner for check in one.agent.local.checks] == [None]
         assert await register(one, kind, body) != 200
 
     async with running(**settings) as one:
-        assert await listed(one, "check") == {}
+        (check,) = (await listed(one, "check")).values()
+        assert check["Type"] == "script"
 
 
 async def test_a_slow_certificate_holds_up_no_registration(monkeypatch):

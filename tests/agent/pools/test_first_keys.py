@@ -44,6 +44,13 @@ def run_and_rotate(machines, **settings):
     machines.stop("a")
 
 
+def turn_off_unless(machines, encrypt):
+    """Without a key, a pool that has lost its keyring starts only after this step."""
+    if not encrypt:
+        machines.start("a", **SERVER, encrypt_verify_incoming=False)
+        machines.stop("a")
+
+
 def keyring(machines, pool):
     return machines.data_dir("a") / f"serf/{pool}.keyring"
 
@@ -99,6 +106,8 @@ def test_a_client_that_has_moved_still_knows_its_retired_key(machines):
 def test_a_lost_keyring_gets_a_warning_about_its_own_pool(machines, caplog, file, pool, encrypt):
     run_and_rotate(machines, **SERVER)
     keyring(machines, file).unlink()
+    turn_off_unless(machines, encrypt)
+    caplog.clear()
     machines.start("a", **SERVER, encrypt=encrypt)
 
     text = f"The {pool} pool {'has a retired gossip key' if encrypt else 'is not encrypted'}"
@@ -143,6 +152,7 @@ def test_deleting_the_inherited_keyring_is_the_way_back(machines, encrypt):
     machines.start("a", **SERVER, encrypt=encrypt)
     machines.stop("a")
     keyring(machines, "remote").unlink()
+    turn_off_unless(machines, encrypt)
     machines.start("a", **SERVER, encrypt=encrypt)
     assert [text[:12] for text in warnings(machines)] == ["The WAN pool"]
     machines.start("b", **SERVER, encrypt=encrypt, datacenter="other")
@@ -153,6 +163,7 @@ def test_deleting_the_inherited_keyring_is_the_way_back(machines, encrypt):
 def test_the_loss_of_all_keyrings_is_reported(machines, caplog, encrypt):
     run_and_rotate(machines, **SERVER)
     shutil.rmtree(machines.data_dir("a") / "serf")
+    turn_off_unless(machines, encrypt)
     machines.start("a", **SERVER, encrypt=encrypt)
     assert ("gossip is no longer encrypted" in caplog.text) == (not encrypt)
     assert len(warnings(machines)) == (2 if encrypt else 0)

@@ -27,6 +27,10 @@ ALL = "0.0.0.0"
 LAN = "172.18.0.5/16 dev eth0"
 
 
+def everywhere(name):
+    return Config.lan(name, bind=ALL, port=0)
+
+
 @pytest.fixture(autouse=True)
 def _clean() -> Iterator[None]:
     """Every test begins and ends with interfaces that have no address."""
@@ -97,7 +101,7 @@ async def test_loopback_is_announced_with_a_warning_where_there_is_nothing_else(
 
 
 async def test_the_address_of_a_network_that_comes_later_is_announced() -> None:
-    async with Cluster(Config.lan("x", port=0)) as cluster:
+    async with Cluster(everywhere("x")) as cluster:
         assert cluster.local_address[0] == "127.0.0.1"
         changes = cluster.subscribe(kinds=(MemberUpdated,))
 
@@ -121,7 +125,7 @@ def dropped_notices() -> int:
 
 
 async def test_the_address_is_followed_after_a_burst_of_changes() -> None:
-    async with Cluster(Config.lan("x", port=0)) as cluster:
+    async with Cluster(everywhere("x")) as cluster:
         routes = (f"route add 100.70.{n // 250}.{n % 250}/32 dev eth1" for n in range(3000))
         ip(f"addr add {LAN}", *routes, "route flush dev eth1")
         assert dropped_notices()
@@ -134,7 +138,7 @@ async def test_the_address_is_followed_after_a_burst_of_changes() -> None:
 
 async def test_address_does_not_change_once_peers_know_it(caplog: pytest.LogCaptureFixture) -> None:
     """Peers would treat an address change as a name conflict."""
-    async with Cluster(Config.lan("x", port=0)) as one, Cluster(Config.lan("y", port=0)) as two:
+    async with Cluster(everywhere("x")) as one, Cluster(everywhere("y")) as two:
         await two.join([address(one)])
         await until_alive([one, two], {"x", "y"})
 
@@ -173,7 +177,7 @@ async def test_an_address_that_is_gone_is_replaced_in_both_pools_and_the_catalog
 
 async def test_a_brief_absence_or_a_second_address_changes_nothing() -> None:
     ip(f"addr add {LAN}", "route add default via 172.18.0.1")
-    async with Cluster(Config.lan("x", port=0)) as cluster:
+    async with Cluster(everywhere("x")) as cluster:
         watcher = internals.own_address(cluster)
         ip("addr add 10.1.0.5/24 dev eth1", "route replace default via 10.1.0.1")
         ip("addr flush dev eth0")
@@ -189,7 +193,7 @@ async def test_a_brief_absence_or_a_second_address_changes_nothing() -> None:
 async def test_the_address_of_a_bridge_is_announced_only_until_the_default_route_is_back() -> None:
     uplink = f"addr add {LAN}", "route add default via 172.18.0.1"
     ip(*uplink, "addr add 10.1.0.5/24 dev eth1")
-    async with Cluster(Config.lan("x", port=0)) as cluster:
+    async with Cluster(everywhere("x")) as cluster:
         ip("addr flush dev eth0")
         await eventually(lambda: cluster.local_address[0] == "10.1.0.5")
 
@@ -203,7 +207,7 @@ async def test_without_a_clear_replacement_an_agent_exits_and_a_cluster_warns(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     ip(f"addr add {LAN}")
-    async with running("web", bind_addr=ALL) as web, Cluster(Config.lan("x", port=0)) as cluster:
+    async with running("web", bind_addr=ALL) as web, Cluster(everywhere("x")) as cluster:
         ip("addr add 10.1.0.5/24 dev eth1", "addr add 10.2.0.5/24 dev eth1", "addr flush dev eth0")
 
         async with asyncio.timeout(10):

@@ -1,0 +1,68 @@
+"""Reads what earlier starts have left in the data directory.
+
+It writes and locks nothing, so it works before a start and beside a running agent. A file that
+cannot be read counts as missing, and the start reports it. The readers are imported late, because
+an agent with a key needs none of them before it opens its ports.
+"""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from agent.config.schema import AgentConfig
+    from gossip.api.directory.owner import Owner
+
+__all__ = ["former_peers", "has_wan_files", "last_owner"]
+
+
+def last_owner(config: AgentConfig, pool: str) -> Owner | None:
+    """Return the record of the last start of pool ``local`` (LAN) or ``remote`` (WAN)."""
+    if not (content := _content(config.owner_path(pool))):
+        return None
+    from gossip.api.directory.owner import Owner  # noqa: PLC0415
+    from gossip.system.record_file import intact_records  # noqa: PLC0415
+
+    with suppress(OSError, IndexError):
+        return intact_records(content, Owner)[-1]
+    return None
+
+
+def has_wan_files(config: AgentConfig) -> bool:
+    """Whether the WAN pool has run before, or was given a keyring."""
+    files = (config.keyring_path, config.snapshot_path, config.owner_path)
+    return any(map(os.path.lexists, filter(None, (path_of("remote") for path_of in files))))
+
+
+def former_peers(config: AgentConfig) -> list[str]:
+    """Return the IP addresses of the peers in the snapshots, and the one at which they knew us.
+
+    Peers that have left count too: each client leaves when its service stops for an upgrade.
+    """
+    hosts: list[str] = []
+    for pool, suffix in (("local", ""), ("remote", f".{config.datacenter}")):
+        if not (content := _content(config.snapshot_path(pool))):
+            continue
+        from gossip.serf.snapshot import mentioned_members  # noqa: PLC0415
+
+        peers = mentioned_members(content)
+        own = peers.pop(config.node_name + suffix, None)
+        if owner := last_owner(config, pool):  # a container has a new name after each replacement
+            own = peers.pop(owner.name, own)
+            for name in owner.former_names:
+                peers.pop(name, None)
+        hosts += filter(None, peers.values())
+        if peers and own:
+            hosts.append(own)
+    return hosts
+
+
+def _content(path: Path | None) -> bytes:
+    with suppress(OSError, ValueError):
+        if path is not None and path.is_file():
+            return path.read_bytes()
+    return b""

@@ -20,6 +20,7 @@ class Tokens:
 
     def __init__(self) -> None:
         self._entries: dict[bytes, TokenEntry] = {}
+        self._modify_indexes: frozenset[int] | None = None
 
     def __len__(self) -> int:
         return len(self._entries)
@@ -32,10 +33,18 @@ class Tokens:
         """Return every token, sorted by ID."""
         return sorted(self._entries.values(), key=lambda token: token.id)
 
+    def modify_indexes(self) -> frozenset[int]:
+        """Return the modify index of every token. Each agent asks for them, so they are cached."""
+        if self._modify_indexes is None:
+            self._modify_indexes = frozenset(one.modify_index for one in self._entries.values())
+        return self._modify_indexes
+
     def put(self, token: TokenEntry) -> None:
         """Add or replace a token."""
         self._entries[digest(token.id)] = token
+        self._modify_indexes = None
 
     def remove(self, token_id: str) -> None:
         """Remove a token."""
         del self._entries[digest(token_id)]
+        self._modify_indexes = None

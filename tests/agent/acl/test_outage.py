@@ -65,7 +65,6 @@ async def in_outage(policy="extend-cache"):
     return acl, link
 
 
-@pytest.mark.promise("Under `extend-cache`, those rights may be of any age.")
 @pytest.mark.parametrize(
     ("policy", "token", "expected"),
     [

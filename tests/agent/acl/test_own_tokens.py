@@ -324,7 +324,8 @@ def test_a_secret_is_read_as_people_save_it(tmp_path, form, encoding):
         ({"entry": {"secret": CI.secret}}, "unknown"),
         ({"entry": {"name": ""}}, "name must"),
         ({"entry": {"rules": "event {"}}, "parse"),
-        ({"entry": {"rules": 'event_prefix "" { policy = "deny" }'}}, "event_prefix; leave out"),
+        ({"entry": {"rules": 'event_prefix "" { policy = "read" }'}}, "event_prefix; leave out"),
+        ({"entry": {"rules": 'events "" { policy = "deny" }'}}, "unknown words: events"),
         ({"http_tokens": None, "http_config": {"trust_local": False}}, "needs http_tokens"),
         ({"copies": 2}, "same name"),
         ({"acl_token": CI.secret}, "shares its secret"),
@@ -336,6 +337,15 @@ def test_a_mistake_is_refused_without_showing_the_secret(tmp_path, mistake, reas
     with pytest.raises(AgentConfigError, match=reason) as caught:
         configured(tmp_path, **{"content": CI.secret.encode()} | mistake)
     assert "secret-of" not in str(caught.value)
+
+
+async def test_a_deny_in_a_newer_rule_is_obeyed(tmp_path):
+    rules = 'event "" { policy = "write" } event_prefix "deploy" { policy = "deny" }'
+    config = configured(tmp_path, CI.secret.encode(), {"rules": rules})
+    async with running(http_tokens=config.http_tokens) as one:
+        for name, status in (("deploy-web", 403), ("restart", 200)):
+            answer = await remote(one, f"/v1/event/fire/{name}", CI.secret, method="PUT")
+            assert answer.status == status
 
 
 def test_an_empty_list_still_requires_a_token(tmp_path):

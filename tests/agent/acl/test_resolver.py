@@ -7,6 +7,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
+from gossip.errors import GossipError
 from tests.support.agents import eventually, raw_exchange, running
 from tests.support.forwarding import KEY, encrypted, join, join_wan, server
 from tests.support.tls import PROVED, Certificates
@@ -178,3 +179,26 @@ async def test_tokens_stay_out_of_logs_and_errors(secondary, caplog):
     for text in (caplog.text, *map(bytes.decode, errors)):
         assert "s3cret" not in text
         assert "master" not in text
+
+
+@pytest.mark.slow
+async def test_a_destroyed_token_does_not_return_in_an_outage(primary, secondary, monkeypatch):
+    monkeypatch.setattr("agent.acl.resolver.MIN_CHECK_INTERVAL", 0.01, raising=False)
+    await put(primary, "acl/create", {"ID": "gone", "Rules": APP})
+    async with secondary(acl_ttl=0.01) as two:
+        forwarder, answered = two.agent.forwarder, []
+        request = forwarder.request
+
+        async def recorded(*args, **options):
+            answered.append(await request(*args, **options))
+            return answered[-1]
+
+        async def down(*_args, **_options):
+            raise GossipError("no route")
+
+        assert [await status(two, token) for token in ("app", "gone")] == [200, 200]
+        await primary.put("/v1/acl/destroy/gone?token=master")
+        monkeypatch.setattr(forwarder, "request", recorded)
+        await eventually(lambda: any(b'"outdated"' in one.body for one in answered))
+        monkeypatch.setattr(forwarder, "request", down)
+        assert [await status(two, token) for token in ("app", "gone")] == [200, 403]

@@ -91,7 +91,7 @@ def test_errors_change_nothing_and_hide_the_id(acl, token, line, error):
 @pytest.mark.parametrize(
     ("rules", "name"),
     [
-        ('key "" { policy = "read" }\nkey_prefix "a/" { policy = "deny" }', "key_prefix"),
+        ('key "" { policy = "read" }\nkey_prefix "a/" { polcy = "deny" }', "key_prefix.polcy"),
         ('{"keys": {"a/": {"policy": "Deny"}}}', "keys"),
         ('key "a/" { policy = "read" polcy = "deny" }', "key.polcy"),
     ],
@@ -107,4 +107,16 @@ def test_rules_with_an_ignored_deny_are_refused(acl, token, rules, name):
 def test_other_ignored_rules_are_named(acl):
     code, out, err = acl("create", '-rules=session_prefix "deny" { policy = "write" }')
     assert (code, len(out.split())) == (0, 1)
-    assert '"session_prefix" are ignored' in err
+    assert '"session_prefix" grant nothing' in err
+
+
+def test_a_deny_in_a_newer_rule_is_saved_and_obeyed(acl, gossip, token, management):
+    assert gossip("kv", "put", f"-token={management}", "hidden/a", "1").code == 0
+    rules = 'key_prefix "hidden/" { policy = "deny" }'
+    created, updated = acl("create", f"-rules={rules}"), acl("update", f"-rules={rules}", token)
+    for secret in (created.out.strip(), token, acl("clone", token).out.strip()):
+        assert "Permission denied" in gossip("kv", "get", f"-token={secret}", "hidden/a").err
+
+    assert 'leave out "_prefix"' in updated.err
+    assert acl("update", f"-rules={rules.replace('_prefix', '')}", token).err == ""
+    assert "Permission denied" in gossip("kv", "get", f"-token={token}", "hidden/a").err

@@ -25,12 +25,12 @@ _FULL = "database space exceeded; run "
 
 
 def lost_store_texts(datacenter: str) -> tuple[str, str, str]:
-    """Word an etcd that has started without its data."""
+    """Word an etcd that has started without its data, or with outdated data."""
     return (
         f"The etcd of {datacenter} has lost its store: catalog and keys are down",
         (
-            "etcd has started without its data, as when its disk is not mounted. Running servers keep "
-            "their copies for stale reads. Gossip and events still work."
+            "etcd has started without its data or with outdated data, as when its disk is not mounted. "
+            "Running servers keep their copies for stale reads. Gossip and events still work."
         ),
         (
             "Leave the servers running. Stop etcd, and start it with its data. If that is gone for "
@@ -74,9 +74,7 @@ def stepped_down_texts(node: str, leader: str, *, uses_etcd: bool = False) -> tu
     if uses_etcd:
         step = (
             f"Restart {node} without -bootstrap, and with the -store of {leader}. If the file was "
-            "never copied to etcd, `gossip top` here then has the steps that keep the keys of both. "
-            f"If it was copied while {node} still ran, the later writes are only in that file: "
-            "docs/reference/servers.md says how to export them."
+            "never copied to etcd, `gossip top` here then has the steps that keep the keys of both."
         )
     return (
         f"{node} has stepped down: {leader} leads with another catalog",

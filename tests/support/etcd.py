@@ -7,6 +7,7 @@ from contextlib import asynccontextmanager
 
 from agent.cli import main
 from agent.config.etcd import EtcdSettings
+from agent.store import transfer
 from agent.store.etcd.election import Peer
 from agent.store.etcd.engine import EtcdEngine
 from agent.store.store import Store
@@ -74,6 +75,11 @@ async def swap_disk(etcd, *, keep_as, use=None):
         (member.folder / use).rename(member.folder / "data")
     await member.process.start()
     await etcd.leader()
+
+
+async def begin_empty(url):
+    """Accept the loss of the store, as an operator does."""
+    return await transfer.mark_restored(EtcdSettings(url), begin_empty=True)
 
 
 async def follow_advice(text, action, **placeholders):

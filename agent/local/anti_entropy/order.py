@@ -6,8 +6,8 @@ exceptions keep a failing instance out of ``?passing``:
 
 1. A service is written with all its checks that fit, the worst first. The catalog may have lost them.
 2. A changed service goes before the changes of its checks, so it does not outlive them either.
-3. The node's failing checks go before a registration. An unchanged one is repeated only if it is
-   critical, because each repetition costs a write, and a warning can last for months.
+3. The node's failing checks go before a registration. Unchanged ones are repeated, the worst first,
+   because the catalog may have lost the node.
 4. The removal or recovery of a failing check goes last, if another failing check waits to take its
    place. Otherwise it keeps its place, as the end of a maintenance may be the first half of a switch.
 
@@ -182,8 +182,9 @@ class Round:
             self._has_repeated = True
             unchanged = (
                 check
+                for status in (Status.CRITICAL, Status.WARNING)
                 for check in self._failing_checks("")
-                if check.entry.status is Status.CRITICAL and not self._urgent_change_of(check)
+                if check.entry.status is status and not self._urgent_change_of(check)
             )
             yield from map(Repeat, islice(unchanged, MAX_REPEATS))
         yield from self._changed_failing_checks("")

@@ -11,6 +11,7 @@ whose response was lost can be sent again safely.
 
     client                requests, failover and login
     records               what is stored under which key
+    continuity            whether etcd still has the writes that a server has seen
     election              who leads; needed for serfHealth and timers, not for writes
     upkeep                compaction, versions and the health of the members
     engine                puts them together

@@ -7,6 +7,7 @@
     l/<key>                   newer lock and flags for a long value, which is then not sent again
     s/<id>, d/<id>/<key>      a session, and the lock delays that it left
     a/<digest>, bootstrap     an ACL token (etcd logs keys), and the end of the ACL bootstrap
+    t/id                      a random value that tells a store from another in its place
     t/...                     markers outside the order of writes; see `election` and `unused`
 
 Records carry their own indexes instead of using etcd's revisions. So writes to one key can share a
@@ -51,6 +52,7 @@ if TYPE_CHECKING:
 
 __all__ = [
     "HEAD",
+    "IDENTITY",
     "MARKERS",
     "NOTES",
     "Head",
@@ -61,12 +63,14 @@ __all__ = [
     "deleted_ranges",
     "encode_note",
     "name_of",
+    "new_identity",
     "node_prefix",
     "value_of",
 ]
 
 FORMAT = 1
 HEAD, NOTES, MARKERS = b"last", b"notes", b"t/"
+IDENTITY = MARKERS + b"id"
 MAX_WRITERS = 16
 """Servers whose last transaction the head remembers."""
 
@@ -144,6 +148,10 @@ class Head:
                 "the record `last` is damaged or belongs to another program"
             ) from None
 
+    def contradicts(self, earlier: Head) -> bool:
+        """Whether this head cannot be a head that was seen earlier, nor follow from it."""
+        return self.index <= earlier.index and self.id != earlier.id
+
     def successor(self, index: int, puts: int, writer: str) -> Head:
         """Return the head for the next transaction."""
         head = Head(index, after=self.id, puts=puts, restored=self.restored)
@@ -156,6 +164,11 @@ class Head:
         """Return a head beyond every index that clients may hold. Servers reload when they see it."""
         restored = index_after_restore(index)
         return cls(restored, restored=restored)
+
+
+def new_identity() -> dict[bytes, bytes]:
+    """Return the marker for a store that is begun or copied."""
+    return {IDENTITY: os.urandom(8).hex().encode()}
 
 
 def name_of(record: Record) -> bytes:

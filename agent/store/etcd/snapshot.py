@@ -18,8 +18,17 @@ from agent.store.etcd.client import (
     encode,
     prefix_end,
 )
-from agent.store.etcd.records import HEAD, MARKERS, NOTES, Head, Record, decode_records, node_prefix
-from agent.store.etcd.transaction import Transaction
+from agent.store.etcd.records import (
+    HEAD,
+    IDENTITY,
+    MARKERS,
+    NOTES,
+    Head,
+    Record,
+    decode_records,
+    node_prefix,
+)
+from agent.store.etcd.transaction import Transaction, put
 
 __all__ = ["Item", "Snapshot", "head_in", "read_head", "read_snapshot", "replace_head"]
 
@@ -55,6 +64,12 @@ class Snapshot:
     head: Head | None = None
     values: dict[bytes, bytes] = field(default_factory=dict)
     markers: list[Item] = field(default_factory=list)
+
+    @property
+    def identity(self) -> str:
+        """The value of `IDENTITY`; empty if a release before 0.9.9 began or copied the store."""
+        values = (one.value for one in self.markers if one.name == IDENTITY)
+        return next(values, b"").decode(errors="replace")
 
     def records(self) -> list[Record]:
         """Decode the records, parents first. Raises `DeniedError` if one is damaged."""
@@ -136,9 +151,16 @@ async def read_head(client: EtcdClient, within: float = OUTAGE) -> Head | None:
 
 
 async def replace_head(
-    client: EtcdClient, old: Head | None, new: Head, transaction: Transaction | None = None
+    client: EtcdClient,
+    old: Head | None,
+    new: Head,
+    transaction: Transaction | None = None,
+    markers: dict[bytes, bytes] | None = None,
 ) -> bool:
-    """Write a head, optionally with records. Return False if another writer was first."""
+    """Write a head, optionally with records and markers. Return False if another writer was first."""
     request = (transaction or Transaction(client.root)).request(old, new)
+    request["success"] += [
+        put(client.root + name, value) for name, value in (markers or {}).items()
+    ]
     response = await client.call("kv/txn", request, slow=True)
     return bool(response.get("succeeded")) or head_in(response) == new

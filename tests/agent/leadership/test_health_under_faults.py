@@ -172,7 +172,15 @@ async def test_a_disk_error_is_named_and_its_writes_are_repeated_within_seconds(
         for one in (server, sick):
             assert "disk" in (await one.call("GET", "/v1/agent/overview")).json()["Headline"]
 
+        async def checks(state):
+            return (await server.call("GET", f"/v1/health/state/{state}")).json()
+
+        async def are_both_stored():  # the overlay shows them already, with their old indexes
+            return sum(one["ModifyIndex"] > last_write for one in await checks("critical")) == 2
+
+        last_write = max(one["ModifyIndex"] for one in await checks("any"))
         set_disk(server, works=True)
+        await eventually(are_both_stored, within=10)
         await healthy_are(server, [server], within=10)
         assert await autopilot() == (200, "")
 

@@ -1,4 +1,4 @@
-"""A server refuses an etcd that has started without its data, and only such an etcd."""
+"""A server refuses an etcd that has started without its data. See also `test_outdated_store`."""
 
 import asyncio
 import json
@@ -12,11 +12,12 @@ from agent.leadership.seen_revision import FILE, SeenRevision
 from agent.store import transfer
 from agent.store.etcd import advice
 from agent.store.etcd.client import encode, span
+from agent.store.etcd.seen import Seen
 from gossip.errors import ConfigError, GossipError
 from tests import ROOT
 from tests.support.agents import eventually
-from tests.support.etcd import etcd_cluster, follow_advice, opened, put, swap_disk
-from tests.support.forwarding import server
+from tests.support.etcd import begin_empty, etcd_cluster, follow_advice, opened, put, swap_disk
+from tests.support.forwarding import join, server
 
 HEALTH = "/v1/operator/autopilot/health"
 SETTINGS = EtcdSettings("etcd://127.0.0.1:1,127.0.0.1:2")
@@ -83,13 +84,16 @@ async def test_a_stopped_server_refuses_a_wiped_etcd_until_one_command(etcd, sta
 
 
 @pytest.mark.system
-async def test_restored_warns_until_the_empty_store_is_used(etcd, capsys):
-    async def restored():
-        assert await asyncio.to_thread(main, ["store", "restored", etcd.url()]) == 0
+async def test_restored_needs_begin_empty_until_the_empty_store_is_used(etcd, capsys):
+    async def restored(*flags, status=0):
+        assert await asyncio.to_thread(main, ["store", "restored", *flags, etcd.url()]) == status
         return capsys.readouterr()
 
-    first = await restored()
-    again = await restored()
+    assert "add -begin-empty" in (await restored(status=1)).err
+    assert "kvs" not in await etcd.members[0].call("kv/range", span(b"gossip/"))
+    first = await restored("-begin-empty")
+    assert "add -begin-empty" in (await restored(status=1)).err
+    again = await restored("-begin-empty")
     assert again.out.startswith("Indexes continue at")
     assert again.err == first.err
     assert again.err.startswith("Warning: ")
@@ -97,13 +101,16 @@ async def test_restored_warns_until_the_empty_store_is_used(etcd, capsys):
 
     async with opened(etcd.url()) as store:
         await store.write(put("k"))
-    assert (await restored()).err == ""
+    assert (await restored()).err == (await restored("-begin-empty")).err == ""
+    async with opened(etcd.url()) as store:
+        assert store.keys.get("k")
 
 
 @pytest.mark.system
 async def test_the_warning_of_restored_is_a_field_of_its_one_json_document(etcd, capsys):
+    command = ["store", "restored", "-begin-empty", "-format=json", etcd.url()]
     for is_first in (True, False):
-        assert await asyncio.to_thread(main, ["store", "restored", "-format=json", etcd.url()]) == 0
+        assert await asyncio.to_thread(main, command) == 0
         output = capsys.readouterr()
         assert output.err == ""
         result = json.loads(output.out)
@@ -118,7 +125,9 @@ async def test_a_running_server_keeps_its_copy_until_the_disk_is_back(etcd, star
         await write(a)
         await swap_disk(etcd, keep_as="disk")
         await noticed(a, caplog)
-        for _ in range(a.store.engine.follower.seen):  # another program raises the revision
+        for _ in range(
+            a.store.engine.follower.last_revision
+        ):  # another program raises the revision
             await etcd.members[0].call("kv/put", {"key": encode(b"other")})
         with pytest.raises(GossipError, match="lost its store"):
             await a.store.engine.follower.load()
@@ -173,14 +182,27 @@ async def test_an_outdated_catalog_is_not_advised_without_a_warning(etcd, start,
 
 
 @pytest.mark.system
-async def test_deleted_records_are_no_lost_store(etcd, start):
+async def test_deleted_records_are_a_lost_store(etcd, start, caplog):
     async with start() as a:
         await write(a)
         await etcd.members[0].call("kv/deleterange", span(b"gossip/"))
-        await eventually(lambda: a.store.keys.get("k") is None)
+        text = await noticed(a, caplog)
+        assert (await a.get("/v1/kv/k?stale&raw")).json == 1
+        assert await follow_advice(text, "restored") == 0
+        await resumed(a)
         await write(a)
     await etcd.members[0].call("kv/deleterange", span(b"gossip/"))
+    assert await follow_advice(await refusal(start), "restored") == 0
     await use(start)
+
+
+@pytest.mark.system
+async def test_the_writes_of_other_programs_hide_no_loss(etcd, start):
+    await use(start)
+    await swap_disk(etcd, keep_as="disk")
+    for _ in range(40):
+        await etcd.members[0].call("kv/put", {"key": encode(b"other")})
+    assert advice.LOST in await refusal(start)
 
 
 @pytest.mark.system
@@ -200,24 +222,73 @@ async def test_a_new_url_a_clone_and_a_new_datacenter_begin_a_store(etcd, start,
 
 
 @pytest.mark.system
-async def test_a_restored_snapshot_is_accepted(etcd, start):
+async def test_a_snapshot_is_accepted_only_after_restored(etcd, start):
     folder = etcd.members[0].folder
     await use(start)
     shutil.copytree(folder / "data", folder / "snapshot")
     async with start() as a:
         await write(a, b"2")
     await swap_disk(etcd, keep_as="disk", use="snapshot")
+    text = await refusal(start)
+    assert "lacks writes" in text
+    assert await follow_advice(text, "restored") == 0
     async with start() as a:
         assert (await a.get("/v1/kv/k?raw")).json == 1
 
 
 @pytest.mark.system
-async def test_a_new_server_that_meets_the_emptied_etcd_first_begins_a_store(etcd, start):
-    """The manual states this limit. A cleared data directory, as in `make run`, is the same."""
+@pytest.mark.parametrize("remedy", ["disk", "copy", "restored"])
+async def test_a_store_that_a_new_server_began_is_refused(etcd, start, tmp_path, remedy):
+    backup, new = tmp_path / "backup.db", {"name": "new", "data_dir": f"{tmp_path}/new"}
     await use(start)
+    await transfer.copy(EtcdSettings(etcd.url()), backup, print)
     await swap_disk(etcd, keep_as="disk")
-    async with server("new", "dc1", store=etcd.url()), start() as a:
-        assert (await a.get("/v1/kv/k")).status == 404
+    async with start(**new) as one:
+        for number in range(20):  # beyond the index of the lost store
+            await one.put("/v1/agent/service/register", b'{"Name": "s%d"}' % number)
+        await eventually(lambda: len(one.store.catalog.services()) >= 20, within=30)
+    text = await refusal(start)
+
+    if remedy == "disk":
+        await swap_disk(etcd, keep_as="empty", use="disk")
+    else:
+        assert await follow_advice(text, remedy, BACKUP=backup) == 0
+
+    async with start() as a, start(**new) as b:
+        for one in (a, b):
+            assert (await one.get("/v1/kv/k")).status == (404 if remedy == "restored" else 200)
+
+
+@pytest.mark.system
+async def test_a_new_server_exits_beside_one_that_has_the_lost_store(etcd, start, tmp_path, caplog):
+    new = {"name": "new", "data_dir": f"{tmp_path}/new"}
+    async with start() as a:
+        await write(a)
+        await swap_disk(etcd, keep_as="disk")
+        await noticed(a, caplog)
+        async with start(**new) as b:
+            await join(b, a)
+            assert await asyncio.wait_for(b.agent.finished, 30) == 1
+        assert "Follow the steps in the log of a" in caplog.text
+        await eventually(lambda: "Stop any such server" in caplog.text, within=30)
+        assert (await a.get("/v1/kv/k?stale&raw")).json == 1
+
+        await swap_disk(etcd, keep_as="empty", use="disk")
+
+        await resumed(a)
+        await eventually(lambda: "glost" not in a.agent.cluster.local_member().tags)
+        async with start(**new) as b:
+            assert (await b.get("/v1/kv/k?raw")).json == 1
+
+
+@pytest.mark.system
+async def test_the_note_follows_the_writes_of_a_server_that_may_be_killed(start, tmp_path):
+    async with start() as a:
+        for value in (b"1", b"2"):
+            await write(a, value)
+            await eventually(
+                lambda: json.loads((tmp_path / "a" / FILE).read_text())["index"] == a.store.index
+            )
 
 
 @pytest.mark.system
@@ -233,9 +304,9 @@ async def test_a_damaged_note_refuses_only_an_empty_etcd(etcd, start, tmp_path):
 
 
 @pytest.mark.parametrize("text", [b"", b"\xff", b"[]", b'{"format": 2}', b"[" * 100_000], ids=len)
-def test_an_unreadable_note_is_above_every_revision(tmp_path, caplog, text):
+def test_an_unreadable_note_shows_that_there_was_a_store(tmp_path, caplog, text):
     (tmp_path / FILE).write_bytes(text)
-    assert SeenRevision(tmp_path, SETTINGS, OWN).at_start >= 2**63
+    assert SeenRevision(tmp_path, SETTINGS, OWN).at_start.revision
     assert "cannot read etcd's noted revision" in caplog.text
 
 
@@ -243,29 +314,32 @@ def test_the_note_of_0_9_2_opens():
     folder = ROOT / "tests/data/agent-0.9.2"
     identity = ("server", "0baa8bf1-25e8-4412-b142-3497aecbe57b")
 
-    assert SeenRevision(folder, EtcdSettings("etcd://127.0.0.1:2379"), identity).at_start == 14
+    seen = SeenRevision(folder, EtcdSettings("etcd://127.0.0.1:2379"), identity).at_start
+
+    assert (seen.revision, seen.index, seen.identity) == (14, 0, None)
 
 
-async def test_the_note_is_renewed_when_the_revision_doubles_or_goes_back(tmp_path):
+async def test_the_note_is_renewed_for_our_writes_and_not_for_those_of_other_programs(tmp_path):
     seen, found = SeenRevision(tmp_path, SETTINGS, OWN), []
-    for revision in (10, 19, 20, 3):
-        await seen.note(revision)
+    for one in (Seen(10, 5, "x"), Seen(19, 5, "x"), Seen(20, 6, "x"), Seen(3, 6, "y")):
+        await seen.note(one)
         found.append(SeenRevision(tmp_path, EtcdSettings("etcd://127.0.0.1:2"), OWN).at_start)
-    assert found == [10, 10, 20, 3]
+    assert [one.revision for one in found] == [10, 10, 20, 3]
+    assert found[-1] == Seen(3, 6, "y")
 
 
 async def test_a_note_that_cannot_be_written_is_logged_once(tmp_path, caplog):
     seen = SeenRevision(tmp_path, SETTINGS, OWN)
     (tmp_path / FILE).mkdir()
     for revision in (1, 2):
-        await seen.note(revision)
+        await seen.note(Seen(revision, revision, "x"))
     assert caplog.text.count("cannot note") == 1
 
 
 def test_advised_commands_log_in_as_the_server_does_without_its_password():
     text = advice.lost(EtcdSettings("etcds://e", "west", "u", "secret", "/my ca.pem"))
     flags = "-datacenter=west -user=u -password-file=PASSWORD_FILE '-ca-file=/my ca.pem'"
-    assert f"`gossip store restored {flags} etcds://e`" in text
+    assert f"`gossip store restored {flags} -begin-empty etcds://e`" in text
     assert "secret" not in text
 
 
@@ -273,8 +347,8 @@ def test_advised_commands_log_in_as_the_server_does_without_its_password():
     ("identity", "revision"), [(("a", "new"), 9), (("b", OWN[1]), 9), (("b", "new"), 0)]
 )
 async def test_only_a_clone_ignores_the_note(tmp_path, identity, revision):
-    await SeenRevision(tmp_path, SETTINGS, OWN).note(9)
-    assert SeenRevision(tmp_path, SETTINGS, identity).at_start == revision
+    await SeenRevision(tmp_path, SETTINGS, OWN).note(Seen(9, 5, "x"))
+    assert SeenRevision(tmp_path, SETTINGS, identity).at_start.revision == revision
 
 
 @pytest.mark.system
@@ -284,7 +358,7 @@ async def test_a_backup_can_follow_a_premature_empty_store(etcd, start, tmp_path
     await use(start)
     await transfer.copy(target, backup, print)
     await swap_disk(etcd, keep_as="disk")
-    await transfer.mark_restored(target)
+    await begin_empty(etcd.url())
     if has_served:
         async with start() as a:
             await eventually(a.store.catalog.nodes, within=30)
@@ -296,7 +370,7 @@ async def test_a_backup_can_follow_a_premature_empty_store(etcd, start, tmp_path
 @pytest.mark.system
 async def test_a_forgotten_datacenter_begins_no_store(etcd, capsys):
     def restored(*flags):
-        return asyncio.to_thread(main, ["store", "restored", *flags, etcd.url()])
+        return asyncio.to_thread(main, ["store", "restored", "-begin-empty", *flags, etcd.url()])
 
     assert await restored("-datacenter=west") == 0
     assert await restored() == 1

@@ -4,6 +4,7 @@ import asyncio
 import json
 import re
 import shutil
+from pathlib import Path
 
 import pytest
 
@@ -272,23 +273,60 @@ async def test_servers_that_have_long_been_alone_still_yield(etcd, data, monkeyp
             assert await asyncio.wait_for(a.agent.finished, 20) == 1
 
 
-@pytest.mark.parametrize("is_running", [True, False])
-async def test_a_copy_of_a_running_server_says_how_to_lose_nothing(etcd, data, capsys, is_running):
-    command = ["store", "copy", str(data), etcd.url()]
+@pytest.mark.parametrize("purpose", ["migration", "one moment"])
+async def test_a_running_server_is_not_copied_to_etcd(etcd, data, tmp_path, capsys, purpose):
+    def copy(source):
+        return asyncio.to_thread(main, ["store", "copy", str(source), etcd.url()])
+
+    backup = tmp_path / "backup.db"
     with data_dir(str(data)):  # as the daemon does, which leaves the file behind
-        if is_running:
-            async with on_file(data) as old:
-                assert await asyncio.to_thread(main, command) == 0
-                await old.put("/v1/kv/k", b"2")
-    if is_running:
-        (prefix,) = re.findall(r"`etcdctl del --prefix (\S+)`", capsys.readouterr().err)
-        await etcd.members[0].call("kv/deleterange", span(prefix.encode()))
+        async with on_file(data) as old:
+            assert await copy(data) == 1
+            text = capsys.readouterr().err
+            assert "stop it with SIGTERM, and repeat this command" in text
+            if purpose == "one moment":
+                assert await follow_advice(text, "copy", **{"backup.db": backup}) == 0
+                assert await copy(backup) == 0
+            await old.put("/v1/kv/k", b"2")
+    if purpose == "migration":
+        assert await copy(data) == 0
 
-    assert await asyncio.to_thread(main, command) == 0
-
-    assert "Warning" not in capsys.readouterr().err
     async with opened(etcd.url()) as store:
-        assert store.keys.get("k").value == (b"2" if is_running else b"1")
+        assert store.keys.get("k").value == (b"2" if purpose == "migration" else b"1")
+
+
+def move_catalog(data, folder):
+    folder.mkdir(exist_ok=True)
+    for file in data.glob("catalog.*"):
+        file.rename(folder / file.name)
+
+
+@pytest.mark.parametrize(
+    ("has_file", "remedy"), [(True, "store"), (True, "copy"), (False, "copy"), (True, "rm")]
+)
+async def test_bootstrap_after_a_migration_is_refused(etcd, data, tmp_path, has_file, remedy):
+    def on_etcd():
+        return server("old", "dc1", store=etcd.url(), data_dir=str(data))
+
+    await transfer.copy(data / "catalog.db", EtcdSettings(etcd.url()), print)
+    if not has_file:
+        move_catalog(data, tmp_path / "moved")
+    async with on_etcd() as old:
+        await old.put("/v1/kv/k", b"2")
+    with pytest.raises(ConfigError, match="last ran on etcd") as caught:
+        async with on_file(data):
+            pass
+    assert (data / "catalog.db").exists() == has_file
+
+    if remedy == "copy":
+        move_catalog(data, tmp_path / "moved")
+        assert await follow_advice(str(caught.value), "copy", ETCD_URL=etcd.url()) == 0
+    elif remedy == "rm":
+        (note,) = re.findall("`rm (.*)`", str(caught.value))
+        await asyncio.to_thread(Path(note).unlink)
+
+    async with on_etcd() if remedy == "store" else on_file(data) as old:
+        assert (await old.get("/v1/kv/k?raw")).json == (1 if remedy == "rm" else 2)
 
 
 async def test_a_catalog_that_came_from_etcd_is_no_problem(etcd, tmp_path):

@@ -277,18 +277,43 @@ async def test_the_next_leader_on_etcd_removes_a_dead_successor(tmp_path, monkey
 
 @pytest.mark.system
 async def test_the_first_check_of_a_new_server_on_etcd_carries_a_session(tmp_path):
-    """Scripts take a new server's serfHealth for the sign that it is ready."""
+    """Scripts take the serfHealth of a new server without services for the sign that it is ready."""
     async with etcd_cluster(tmp_path) as etcd, server("a", "dc1", store=etcd.url()) as a:
         await eventually(lambda: a.agent.leads)
         async with server("b", "dc1", store=etcd.url()) as b:
-            await b.put("/v1/agent/service/register", b'{"Name": "shop"}')
-            await eventually(lambda: b.store.catalog.instances("shop"))
+            await eventually(lambda: b.store.catalog.node("b"))
             assert b.store.catalog.check("b", "serfHealth") is None
 
             await join(b, a)
 
             await eventually(lambda: b.store.catalog.check("b", "serfHealth"))
             assert (await b.put("/v1/session/create", b"{}")).status == 200
+
+
+@pytest.mark.system
+@pytest.mark.parametrize("joins", [False, True])
+async def test_the_service_of_a_server_on_etcd_passes_for_good_only_if_it_joins(
+    tmp_path, monkeypatch, joins
+):
+    monkeypatch.setattr("agent.leadership.shared.Reconciler", partial(Reconciler, interval=1))
+    async with etcd_cluster(tmp_path) as etcd, server("a", "dc1", store=etcd.url()) as a:
+        await eventually(lambda: a.agent.leads)
+        async with server("b", "dc1", store=etcd.url()) as b:
+            catalog = b.store.catalog
+            await b.put("/v1/agent/service/register", b'{"Name": "shop"}')
+            await eventually(lambda: catalog.instances("shop"))
+            assert catalog.check("b", "serfHealth").output == UNADMITTED
+            if joins:
+                await join(b, a)
+                await eventually(lambda: catalog.check("b", "serfHealth").output != UNADMITTED)
+                assert (await b.put("/v1/session/create", b"{}")).status == 200
+                return
+        monkeypatch.setattr("agent.leadership.reconcile.ADMISSION_TIMEOUT", 0)
+
+        async def is_out():
+            return (await a.get("/v1/health/service/shop?passing")).json == []
+
+        await eventually(is_out, within=30)
 
 
 @pytest.mark.system

@@ -126,9 +126,10 @@ async def test_a_new_failing_check_of_the_node_goes_before_a_registration(status
 
 
 @pytest.mark.parametrize(
-    ("status", "writes"), [("critical", ["mem", "web"]), ("warning", ["web"]), ("passing", ["web"])]
+    ("status", "writes"),
+    [("critical", ["mem", "web"]), ("warning", ["mem", "web"]), ("passing", ["web"])],
 )
-async def test_an_unchanged_check_of_the_node_is_repeated_only_if_it_is_critical(status, writes):
+async def test_an_unchanged_check_of_the_node_is_repeated_only_if_it_fails(status, writes):
     async with running(rig := Rig()) as catalog:
         await rig.check("mem", Status=status)
         await forget_writes(catalog)
@@ -339,6 +340,19 @@ async def test_only_a_few_critical_checks_of_the_node_delay_a_registration():
         await moment()
 
         assert catalog.written_ids.index("web") == MAX_REPEATS
+
+
+async def test_warnings_of_the_node_do_not_crowd_out_its_critical_check():
+    async with running(rig := Rig()) as catalog:
+        for number in range(MAX_REPEATS):
+            await rig.check(f"disk-{number}", Status="warning")
+        await rig.check("mem")
+        await forget_writes(catalog)
+
+        await rig.service("web")
+        await moment()
+
+        assert catalog.written_ids[0] == "mem"
 
 
 async def test_recoveries_that_wait_do_not_each_scan_all_checks(monkeypatch):

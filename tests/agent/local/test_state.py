@@ -238,15 +238,14 @@ async def test_expired_ttl_states_are_removed_at_startup(
     assert list(folder.iterdir()) == []
 
 
-async def test_checks_that_cannot_be_restored_are_logged_and_dropped(
+async def test_the_check_of_a_service_that_is_gone_is_logged_and_dropped(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    async with started(config(enable_script_checks=True), tmp_path) as state:
+    async with started(folder=tmp_path) as state:
         await state.register_service(service())
         await state.register_check(check(ServiceID="web"))
-        await state.register_check(script())
         await internals.local_files(state).save({(Folder.SERVICES, "web"): None})
-    for warnings in (2, 0):
+    for warnings in (1, 0):
         caplog.clear()
         async with started(folder=tmp_path) as state:
             assert ids(state) == ([], [])
@@ -291,15 +290,6 @@ async def test_a_reload_restores_a_definition_that_a_client_overwrote(tmp_path: 
         state.follow(defined)
         assert state.services["web"].entry.port == 1
     async with started(folder=tmp_path) as state:
-        assert ids(state) == ([], [])
-
-
-async def test_scripts_of_clients_end_when_a_reload_turns_them_off(tmp_path: Path) -> None:
-    async with started(config(enable_script_checks=True), tmp_path) as state:
-        await state.register_check(script())
-        state.follow(config())
-        assert ids(state) == ([], [])
-    async with started(config(enable_script_checks=True), tmp_path) as state:
         assert ids(state) == ([], [])
 
 

@@ -3,14 +3,19 @@
 import gc
 import shutil
 import sqlite3
+import subprocess
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 from agent.store.catalog_file import CatalogFile
+from agent.store.engine import Committed
 from agent.store.sqlite import Database
+from agent.store.transfer import read_file
 from gossip.errors import ConfigError
 from tests.support.agents import eventually, running
+from tests.support.etcd import put
 from tests.support.forwarding import SERVER
 
 pytestmark = pytest.mark.slow
@@ -81,6 +86,38 @@ async def test_a_write_is_kept_or_refused(tmp_path, change, status):
         async with server(kept_in) as again:
             keys = (await again.get("/v1/kv/?keys")).json
         assert keys == (["after", "before"] if status == 200 else ["before"])
+
+
+def keys_after_a_kill(path, folder):
+    """Return the keys that a start would find if the process ended now."""
+    subprocess.run(["cp", "-a", path.parent, folder], check=True)  # our close would drop the locks
+    (folder / "catalog.db-shm").unlink(missing_ok=True)
+    return [one.key for one in read_file(folder / path.name).entries]
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize("ending", ["kill", "stop", "stop during a backup"])
+def test_a_deleted_log_loses_no_confirmed_write(tmp_path, ending):
+    path = tmp_path / "data/catalog.db"
+    with closing(Database(path)) as database:
+        database.open()
+        database.commit([put("before")])
+        with closing(database.file.connect()) as backup:
+            backup.execute("SELECT * FROM last").fetchall()
+            if ending != "stop during a backup":
+                backup.close()
+            path.with_name("catalog.db-wal").unlink()
+
+            if ending == "kill":
+                (refusal,) = database.commit([put("after")])
+                assert "log was deleted; restart the server" in str(refusal)
+            else:
+                database.close()
+
+            assert keys_after_a_kill(path, tmp_path / "left") == ["before"]
+    with closing(Database(path)) as restarted:
+        assert [one.key for one in restarted.open().entries] == ["before"]
+        assert isinstance(restarted.commit([put("after")])[0], Committed)
 
 
 def test_a_catalog_without_room_for_its_index_names_the_full_disk(tmp_path):

@@ -4,7 +4,6 @@ import asyncio
 
 from agent.local.anti_entropy.catalogs import StoredCatalog
 from agent.model.entries import Deregistration, NodeEntry, Registration
-from tests.agent.local.between_writes.story import NODE
 from tests.agent.local.between_writes.view import SeenCheck, SeenService, View
 
 NODE_ENTRY = NodeEntry(node="one", address="127.0.0.1")
@@ -53,7 +52,6 @@ class WatchedCatalog:
     async def read(self):
         await self._travel()
         self._trace.append("  full sync")
-        self._judge.full_sync_began()
         return await self._stored.read()
 
     async def write(self, write, token=""):
@@ -67,7 +65,7 @@ class WatchedCatalog:
     async def lose(self, owner):
         """Remove a service or the node, as ``/v1/catalog/deregister`` does."""
         await self._store.deregister(Deregistration(node=NODE_ENTRY.node, service_id=owner))
-        self._judge.others_wrote(self._view(), lost_the_node=owner == NODE)
+        self._judge.others_wrote(self._view())
 
     async def leave_and_join(self):
         """Remove the node and add it without services, as the leader does."""

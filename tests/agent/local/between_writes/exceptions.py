@@ -2,9 +2,9 @@
 
 These known limits need no code here:
 
-* A returning member's old status counts until its agent has synced. The judge objects only when a
+* After a restart, an agent's old statuses count until it has synced. The judge objects only when a
   write makes an instance pass, and no story has a crash or a partition.
-* A registration costs one more write for each critical node check. The judge counts no writes.
+* A registration costs one more write for each failing node check. The judge counts no writes.
 * A failing check that moves to another service can leave its old one before the successor arrives.
   Stories move a check only from a service that the same operation removes.
 
@@ -13,18 +13,6 @@ instances `blues`, which were the last to pass in the catalog, to a green one.
 """
 
 from itertools import pairwise
-
-from tests.agent.local.between_writes.story import NODE
-
-
-def only_the_node_warns(instance, states):
-    """A node that the catalog has lost, and whose check only warns, can pass until a full sync."""
-    return any(
-        {(check.owner, check.status) for check in state.failing_checks(instance).values()}
-        == {(NODE, "warning")}
-        for state in states
-        if instance in state.services
-    )
 
 
 def switch_is_one_operation(name, states, blues):

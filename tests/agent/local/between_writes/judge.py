@@ -40,7 +40,6 @@ class Judge:
         self._unwritten = set()  # the instances with a change that the catalog lacks
         self._unwritten_after = []  # its value after each operation
         self._lost = set()  # the instances that others removed, until the agent writes them again
-        self._is_node_lost = False
 
     def agent_changed(self, state):
         old = self._states[-1]
@@ -49,14 +48,10 @@ class Judge:
         self._unwritten_after.append(set(self._unwritten))
         self._states.append(state)
 
-    def others_wrote(self, catalog, *, lost_the_node=False):
+    def others_wrote(self, catalog):
         """Take note of a write that is part of the story, and not the agent's."""
         self._lost |= self._catalog.services.keys() - catalog.services.keys()
         self._catalog = catalog
-        self._is_node_lost = lost_the_node
-
-    def full_sync_began(self):
-        self._is_node_lost = False
 
     def agent_wrote(self, catalog):
         before = self._catalog
@@ -107,10 +102,7 @@ class Judge:
             if state.passes(instance):
                 self._reached[instance] += skipped
                 return
-        if self._is_node_lost and exceptions.only_the_node_warns(instance, states):
-            self.counts["tolerated: a lost node only warns"] += 1
-        else:
-            self.faults.append(Fault("exposed", f"{instance} fails, but is in ?passing"))
+        self.faults.append(Fault("exposed", f"{instance} fails, but is in ?passing"))
 
     def _is_always_served(self, name):
         return all(state.passing(name) - self._lost for state in self._states)

@@ -61,17 +61,12 @@ def test_the_catalog_must_end_as_the_agent_does():
     assert [fault.rule for fault in judge.faults] == ["different"]
 
 
-@pytest.mark.parametrize(
-    ("status", "was_read", "rules"),
-    [("warning", False, []), ("warning", True, ["exposed"]), ("critical", False, ["exposed"])],
-)
-def test_a_lost_node_may_pass_only_with_a_warning_before_a_full_sync(status, was_read, rules):
+@pytest.mark.parametrize("status", ["warning", "critical"])
+def test_a_lost_node_with_a_failing_check_must_not_pass(status):
     judge = judge_at(view("blue", disk=check(NODE, status)))
-    judge.others_wrote(view(), lost_the_node=True)
-    if was_read:
-        judge.full_sync_began()
+    judge.others_wrote(view())
 
-    assert broken_rules(judge, [], [view("blue")]) == rules
+    assert broken_rules(judge, [], [view("blue")]) == ["exposed"]
 
 
 @pytest.mark.parametrize(

@@ -52,6 +52,10 @@ STORIES = {
         [Register(Service(BLUE)), Maintain(NODE, enable=True)],
         [Lose(NODE), Register(Service(BLUE, port=81))],
     ),
+    "a service of a lost node changes, whose check only warns": (
+        [reload(Check("warning", "disk")), Register(Service(BLUE))],
+        [Lose(NODE), Register(Service(BLUE, port=81))],
+    ),
     "passing checks fill the write": (
         [],
         [Register(Service(BLUE, (Check("passing", notes=4000),) * 17 + (CRITICAL,)))],

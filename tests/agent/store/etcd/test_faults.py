@@ -20,7 +20,7 @@ from agent.store.writes import ConflictError, CreateSession, KeyOperation
 from gossip.errors import ConfigError, GossipError
 from tests.support import internals
 from tests.support.agents import eventually
-from tests.support.etcd import contents, leading, opened, put, swap_disk
+from tests.support.etcd import begin_empty, contents, leading, opened, put, swap_disk
 
 pytestmark = pytest.mark.system
 
@@ -229,22 +229,21 @@ async def test_an_index_from_a_restarted_server_does_not_fall_at_another(etcd, a
     assert await a.index_of(Topic("nodes"), exceeding=index, wait=0.01) == index == 3
 
 
-@pytest.mark.parametrize("noticed_by", ["server", "command"])
-async def test_indexes_skip_ahead_after_a_restore(etcd, a, noticed_by):
+@pytest.mark.parametrize("is_running", [True, False])
+async def test_indexes_skip_ahead_after_a_restore(etcd, a, is_running):
     (member,) = etcd.members
     await a.write(put("k", b"saved"))
     shutil.copytree(member.folder / "data", member.folder / "backup")
     lost = (await a.write(put("k", b"lost"))).index
-    if noticed_by == "command":
+    if not is_running:
         await a.close()
     await member.process.kill()
     shutil.rmtree(member.folder / "data")
     (member.folder / "backup").rename(member.folder / "data")
     await member.process.start()
     await etcd.leader()
-    if noticed_by == "command":
-        await transfer.mark_restored(EtcdSettings(etcd.url()))
-    else:
+    await transfer.mark_restored(EtcdSettings(etcd.url()))
+    if is_running:
         await eventually(lambda: a.keys.get("k").value == b"saved")
     async with opened(etcd.url()) as b:
         entry = b.keys.get("k")
@@ -264,7 +263,9 @@ async def test_a_leader_is_replaced_after_a_restore_that_undid_only_other_progra
             shutil.copytree(member.folder / "data", member.folder / "backup")
             for _ in range(30):
                 written = await member.call("kv/put", {"key": encode(b"other")})
-            await eventually(lambda: b.engine.follower.seen >= int(written["header"]["revision"]))
+            await eventually(
+                lambda: b.engine.follower.last_revision >= int(written["header"]["revision"])
+            )
             await swap_disk(etcd, keep_as="newer", use="backup")
             await first.aclose()
             await eventually(lambda: not a.engine.barrier.is_down)
@@ -283,13 +284,16 @@ async def test_a_snapshot_that_is_restored_twice_repeats_no_index(etcd):
         shutil.copytree(folder / "data", folder / name)
     for name in ("first", "second"):
         await swap_disk(etcd, keep_as=f"before-{name}", use=name)
-        indexes.append((await transfer.mark_restored(EtcdSettings(etcd.url())))[0])
+        indexes.append((await transfer.mark_restored(EtcdSettings(etcd.url()))).next_index)
     assert indexes[1] > indexes[0] + 1000
 
 
 async def test_a_wiped_etcd_is_reported_and_indexes_do_not_fall(etcd, a, caplog):
     before = (await a.write(put("k"))).index
     await etcd.members[0].call("kv/deleterange", span(b"gossip/"))
+    await eventually(lambda: a.engine.barrier.is_down, within=30)
+    await begin_empty(etcd.url())
+    await eventually(lambda: not a.engine.barrier.is_down, within=30)
     assert (await a.write(put("other"))).index > before
     assert a.keys.get("k") is None
     assert "etcd has lost writes" in caplog.text
@@ -317,12 +321,12 @@ async def test_a_request_can_cause_a_reload_while_the_watch_closes(
     async with opened(etcd.url()) as store:
         before = (await store.write(put("k"))).index
         await store.confirm()
-        await etcd.members[0].call("kv/deleterange", span(b"gossip/"))
+        await etcd.members[0].call("kv/deleterange", span(b"gossip/dc1/last"))
         await is_closing.wait()
         if first == "read":
             await store.confirm()
         assert (await store.write(put("other"))).index > before
-        assert (store.keys.get("k"), store.stats()["etcd_reloads"]) == (None, 1)
+        assert (store.keys.get("k").key, store.stats()["etcd_reloads"]) == ("k", 1)
 
 
 @pytest.mark.parametrize("record", ["n", "s/web"])
@@ -409,11 +413,15 @@ async def test_every_server_names_an_emptied_store_and_its_open_bootstrap(etcd, 
     await a.ensure_master_token("master")
     await b.write(put("k"))
     await etcd.members[0].call("kv/deleterange", span(b"gossip/"))
+    await eventually(lambda: a.engine.barrier.is_down and b.engine.barrier.is_down, within=30)
+    caplog.clear()
+    await begin_empty(etcd.url())
+    await eventually(lambda: not (a.engine.barrier.is_down or b.engine.barrier.is_down), within=30)
     await a.write(put("first"))
     await b.write(put("second"))
     assert caplog.text.count("the store was emptied") == 2
     assert caplog.text.count("the ACL bootstrap is open") == 2
-    assert "backup" not in caplog.text
+    assert "restoring a backup" not in caplog.text
 
 
 async def test_a_store_that_loses_only_some_records_is_not_called_emptied(etcd, a, caplog):

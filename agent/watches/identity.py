@@ -23,10 +23,20 @@ if TYPE_CHECKING:
     from agent.model.watches import Plan
     from gossip.api.handlers.cursors import ProgressFile
 
-__all__ = ["describe", "fingerprints_of", "identity_of", "match_edited", "names_of", "predecessors"]
+__all__ = [
+    "describe",
+    "fingerprints_of",
+    "has_same_filter",
+    "identity_of",
+    "match_edited",
+    "names_of",
+    "predecessors",
+]
 
 _Old = TypeVar("_Old")
 _FINGERPRINTS = 4
+_OF_FILTER = 2
+"""The position of the fingerprint of the filter alone."""
 _USERS = frozenset({USER, "*"})
 _PROGRAM = re.compile(r"\s*([\w./+-]{1,200})(?:[\s;]|$)")
 """The first word of a shell command, unless it is more than a path."""
@@ -58,6 +68,11 @@ def fingerprints_of(plan: Plan) -> tuple[str, ...]:
     kind = plan.kind, bool(names_of(plan))
     parts = [selection, handler], [selection, target], [selection], [handler]
     return tuple(_hash([kind, *one]) for one in parts)
+
+
+def has_same_filter(one: Sequence[str], other: Sequence[str]) -> bool:
+    """Whether the plans with these fingerprints have the same filter. A stored list may be short."""
+    return len(one) >= _FINGERPRINTS and one[_OF_FILTER] == other[_OF_FILTER]
 
 
 def predecessors(

@@ -8,7 +8,7 @@ from gossip.api.handlers import runner
 from gossip.api.handlers.event_reader import MAX_REPEATS
 from gossip.api.retained import keeper
 from tests.support.agents import eventually, running
-from tests.support.firing import ID, fire
+from tests.support.firing import ID, fire, refused_id
 from tests.support.handlers import handling, query_watch
 
 
@@ -77,7 +77,7 @@ async def test_an_interrupted_run_is_repeated_only_for_an_idempotent_watch(
 async def test_selectors_count_in_any_order_and_a_retry_does_not_undo_forgetting(one):
     first = f"deploy?retain&id={ID}&where=a=1&where=b=2&node=x&node=y"
     await fire(one, first, b"v1")
-    assert not (await fire(one, first, b"another payload"))["Retained"]
+    assert await refused_id(one, first, b"another payload")
     assert '"v1"' in (await fire(one, "deploy", b"v2"))["Warning"]
     target = "/v1/event/retained/deploy?node=y&node=x&where=b=2&where=a=1"
     assert json.loads((await one.ask("DELETE", target)).body)["ID"] == ID

@@ -267,6 +267,7 @@ class Outbox(ABC):
     ) -> bool:
         """Call `send`, and remove its messages. Return whether the receiver took it."""
         began_at = time.monotonic()
+        extents = [message.incident.extent for message in sent]
 
         async def connected() -> None:
             # It may be the very repair of the network that has let this connection through.
@@ -289,8 +290,9 @@ class Outbox(ABC):
             self._retry_rejected(sent, error)
             return False
         self.problem = ""
-        for message in sent:
-            self._remove(message)
+        for message, extent in zip(sent, extents, strict=True):
+            if message.incident.extent <= extent:  # else it has grown during the post
+                self._remove(message)
             self._sender.counts["delivered"] += 1
             incident = message.incident
             log.info(

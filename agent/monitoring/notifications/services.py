@@ -62,6 +62,7 @@ def _job(receiver: Receiver, note: Note) -> dict[str, str]:
     if receiver.scheme in _WITH_TITLE:
         job["title"] = shorten(body.partition(". ")[0], MAX_TITLE)
     if receiver.scheme == "pagerduty":  # without these, an end would page somebody again
+        # Growth keeps the key too. The end may come from an agent that knows no other.
         action = "resolve" if note.is_end else "trigger"
         separator = "&" if "?" in receiver.url else "?"
         job["url"] += f"{separator}action={action}&dedup={quote(note.id)}"

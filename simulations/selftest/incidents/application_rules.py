@@ -245,14 +245,14 @@ def _repeated(truth: Truth) -> Iterator[str]:
     """Yield a violation for each ``open`` that duplicates one whose incident is still open.
 
     Two messages are duplicates if they have the same ID, or name the same check of the same member.
-    That is allowed only if a network cut kept their senders from agreeing.
+    That is allowed only for growth, or if a network cut kept their senders from agreeing.
     """
     for one in _opens(truth):
         for other in _open_at(truth, one.at):
             is_same = one.id == other.id or any(
                 _named_checks(one, name) & _named_checks(other, name) for name in one.members
             )
-            if is_same and not truth.may_both_send(other, one):
+            if is_same and not one.grows(other) and not truth.may_both_send(other, one):
                 yield f"{_cite(other)} and {_cite(one)}"
 
 

@@ -6,6 +6,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING
 
 from agent.dns.hosts import Host
+from agent.pools.departed import departed
 from gossip.events import MemberStatus
 
 if TYPE_CHECKING:
@@ -18,8 +19,6 @@ __all__ = ["MemberTable"]
 
 MAX_SELECTIONS = 16
 """Selections of members that are kept."""
-
-_PRESENT = (MemberStatus.ALIVE, MemberStatus.LEAVING)
 
 
 class MemberTable:
@@ -35,7 +34,7 @@ class MemberTable:
         # Of two names that differ only in case, the alive one wins.
         ordered = sorted(members, key=lambda one: one.status is MemberStatus.ALIVE)
         self.by_name = {one.name.lower(): one for one in ordered}
-        self.departed = {n: one for n, one in self.by_name.items() if one.status not in _PRESENT}
+        self.departed = departed(ordered)
         self._selections: dict[tuple[Rights | None, str, str, bool], list[Host]] = {}
 
     def select(self, rights: Rights | None, key: str, value: str, *, below: bool) -> list[Host]:
@@ -66,7 +65,7 @@ class MemberTable:
         if member is None:
             return host.gossips and is_stale
         has_address = member.addr == (host.node_address or host.address)
-        if member.status in _PRESENT:
+        if host.node.lower() not in self.departed:
             return host.gossips and is_stale and not has_address
         return host.gossips or has_address  # else an external node has the member's name
 

@@ -159,7 +159,7 @@ async def test_pools_that_formed_apart_merge(member, monkeypatch):
 
 async def test_machines_are_replaced_one_by_one(member, on_machine, tmp_path):
     old = await member("old")
-    flags = ["-discover=prod", f"-data-dir={tmp_path}/data"]
+    flags = ["-discover=prod", "-bind=0.0.0.0", f"-data-dir={tmp_path}/data"]
     agent = await on_machine("agent", sys.executable, "-m", "agent", "agent", *flags)
     await eventually(lambda: alive(old) == {"old", "agent"})
     await old.leave()

@@ -4,7 +4,7 @@ from contextlib import asynccontextmanager
 
 from tests.support.agents import eventually, running
 
-__all__ = ["ID", "fire", "logged", "state", "states", "trio", "verdict"]
+__all__ = ["ID", "fire", "logged", "refused_id", "state", "states", "trio", "verdict"]
 
 ID = "0c9a0f11-5fae-4f56-8edf-3ef68c7cd0d4"
 
@@ -26,6 +26,12 @@ async def fire(agent, target, body=b"", status=200, seconds=10):
     answer = await agent.ask("PUT", f"/v1/event/fire/{target}", body=body, seconds=seconds)
     assert answer.status == status, answer.text
     return answer.json
+
+
+async def refused_id(agent, target, body=b""):
+    """Fire, and return whether the agent says that the ID belongs to another event."""
+    answer = await agent.ask("PUT", f"/v1/event/fire/{target}", body=body)
+    return answer.status == 409 and "has another payload or selector" in answer.text
 
 
 def states(answer):

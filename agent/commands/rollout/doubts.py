@@ -16,7 +16,7 @@ __all__ = ["Doubts"]
 
 MAX_REPEATED = 3
 """Warnings on the line of the result."""
-NO_ANSWER = "-healthy got no answer when it asked again"
+HAS_LEFT = "-healthy could not ask again, because the member has left"
 
 
 class Doubts:
@@ -44,14 +44,14 @@ class Doubts:
         """Record what ``-healthy`` could not verify at a member that has passed the health gate.
 
         A member has up to two doubts. The first is a gap in the observation: a check gave no new
-        result, the member did not answer, or the agent reported a `blind_spot`. It is printed if it
+        result, the member has left, or the agent reported a `blind_spot`. It is printed if it
         differs from the last observation's. The second is that the member may have passed on an old
         result, which is printed once per member.
 
         These replace the member's earlier doubts, because a later observation may find a check or a
         result that was missing.
         """
-        blind_spot = observed.blind_spot if answers(observed) else NO_ANSWER
+        blind_spot = observed.blind_spot if answers(observed) else HAS_LEFT
         if observed.stale:
             blind_spot = f"{observed.stale} gave no new result when -healthy asked again"
         if blind_spot and blind_spot not in self._by_member.get(name, ()):

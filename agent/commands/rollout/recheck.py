@@ -1,8 +1,8 @@
 """Looks at the earlier batches again, because an application may die after its health gate.
 
-They run their checks for this, whatever the interval. A member with a critical check holds the
-rollout up until it has been healthy for the whole period again. After ``-wait`` it is a failure.
-Maintenance does not count, and neither does silence.
+They run their checks for this, whatever the interval. A member that has a critical check, is silent
+or has failed holds the rollout up until it has been healthy for the whole period again. After
+``-wait`` it is a failure. Maintenance does not count, and a member that has left gives a warning.
 
 Asking all earlier members before each batch would cost the square of their number. So they take
 turns, as many as fit one request or one batch, and all are asked only before the end.
@@ -19,6 +19,7 @@ from agent.commands.rollout.effects import Pause
 from agent.commands.rollout.holdups import Holdups
 from agent.commands.rollout.options import batch_seconds
 from agent.commands.rollout.remote import LOOK_INTERVAL, MAX_MEMBERS, SHORT_WAIT
+from agent.commands.rollout.turn import answers
 from gossip.wire.receipt import ReceiptState
 
 if TYPE_CHECKING:
@@ -64,7 +65,7 @@ class Recheck:
             if news := [name for name in unwell if name not in noticed_at]:
                 noticed_at |= dict.fromkeys(news, self._clock.now)
                 self._report.print_states("waiting for", news)
-                causes = {name: self._passed[name].receipt["Problem"] for name in news}
+                causes = {name: self._passed[name].receipt.get("Problem", "") for name in news}
                 holdups.name(causes, self._clock.now)
             self._report.progress(TITLE, unwell)
             yield Pause(self._clock.now + LOOK_INTERVAL)
@@ -113,9 +114,9 @@ class Recheck:
         stale = []
         for name, observed in observations.items():
             turn = self._passed[name]
-            turn.see_again(observed)
+            turn.see_again(observed, self._clock.now)
             self._report.receipts[name] = turn.receipt
-            if observed.relapse and not observed.unhealthy:
+            if turn.is_open and answers(observed) and not observed.unhealthy:
                 self._recovering.add(name)
             else:
                 self._recovering.discard(name)

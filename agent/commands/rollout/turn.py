@@ -8,7 +8,8 @@
 A member that is not alive is `left` or `down` instead, unless its state is final. That state is
 open, because a deployment may restart its machine. Only a member that was absent before its event
 is not waited for. At the batch's deadline, every open state is a failure. With ``-healthy``, a
-member can become `unhealthy` again after its batch; see `agent.commands.rollout.recheck`.
+member can become `unhealthy`, `silent` or `down` after its batch; see
+`agent.commands.rollout.recheck`.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from agent.deploy.verdict import MISSING, NO_HANDLER, OUTCOMES, UNHEALTHY, DesiredState, judge
+from gossip.api.early_leavers import AWAY
 from gossip.events import MemberStatus
 from gossip.wire.receipt import ReceiptState
 
@@ -29,6 +31,7 @@ NOT_STARTED = "not started"
 LASTING = {ReceiptState.FAILED, ReceiptState.MISSED, NO_HANDLER}
 """The failures that no wait can mend."""
 BAD = {*(state for state in ReceiptState if not state.is_good), NO_HANDLER, UNHEALTHY, MISSING}
+_UNHEARD = {ReceiptState.SILENT, ReceiptState.DOWN}
 
 
 class Turn:
@@ -58,6 +61,7 @@ class Turn:
         )
         self._was_absent = was_absent
         self._has_begun = False
+        self._is_back_at_gate = False
         self._outcome: dict[str, Any] | None = None
         self._well_since: float | None = None
 
@@ -91,10 +95,26 @@ class Turn:
         if self.is_open and state != ReceiptState.SILENT:
             self.is_earlier = False
 
-    def see_again(self, observed: ObservedState) -> None:
-        """Update the state of a member that has passed the gate. Only its own report changes it."""
-        if not answers(observed) or self._outcome is None:
+    def see_again(self, observed: ObservedState, now: float) -> None:
+        """Update the state of a member that has passed the gate.
+
+        One that is silent or has failed may have died of the version, so it must pass the gate
+        again. A leave is deliberate, and only ends that wait. It does not excuse a critical check.
+        """
+        if self._outcome is None:
             return
+        if observed.status not in {MemberStatus.ALIVE, MemberStatus.FAILED}:
+            if observed.status in AWAY and self.receipt["State"] in _UNHEARD:
+                self.is_open = self._is_back_at_gate = False
+                self.receipt = self._outcome
+            return
+        if not answers(observed) and self.receipt["State"] == UNHEALTHY:
+            return  # its own last word stands
+        if not answers(observed) or (self._is_back_at_gate and not observed.in_maintenance):
+            self.see(observed, now)
+            self._is_back_at_gate = self.is_open
+            return
+        self._is_back_at_gate = False
         self.is_open = bool(observed.relapse)
         self.receipt = self._outcome
         if observed.relapse:

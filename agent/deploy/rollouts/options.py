@@ -6,11 +6,15 @@ from typing import TYPE_CHECKING
 
 from agent.durations import format_duration
 from agent.events.retained import flags_of
+from gossip.wire.retained import EventSelector
 
 if TYPE_CHECKING:
     from gossip.wire.report import RolloutOptions
 
-__all__ = ["flags_for"]
+__all__ = ["EVERYBODY", "flags_for"]
+
+EVERYBODY = EventSelector(node=".")
+"""The selector with which a command drops the filters of the rollout that it continues."""
 
 
 def flags_for(options: RolloutOptions | None) -> str:

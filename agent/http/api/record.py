@@ -17,10 +17,7 @@ def routes() -> tuple[Route, ...]:
 
 async def record(call: Call) -> Reply:
     """Return a pool's flight record, as ``gossip record save`` stores it."""
-    wan, payloads, anonymous = (
-        call.has(name) and call.get(name) not in {"0", "false"}
-        for name in ("wan", "payloads", "anonymous")
-    )
+    wan, payloads, anonymous = call.has("wan"), call.has("payloads"), call.has("anonymous")
     pool = call.agent.wan if wan else call.agent.lan
     if pool is None:
         raise HttpError(400, "this agent is not in a WAN pool")

@@ -30,7 +30,7 @@ MEANINGS: dict[str, dict[str, str]] = {
         "AllowsMaintenance": "With `?expect=`: whether maintenance was excused. If the field is "
         "absent, it was not.",
         "HasCritical": "A selected member has `Critical`.",
-        "HasLost": "With `?expect=`: a selected member has lost a check.",
+        "HasLost": "With `?expect=`: a selected member has a `Lost` check.",
         "OnlyUnselected": "Without `?expect=`: the result is incomplete only because of members "
         "that cannot answer, and that no known event selects.",
         "Mixed": "The selected members last ran different payloads.",
@@ -47,8 +47,8 @@ MEANINGS: dict[str, dict[str, str]] = {
         "Problem": "Why the member is not `Right`, if its state does not say so.",
         "Critical": "The names of the member's critical checks. Maintenance is one. A token needs "
         "`service:read` to see the name of a service's check.",
-        "Lost": "With `?expect=`: names checks that were removed and not replaced, as far as the "
-        "token may read them. They do not count against the member.",
+        "Lost": "With `?expect=`: names a check that was removed and not replaced, as far as the "
+        "token may read it. One that counts against the member is in `Problem` instead.",
         "Unchecked": "With `?expect=`: names a check that is not critical, but has had no good "
         "result since the handler ended. The member passes on its earlier status.",
         "FailedRuns": "How many extra runs of that check have failed since then, if any has.",

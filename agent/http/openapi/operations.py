@@ -25,8 +25,8 @@ GROUPS = {
 }
 """The beginnings of the described paths. Each such route needs an entry in `OPERATIONS`."""
 JSON = "application/json"
-FLAG = TEXT | {"enum": ["true"]}
-"""A parameter that counts by its presence. It is no boolean, because ``false`` turns it on too."""
+FLAG = TEXT | {"enum": ["true", "false"]}
+"""A parameter that is off unless it is given. Generated clients pass it as text."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,6 +101,11 @@ _FIRE = (
     parameter("progress", BOOLEAN, "With `receipts`: send lines of counts, and then the answer."),
     parameter("large", BOOLEAN, "Permit a payload of up to 1 MiB."),
     parameter("retain", BOOLEAN, "Keep the event for members that come later."),
+    parameter(
+        "unambiguous",
+        BOOLEAN,
+        "Refuse a pattern that is one member's whole value, and a part of another's.",
+    ),
     parameter("serf", BOOLEAN, "Fire a plain Serf event."),
     parameter(
         "coalesce", BOOLEAN, "Let a newer Serf event of this name replace this one. Off by default."
@@ -164,6 +169,7 @@ OPERATIONS: dict[str, list[Operation]] = {
                 _WAN,
                 parameter("segment", TEXT, "Only members with this `segment` tag, or `_all`."),
                 parameter("without-receipts", FLAG, "Only members that give no receipts."),
+                parameter("awaited", FLAG, "Also members that have not been seen since a restart."),
             ),
             {JSON: array(ref("Member"))},
         )

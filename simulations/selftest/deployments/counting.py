@@ -1,7 +1,7 @@
 """The model of who counts as a member, where an agent knows of one that it does not list. Pure.
 
 A paused member counts at every agent, because the others still suspect it. A member that only the
-disk of a restarted agent remembers owes no receipt, but it blocks ``receipts -expect``.
+disk of a restarted agent remembers blocks deployments and ``receipts -expect``, until it is retired.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
     from simulations.selftest.deployments.history import Command, History, Machine
 
-__all__ = ["judge_awaited", "judge_replacement", "judge_silent", "silent_members"]
+__all__ = ["judge_awaited", "judge_early", "judge_replacement", "judge_silent", "silent_members"]
 
 
 def silent_members(history: History, selector: str, start: float, end: float) -> list[Machine]:
@@ -35,8 +35,17 @@ def judge_silent(
             yield f"D1 {command} exits with 0, but {machine.name} is paused"
 
 
+def judge_early(command: Command, names: Collection[str]) -> Iterator[str]:
+    """Judge a deployment at an agent that still awaits the selected members `names`."""
+    claim = f"D16 the command for {command.deployment}"
+    if command.status == 0:
+        yield f"{claim} exited with 0, but {' '.join(names)} may still return"
+    elif unnamed := [name for name in names if not any(name in line for line in command.lines)]:
+        yield f"{claim} does not name {' '.join(unnamed)}"
+
+
 def judge_replacement(history: History, command: Command) -> Iterator[str]:
-    """Judge a good deployment at an agent whose former peers have all been replaced."""
+    """Judge a good deployment at an agent whose former peers have all been replaced and retired."""
     event = command.deployment
     if command.status != 0:
         yield f"D16 the command for {event} exited with {command.status} after a replacement"
@@ -52,3 +61,5 @@ def judge_awaited(answer: Mapping[str, Any], names: Collection[str], command: st
     """Judge a response of ``receipts -expect`` at an agent that still awaits selected members."""
     if names and answer["Complete"]:
         yield f"D16 {command} exits with 0, but {' '.join(names)} may still return"
+    elif unnamed := [name for name in names if name not in answer["Members"]]:
+        yield f"D16 {command} does not name {' '.join(unnamed)}"

@@ -9,7 +9,7 @@ from simulations.selftest.deployments.verdict import is_noticeable, may_be_lost
 from simulations.selftest.incidents.record import Status
 
 if TYPE_CHECKING:
-    from simulations.selftest.deployments.history import History, Machine
+    from simulations.selftest.deployments.history import History, Machine, Run
 
 __all__ = ["Expectation"]
 
@@ -60,7 +60,17 @@ class Expectation:
             return f"has failed at {run.deployment}"
         if run.version != self._version:
             return f"has {run.version}"
+        if self._has_died(run):
+            return "lost its check while that was critical"
         return "has a critical check" if self._healths(machine) == [Health.CRITICAL] else ""
+
+    def _has_died(self, run: Run) -> bool:
+        """Whether the check was removed while critical since a run began. A restart forgets it."""
+        name = run.machine.name
+        healths = self._history.healths(name, run.began_at, self._since)
+        states = self._history.during(name, run.began_at, self._now)
+        has_restarted = any(one.status is not Status.UP for one in states)
+        return healths[-2:] == [Health.CRITICAL, Health.REMOVED] and not has_restarted
 
     def _is_in_doubt(self, machine: Machine) -> bool:
         if machine.status is not Status.UP:

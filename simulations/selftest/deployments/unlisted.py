@@ -18,6 +18,7 @@ from simulations.selftest.deployments.machines import AtAgent
 from simulations.selftest.deployments.story import Step
 
 if TYPE_CHECKING:
+    from simulations.selftest.deployments.history import Command
     from simulations.selftest.deployments.stage import Stage
 
 __all__ = ["Expect", "Pause", "ReplaceAll", "SetTags", "Wake"]
@@ -96,12 +97,19 @@ class SetTags(AtAgent):
             stage.violations.append(f"D17 {self.name} refuses {tags}: {status} {answer!r}")
 
 
+async def _deploy(stage: Stage, flags: Flags) -> Command:
+    await stage.commands.deploy(flags, ANCHOR)
+    await stage.until(lambda: not stage.commands.are_running, "the commands end")
+    return stage.history.commands[-1]
+
+
 @dataclass(frozen=True)
 class ReplaceAll(Step):
     """While ``m0`` is off, `names` replace all other machines. Then ``m0`` returns and deploys.
 
-    The new machines never meet the old ones, so only the disk of ``m0`` remembers those. In the end,
-    somebody retires them. This is one step, because its judge relies on all of its parts.
+    The new machines never meet the old ones, so only the disk of ``m0`` remembers those. They block
+    the deployment, so somebody retires them and deploys again. This is one step, because its judge
+    relies on all of its parts.
     """
 
     names: tuple[str, ...]
@@ -124,15 +132,14 @@ class ReplaceAll(Step):
         await self._replace(stage, old)
         flags = Flags(self.version, "web", self.retain, self.batch)
         stage.software.failing.clear()
-        await stage.commands.deploy(flags, ANCHOR)
-        await stage.until(lambda: not stage.commands.are_running, "the commands end")
-        stage.violations += counting.judge_replacement(history, history.commands[-1])
-        answer = await stage.commands.receipts(ANCHOR, flags.to, flags.version)
-        awaited = [one.name for one in old if one.matches(flags.to)]
-        stage.violations += counting.judge_awaited(answer, awaited, _expect(flags, ANCHOR))
+        if awaited := [one.name for one in old if one.matches(flags.to)]:
+            stage.violations += counting.judge_early(await _deploy(stage, flags), awaited)
+            answer = await stage.commands.receipts(ANCHOR, flags.to, flags.version)
+            stage.violations += counting.judge_awaited(answer, awaited, _expect(flags, ANCHOR))
         for machine in old:
             history.change(machine.name, fleet.now, is_retired=True)
             await fleet.force_leave(machine.name, at=ANCHOR, prune=False)
+        stage.violations += counting.judge_replacement(history, await _deploy(stage, flags))
 
     async def _replace(self, stage: Stage, old: list[Machine]) -> None:
         fleet = stage.fleet

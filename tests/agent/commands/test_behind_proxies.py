@@ -67,8 +67,8 @@ def test_a_failed_connection_names_the_unused_proxy(
     assert "secret" not in err
 
 
-def test_an_empty_datacenter_gets_a_warning(fake, gossip):
+def test_an_empty_datacenter_fires_nothing(fake, gossip):
     code, _, err = gossip("event", "-datacenter=", "deploy")
-    assert code == 0
-    assert "-datacenter is empty" in err
+    assert (code, fake.requests, "leave the flag out" in err) == (1, [], True)
+    assert gossip("event", "deploy").code == 0
     assert "dc" not in fake.requests[0].query

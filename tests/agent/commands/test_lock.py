@@ -51,7 +51,14 @@ def sessions(gossip, prefix):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("flag", "code"), [("-n=1", 0), ("-n=2", 0), ("-child-exit-code", 2), ("-shell=false", 1)]
+    ("flag", "code"),
+    [
+        ("-n=1", 2),
+        ("-n=2", 2),
+        ("-child-exit-code", 2),
+        ("-child-exit-code=false", 0),
+        ("-shell=false", 1),
+    ],
 )
 def test_a_failed_child_leaves_no_key_or_session(gossip, prefix, flag, code):
     assert gossip("lock", flag, prefix, "exit 3").code == code
@@ -142,3 +149,8 @@ async def test_the_group_ends_during_a_pause_longer_than_the_ttl(lock, server, p
 @pytest.mark.slow
 def test_a_child_may_run_longer_than_the_ttl(gossip, prefix):
     assert gossip("lock", "-ttl=2s", prefix, "sleep 2.5") == (0, "", "")
+
+
+def test_an_unset_variable_is_no_child(gossip):
+    code, _, err = gossip("lock", "locks/backup", "")
+    assert (code, "child command must be specified" in err) == (1, True)

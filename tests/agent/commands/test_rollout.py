@@ -278,7 +278,7 @@ async def test_a_colleague_finds_the_options_and_resumes_with_the_id_alone(pool)
     options = f"-where=app=web -batch=1 -wait={WITHIN}s -healthy=200ms -retain"
     assert f"ended with 1 failed ({options})" in (await pool.run("gossip history"))[1]
     _, output = await pool.run(f"gossip event -batch=1 -node=. -dry-run -id={ident} deploy v2")
-    assert "was for -where=app=web, and is now for -node=." in output
+    assert "was for -where=app=web, and is now for all members." in output
 
     (pool.folder / "web-3.broken").unlink()
     await pool.run(f"gossip event -member=web-3 -handled -wait={WITHIN}s deploy v2")

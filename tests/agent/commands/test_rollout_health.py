@@ -37,7 +37,8 @@ class Result(NamedTuple):
 class Fleet:
     """The agent "ci", and members whose handler calls `on_deploy`. A check fails if it `is_sick`."""
 
-    def __init__(self, stack, folder, pool=None):
+    def __init__(self, stack, folder, pool=None, kind="latest"):
+        self.kind = kind
         self.pool = POOL | (pool or {})
         self.stack = stack
         self.folder = folder
@@ -61,7 +62,7 @@ class Fleet:
             )
         )
         if name != "ci":
-            await stack.enter_async_context(handling(one, "latest:deploy=true"))
+            await stack.enter_async_context(handling(one, f"{self.kind}:deploy=true"))
             await one.agent.join(self.agents["ci"].gossip)
         await asyncio.sleep(1)
 
@@ -97,8 +98,8 @@ class Fleet:
         await asyncio.sleep(0.1)
         return 0
 
-    async def roll_out(self, words, selector="-where=app=w"):
-        line = f"{selector} -batch=1 -id={ID} {words} deploy v2"
+    async def roll_out(self, words, selector="-where=app=w", ident=ID):
+        line = f"{selector} -batch=1 -id={ident} {words} deploy v2"
         flags = parse_flags(COMMAND.flags, line.split())
         clock = asyncio.get_running_loop().time
         rollout = RolloutMachine(flags, query_of(flags), "deploy", b"v2", new_id="", now=clock())

@@ -16,21 +16,18 @@ def test_an_empty_or_contradictory_selector_sends_nothing(fake, gossip, command)
 @pytest.mark.parametrize(
     "command", ["event -node=", "event -service=", "event -service= -tag=", "query -node= -tag="]
 )
-def test_an_empty_optional_filter_only_gets_a_warning(fake, gossip, command):
+def test_an_empty_pattern_sends_nothing(fake, gossip, command):
     fake.answer("/v1/agent/query/x", Answer.of({"Replies": []}))
 
     code, _, err = gossip(*command.split(), "x")
 
-    (request,) = fake.requests
-    assert (code, request.query.keys() & {"node", "service", "tag"}) == (0, set())
-    assert err.count("is empty, so it excludes no member") == command.count("=")
-
-
-def test_an_empty_filter_beside_another_is_not_said_to_select_everybody(fake, gossip):
-    code, _, err = gossip("event", "-node=", "-node=n0", "x")
-
     assert (code, fake.requests) == (1, [])
-    assert "excludes no member" not in err
+    assert err.count("leave the flag out") == command.count("=")
+    assert gossip(command.split()[0], "x").code == 0
+
+
+def test_an_empty_filter_beside_another_sends_nothing(fake, gossip):
+    assert (gossip("event", "-node=", "-node=n0", "x").code, fake.requests) == (1, [])
 
 
 @pytest.mark.parametrize("command", ["event -forget", "receipts"])
@@ -43,11 +40,11 @@ def test_an_empty_filter_neither_forgets_nor_judges(fake, gossip, command):
 @pytest.mark.parametrize(
     ("command", "named"),
     [
-        ("event -tag=env=prod", '"preprod". For an exact match, use -where=env=prod.\n'),
-        ("event -tag=env=prod -batch=1 -dry-run", '"preprod"'),
+        ("event -tag=env=pre", '"preprod". For an exact match, use -where=env=pre.\n'),
+        ("event -tag=env=pre -batch=1 -dry-run", '"preprod"'),
         ("query -tag=env=prod", '"preprod"'),
-        ("event -node=web-1", '"web-10". For an exact match, use -member=web-1.\n'),
-        ("event -node=db -node=web-1", '"web-10"'),
+        ("event -node=web", '"web-1", "web-10". For an exact match, use -member=web.\n'),
+        ("event -node=db -node=web", '"web-10"'),
         ("event -node=web-1 -node=web-10", ""),
         ("event -node=^web", ""),
         ("event -node=web-1 -datacenter=dc2", ""),
@@ -67,6 +64,34 @@ def test_a_plain_word_that_matches_a_part_gets_a_warning(fake, gossip, command, 
 
     assert code == 0
     assert named in err if named else not err
+
+
+@pytest.mark.parametrize(
+    "flags",
+    [
+        "-tag=env=prod",
+        "-tag=env=prod -batch=1",
+        "-tag=env=prod -batch=1 -dry-run",
+        "-tag=env=prod -datacenter=*",
+        "-tag=env=prod -datacenter=dc1",
+        "-tag=env=prod -member=web-10",
+        "-node=web-1",
+        "-node=web-1 -retain",
+        "-node=db -node=web-1",
+    ],
+)
+def test_a_word_that_is_a_whole_value_and_a_part_of_another_fires_nothing(fake, gossip, flags):
+    fake.members = [member("web-1", env="prod"), member("web-10", env="preprod"), member("db")]
+
+    code, _, err = gossip("event", *flags.split(), "x")
+
+    assert (code, [one.path for one in fake.requests]) == (1, ["/v1/agent/members"])
+    assert err.startswith("Nothing was fired.")
+
+
+def test_receipts_are_not_read_from_an_empty_datacenter(fake, gossip):
+    code, _, err = gossip("receipts", "-datacenter=", "-expect=v2", "deploy")
+    assert (code, fake.requests, "leave the flag out" in err) == (1, [], True)
 
 
 def test_a_refused_member_list_does_not_stop_the_event(fake, gossip):

@@ -91,12 +91,13 @@ def test_a_member_that_the_first_event_left_out_says_why_it_skips_the_second(mac
     assert "older" not in machines.ran
 
 
-@pytest.mark.parametrize(("payload", "status"), [("v3", 1), ("v1", 0)])
-def test_the_id_need_not_be_that_of_the_last_run(machines, payload, status):
+@pytest.mark.parametrize(("payload", "cause"), [("v3", "another payload"), ("v1", "replaced")])
+def test_the_id_need_not_be_that_of_the_last_run(machines, payload, cause):
     machines.start("canary", **WEB)
     machines.gossip("canary", f"{EVENT} -member=canary deploy v1")
     machines.gossip("canary", "event -handled deploy v2")
     machines.wait(5)
     machines.start("new", join="canary", **WEB)
 
-    machines.gossip("new", f"{EVENT} -retain -where=app=web deploy {payload}", status=status)
+    command = f"{EVENT} -retain -where=app=web deploy {payload}"
+    assert cause in machines.gossip("new", command, status=1)

@@ -90,11 +90,12 @@ async def test_a_server_is_in_the_wan_pool_under_its_full_name() -> None:
         ("?wan", "a"),
         ("?wan=", "a"),
         ("?wan=1", "a.dc1"),
-        ("?wan=0", "a.dc1"),
-        ("?wan=false&segment=_all", "a.dc1"),
+        ("?wan=0", "a"),
+        ("?wan=false&segment=_all", "a"),
+        ("?wan=true&segment=_all", "a.dc1"),
     ],
 )
-async def test_any_value_of_wan_selects_that_pool(query: str, name: str) -> None:
+async def test_a_value_of_wan_that_is_not_false_selects_that_pool(query: str, name: str) -> None:
     async with server("a") as a:
         assert list(await statuses(a, query)) == [name]
 

@@ -117,11 +117,11 @@ class Machines(Sites):
         assert found == status, f"gossip {command} exits with {found}:\n{output.getvalue()}"
         return output.getvalue()
 
-    def _answer(self, name, method, path, query=None, *, body=None, **_):
+    def _answer(self, name, method, path, query=None, *, body=None, accept=200, **_):
         query = dict(query or {})
         query.pop("progress", None)  # an event's result then comes in one piece
         target = f"{path}?{urlencode(query, doseq=True)}"
         status, data = self.request(name, method, target, body or b"")
-        if status != 200:
+        if status not in {200, accept}:
             raise refusal(status, data)
         return Response(name, HTTPMessage(), data)

@@ -27,6 +27,8 @@ async def test_indexes_rise_from_an_older_backup_to_one_of_this_release(version,
     saved = unpack(version, "pool.tar.gz", tmp_path)
     data = saved / "server"
     shutil.rmtree(data / "serf")  # its snapshots name addresses that a real agent would dial
+    for record in data.glob("owner*"):  # they would reveal that the keyrings went with them
+        record.unlink()
     node_id = json.loads((saved / "facts.json").read_text())["node_id"]
 
     def server(folder):

@@ -12,8 +12,8 @@ pytestmark = pytest.mark.slow
 def test_a_runner_with_a_cached_data_directory_deploys_to_replaced_pods(machines):
     """A CI runner keeps its data directory between jobs, and all pods are replaced meanwhile.
 
-    Only the runner's disk remembers the old pod. The next job must not wait for that pod, and must
-    not report success for an event that names it.
+    Only the runner's disk remembers the old pod. It may be a machine that is still off, so the next
+    job fails until it is removed, and must not report success for an event that names it.
     """
     machines.start("old-pod", **WEB)
     machines.start("runner", join="old-pod")
@@ -25,6 +25,8 @@ def test_a_runner_with_a_cached_data_directory_deploys_to_replaced_pods(machines
 
     machines.start("runner", join="new-pod")
 
+    assert "old-pod" in machines.gossip("runner", "event -where=app=web -wait=3s other", status=2)
+    machines.put("runner", "/v1/agent/force-leave/old-pod", None)
     machines.gossip("runner", "event -where=app=web -handled deploy v2")
     machines.gossip("runner", "event -where=app=web -batch=1 deploy v3")
     machines.gossip("runner", "event -member=old-pod deploy v4", status=2)

@@ -12,6 +12,8 @@ pytestmark = pytest.mark.slow
 KEY = encode_key(b"k" * 32)
 OTHER_KEY = encode_key(b"o" * 32)
 THIRD_KEY = encode_key(b"t" * 32)
+PLAIN_ON_PURPOSE = {"encrypt_verify_incoming": False}
+"""Since 0.9.9, the first start after the deletion of a keyring needs this."""
 EAST = SERVER | {"datacenter": "east"}
 WEST = SERVER | {"datacenter": "west"}
 
@@ -38,6 +40,8 @@ def test_deleting_only_the_lan_keyring_turns_encryption_off_there(machines):
     machines.stop("server")
     (machines.data_dir("server") / "serf/local.keyring").unlink()
     assert (machines.data_dir("server") / "serf/remote.keyring").exists()
+    machines.start("server", **SERVER, **PLAIN_ON_PURPOSE)
+    machines.stop("server")
     machines.start("server", **SERVER)
     machines.start("client")
 
@@ -55,6 +59,8 @@ def test_deleting_the_wan_keyring_lets_a_site_federate_with_a_plain_one(machines
     machines.start("west", **WEST, encrypt=KEY)
     machines.stop("west")
     (machines.data_dir("west") / "serf/remote.keyring").unlink()
+    machines.start("west", **WEST, **PLAIN_ON_PURPOSE)
+    machines.stop("west")
 
     machines.start("west", **WEST)
 

@@ -173,12 +173,25 @@ async def test_a_forwarded_request_outlasts_the_wait(monkeypatch):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("ending", ["", " while critical"])
-async def test_a_lost_check_is_named_and_does_not_count(fleet, ending):
+async def test_a_check_that_is_removed_while_critical_counts_but_may_be_concealed(fleet):
     await fleet.register("w1")
     await deploy(fleet)
-    if ending:
-        fleet.sicken("w1")
+    fleet.sicken("w1")
+    await asyncio.sleep(3)
+    await fleet.deregister("w1")
+
+    answer, _ = await confirm(fleet)
+    concealed, _ = await confirm(fleet, f"&token={READER.secret}")
+
+    assert (answer["Complete"], answer["HasCritical"], answer["HasLost"]) == (False, False, False)
+    assert 'check "service:web" was removed while critical' in answer["Members"]["w1"]["Problem"]
+    assert (concealed["Complete"], "service:web" in str(concealed)) == (False, False)
+
+
+@pytest.mark.slow
+async def test_a_good_check_that_is_lost_is_named_and_does_not_count(fleet):
+    await fleet.register("w1")
+    await deploy(fleet)
     await asyncio.sleep(3)
     await fleet.deregister("w1")
 
@@ -186,5 +199,5 @@ async def test_a_lost_check_is_named_and_does_not_count(fleet, ending):
     concealed, _ = await confirm(fleet, f"&token={READER.secret}")
 
     assert (answer["Complete"], answer["HasCritical"]) == (True, False)
-    assert answer["Members"]["w1"]["Lost"] == f'check "service:web" was removed{ending}'
+    assert answer["Members"]["w1"]["Lost"] == 'check "service:web" was removed'
     assert (concealed["HasLost"], "service:web" in str(concealed)) == (True, False)

@@ -1,0 +1,122 @@
+"""Decides whether a request with a logged ID is a retry, or asks for another event.
+
+Members run an ID once. So another event under that ID would run nowhere, and the first event's
+receipts would confirm it. It is refused. `agent.delivery.retries` handles an ID that only other members
+have logged.
+
+A retry has the same payload and selectors, in any order. Its node filter may still differ, because the
+agent makes that filter from the members that are selected now:
+
+    first request        repeat                      the repeat is
+    -node=a -node=b      -node=b -node=a             a retry
+    -where=app=web       the same, after a join      a retry, which does not reach the new member
+    -where=app=web       -where=app=db               refused
+    -member=a            -member=b                   refused
+    -member=a            -member=a -member=b         a retry, since b may have been unknown then
+
+If the members could explain a difference, the repeat counts as a retry. That is no false success: its
+answer names each selected member that the first event left out.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from agent.delivery.parts import filter_for
+from agent.delivery.selectors import in_order
+from agent.events.sending import FireRefusedError, Refusal
+
+if TYPE_CHECKING:
+    from collections.abc import Collection
+
+    from agent.delivery.selection import Selection
+    from agent.delivery.selectors import Selector
+    from agent.events.sending import Fired
+    from gossip.consul_events import FiredEvent, TagSelector
+    from gossip.wire.retained import EventSelector
+
+__all__ = ["DIFFERS", "check_plain", "check_retained", "check_selected", "is_certain", "used_id"]
+
+DIFFERS = "has another payload or selector. To fire yours, use a new ID"
+
+
+def used_id(cause: str) -> FireRefusedError:
+    """Return the error for a request that is no retry of the event with its ID."""
+    return FireRefusedError(Refusal.ID_IN_USE, f"Nothing was fired: the event with this ID {cause}")
+
+
+def check_plain(fired: Fired) -> None:
+    """Raise `FireRefusedError` if a request that selects no members itself has another's ID."""
+    first, repeat = fired.event, fired.repeat
+    if repeat is None:
+        return
+    has_same_nodes = in_order(first.node_filter) == in_order(repeat.node_filter)
+    if first.tag_selector or not has_same_nodes or not _has_same_content(first, repeat):
+        raise used_id(DIFFERS)
+
+
+def check_selected(
+    fired: Fired,
+    selection: Selection,
+    selector: Selector,
+    tags: TagSelector | None,
+    reached: Collection[str],
+) -> None:
+    """Like `check_plain`, for a request whose node filter this agent has made.
+
+    `tags` are the request's conditions on tags, even if its event has no room for them. `reached` are
+    the known members that the first event names.
+    """
+    first, repeat = fired.event, fired.repeat
+    if repeat is None:
+        return
+    if not _has_same_content(first, repeat):
+        raise used_id(DIFFERS)
+    if (first.tag_selector or repeat.tag_selector) and first.tag_selector != tags:
+        raise used_id(DIFFERS)
+    if not all(map(selector.may_select, reached)):  # unlike tags, a name never changes
+        raise used_id(DIFFERS)
+    is_by_names = tags is None and not fired.parts and is_certain(selection, tags)
+    if is_by_names and first.node_filter not in {repeat.node_filter, filter_for(sorted(reached))}:
+        raise used_id(DIFFERS)  # it also names a member that is unknown here
+
+
+def check_retained(
+    fired: Fired, selection: Selection | None, wanted: EventSelector, held: EventSelector | None
+) -> None:
+    """Raise `FireRefusedError` unless a retry is certain to have the first request's selector.
+
+    Two selectors that match the same members today may match different ones tomorrow, and `wanted` is
+    about to be retained. `held` is the selector under which the ID is retained already.
+    """
+    first, repeat = fired.event, fired.repeat
+    if repeat is None:
+        return
+    if held is not None:
+        is_same = held == wanted
+    elif selection is None or (first.tag_selector and not first.tag_selector.is_narrowed):
+        is_same = True  # the event has the whole selector, which has been compared
+    else:
+        filters = [one.event.node_filter for one in (fired, *fired.parts)]
+        lacks_tags = bool(wanted.where or wanted.member_tag) and first.tag_selector is None
+        is_same = filters == selection.filters and not lacks_tags
+    if not is_same:
+        raise used_id(DIFFERS)
+
+
+def is_certain(selection: Selection | None, tags: TagSelector | None) -> bool:
+    """Whether any agent would give the event the same `gossip.consul_events.meant_for`."""
+    if selection is None:
+        return True
+    if tags is None:
+        return len(selection.filters) == 1 and not selection.unknown
+    return selection.tag_selector is not None and not tags.is_narrowed
+
+
+def _has_same_content(first: FiredEvent, repeat: FiredEvent) -> bool:
+    """Whether all is the same that does not depend on the member list."""
+    return (
+        first.payload == repeat.payload
+        and in_order(first.service_filter) == in_order(repeat.service_filter)
+        and first.tag_filter == repeat.tag_filter
+    )

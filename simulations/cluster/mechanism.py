@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 __all__ = ["beyond_own_sockets", "router_for"]
 
-_COMMON_FIELDS: Final = ("at", "do", "label", "nodes")
+_COMMON_FIELDS: Final = ("at", "do", "label", "nodes", "allow_no_packets")
 _FIELDS_ON_OWN_SOCKETS: Final = {
     "partition": ("to", "seconds"),
     "cut": ("to", "seconds", "udp_only"),

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from itertools import chain
 from typing import TYPE_CHECKING, Self
 
-from simulations.cluster.results.cases import cases_of, pool_case, summary
+from simulations.cluster.results.cases import judge, summary
 from simulations.cluster.results.live import live_table
 from simulations.cluster.results.workload import doubts_about_losses
 from simulations.cluster.watched import run_watched
@@ -91,7 +91,7 @@ def run_task(
     busy = "" if _has_proven_loss(record) else warning
     if busy:
         record.warnings.append(busy)
-    return Run(record, [*cases_of(task.plan, record), pool_case(record)], folder, busy)
+    return Run(record, judge(task.plan, record), folder, busy)
 
 
 def _has_proven_loss(record: Record) -> bool:

@@ -8,7 +8,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from simulations.cluster.results.agreement import settled
 from simulations.cluster.results.distortions import sweep_distortions
+from simulations.cluster.results.missing_events import missing_events
 from simulations.cluster.results.samples import Samples
 from simulations.plans.active import CUTS
 
@@ -28,6 +30,8 @@ def caveats(plan: Plan, record: Record) -> Iterator[str]:
     """Yield a warning for each such reason."""
     samples = Samples(record)
     yield from sweep_distortions(plan, samples)
+    if not record.must_agree and (not settled(record) or missing_events(plan, record)):
+        yield "A view was wrong or an event was missing in the end, which does not fail this plan."
     until_the_end = [
         deed
         for deed in record.deeds

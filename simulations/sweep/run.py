@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from simulations.cluster.experiment import run_processes
 from simulations.cluster.faults import check, check_power
 from simulations.cluster.mechanism import router_for
-from simulations.cluster.results.cases import cases_of, pool_case
+from simulations.cluster.results.cases import judge
 from simulations.cluster.results.record import OBSERVING_ENDED
 from simulations.cluster.results.samples import measure
 from simulations.cluster.virtual import run_virtual
@@ -44,9 +44,7 @@ def run(task: Task) -> Outcome:
                 record = run_virtual(plan, task.seed)
         else:
             record, _ = run_watched(plan, partial(_on_processes, seed=task.seed))
-        failures = [
-            one.message for one in (*cases_of(plan, record), pool_case(record)) if one.failed
-        ]
+        failures = [one.message for one in judge(plan, record) if one.failed]
         figures = measure(record)
         doubts = [*record.warnings, *caveats(plan, record)]
     except Exception as error:  # noqa: BLE001 - one run must not end the sweep, which reports it

@@ -21,7 +21,7 @@ PLAN = {
     "seconds": 4,
     "settings": {"probe_interval": 0.2, "probe_timeout": 0.1, "restart_grace": 0.5},
     "steps": [
-        {"at": 0.5, "do": "loss", "label": "lossy", "rate": 0.01},
+        {"at": 0.5, "do": "loss", "label": "lossy", "rate": 0.01, "allow_no_packets": True},
         {"at": 1, "do": "fire", "label": "v1.2 = new", "nodes": "first:1"},
         {"at": 1, "do": "kill", "label": "crash", "nodes": "last:1"},
     ],

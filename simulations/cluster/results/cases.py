@@ -7,7 +7,7 @@ import shlex
 from collections import Counter
 from typing import TYPE_CHECKING
 
-from simulations.cluster.results.agreement import settled
+from simulations.cluster.results.agreement import settled, wrong_view
 from simulations.cluster.results.evidence import (
     fault_logs,
     logs_around,
@@ -15,6 +15,7 @@ from simulations.cluster.results.evidence import (
     port_hint,
     status_text,
 )
+from simulations.cluster.results.missing_events import explain_missing, missing_events
 from simulations.cluster.results.outcomes import event_text
 from simulations.cluster.results.reach import undelivered
 from simulations.cluster.results.workload import NOTHING_TO_CHECK, workload_cases
@@ -29,7 +30,7 @@ if TYPE_CHECKING:
     from simulations.cluster.results.record import Record
     from simulations.plans.plan import Plan, Step
 
-__all__ = ["cases_of", "expected", "has_failed", "pool_case", "summary"]
+__all__ = ["cases_of", "expected", "has_failed", "is_excused", "judge", "pool_case", "summary"]
 
 WITH_LOGS = 3
 """How many failures of one step or program show logs. The others show only their output."""
@@ -37,6 +38,11 @@ _EXCEPTION = re.compile(r'^  File ".*\n(?: .*\n){0,20}([A-Za-z_][\w.<>]*)(?::|$)
 """The class after the last frame of a Python traceback."""
 _SECONDS = re.compile(r" after [\d.]+ s")
 _MEMBER = re.compile(r"^(sees|does not know) \S+")
+
+
+def judge(plan: Plan, record: Record) -> list[Case]:
+    """Return the cases of a finished run, in any engine. It has passed if none of them failed."""
+    return [*cases_of(plan, record), pool_case(plan, record)]
 
 
 def cases_of(plan: Plan, record: Record) -> list[Case]:
@@ -54,33 +60,45 @@ def has_failed(record: Record) -> bool:
     )
 
 
-def pool_case(record: Record) -> Case:
+def pool_case(plan: Plan, record: Record) -> Case:
     """Return whether all steps worked, views converged and events arrived."""
-    wrong = [problem.replace("\n  ", "; ") for problem in record.problems]
-    name = "all steps work, and the nodes agree in the end"
-    if record.stopped and not wrong:
+    problems = [problem.replace("\n  ", "; ") for problem in record.problems]
+    # With a workload, the run did not wait for our agents.
+    checks_agreement = record.must_agree and record.workload is None
+    name = "all steps work" + ", and the nodes agree in the end" * checks_agreement
+    if record.stopped and not problems:
         return Case("pool", name, "skipped", "the run stopped at its first failure")
-    if record.workload is not None:  # the run did not wait for our agents
-        if not wrong:
-            return Case("pool", "all steps work")
-        return Case("pool", "all steps work", "failure", "; ".join(wrong), reason="a step failed")
-    if not record.stopped and not settled(record):
-        wrong.append("some node did not show exactly the running nodes alive in the end")
-    if not record.stopped and (missing := undelivered(record)):
-        wrong.append(f"{missing} deliveries of events were missing")
-    if not wrong:
+    found = _disagreements(plan, record) if checks_agreement and not record.stopped else {}
+    if not problems and not found:
         return Case("pool", name)
-    return Case("pool", name, "failure", "; ".join(wrong), reason=_pool_reason(record))
+    reason = "a step failed" if record.failed_steps else next(iter(found), "another problem")
+    return Case("pool", name, "failure", "; ".join([*problems, *found.values()]), reason=reason)
 
 
-def _pool_reason(record: Record) -> str:
-    if record.failed_steps:
-        return "a step failed"
-    if not record.stopped and not settled(record):
-        return "wrong views"
-    if not record.stopped and undelivered(record):
-        return "missing events"
-    return "another problem"
+def _disagreements(plan: Plan, record: Record) -> dict[str, str]:
+    """Return a message for each way in which the nodes disagreed in the end, by `Case.reason`."""
+    found = {}
+    if not settled(record):
+        found["wrong views"] = (
+            "some node did not show exactly the running nodes alive in the end: "
+            f"{wrong_view(record)}. If the views only need longer, raise the plan's seconds"
+        )
+    if missing := missing_events(plan, record):
+        found["missing events"] = (
+            f"{sum(map(len, missing.values()))} deliveries of events were missing: "
+            f"{explain_missing(plan, record, missing)}"
+        )
+    return found
+
+
+def is_excused(plan: Plan, record: Record) -> bool:
+    """Whether the plan allows what an engine has waited for in vain after the final heal.
+
+    The engines wait for all deliveries, so that an expectation does not change the figures.
+    """
+    if not record.must_agree:
+        return True
+    return bool(undelivered(record)) and not _disagreements(plan, record)
 
 
 def summary(cases: Sequence[Case]) -> str:

@@ -84,7 +84,8 @@ def test_a_link_waits_for_a_stopped_node_and_follows_it_to_a_new_address():
 def test_each_link_counts_its_own_packets():
     plan = plan_of(link(C, seconds=5), link(B, at=1.2345, seconds=1e-6), link(A, 0.01, at=6))
     record = run_virtual(plan, 1)
-    assert record.problems == []
+    assert list(record.failed_steps) == [1]
+    assert record.problems == [record.failed_steps[1]]
     assert [record.had_effect(*each) for each in enumerate(plan.steps)] == [True, False, True]
     assert record.packets[0] > record.packets[1] == 0
 

@@ -264,7 +264,7 @@ def test_a_step_that_did_not_work_or_dropped_nothing_had_no_effect():
     record, step = Record("processes"), Step(at=1, do="loss", rate=0.1, nodes="a")
     for number in range(3):
         record.did(1, 2, "loss", ["a"], number)
-    record.packets |= {0: 5, 1: 0}
+    record.idle.add(1)
     record.step_failed(2, step, "no")
 
     assert [record.had_effect(number, step) for number in range(4)] == [True, False, False, False]

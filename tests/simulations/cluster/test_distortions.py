@@ -35,9 +35,9 @@ def outcome(*steps, **keys):
     )
 
 
-def printed(folder, capsys, command, *options, **plan):
+def printed(folder, capsys, command, *options, status=0, **plan):
     (folder / "plan.json").write_text(json.dumps(plan))
-    assert main([command, str(folder / "plan.json"), *options]) == 0
+    assert main([command, str(folder / "plan.json"), *options]) == status
     return capsys.readouterr().out
 
 
@@ -131,10 +131,10 @@ def test_the_verdict_names_a_wrong_view(tmp_path, capsys):
     steps = [{"at": 2, "do": "kill", "nodes": "last:1", "machine": True}]
     settings = {"probe_interval": 10, "suspicion_mult": 20}
 
-    text = printed(tmp_path, capsys, "run", seconds=5, steps=steps, settings=settings)
+    text = printed(tmp_path, capsys, "run", status=1, seconds=5, steps=steps, settings=settings)
 
-    assert text.splitlines()[-1].startswith("Passed")
-    assert "node-003 still showed node-004 alive" in text.splitlines()[-1]
+    failure = next(line for line in text.splitlines() if line.startswith("FAILED"))
+    assert "node-003 still showed node-004 alive" in failure
 
 
 @pytest.mark.slow

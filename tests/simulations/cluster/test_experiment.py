@@ -86,7 +86,7 @@ async def test_process_network_disk_and_key_faults_affect_real_agents(
     require_tun()
     plan = a_plan(
         {"at": 0.1, "do": "rotate_key"},  # must finish before disk faults and loss
-        {"at": 3.5, "do": "loss", "rate": 0.2, "seconds": 2},
+        {"at": 3.5, "do": "loss", "rate": 0.2, "seconds": 2, "allow_no_packets": True},
         {"at": 3.6, "do": "fire", "nodes": "all", "name": "lossy"},
         {"at": 3.8, "do": "plaintext", "nodes": "all", "count": 3},
         {"at": 6.0, "do": "delay", "delay": 0.05, "seconds": 1.5},

@@ -109,7 +109,7 @@ def test_the_end_of_a_fault_leaves_the_next_one_in_force(tmp_path):
     no_space = ["sh", "-c", f"test $(stat -f -c %a {agent_data}) -lt 100"]
     done, report = cluster(
         tmp_path, 3,
-        {"at": 0, "do": "loss", "rate": 0.1, "seconds": 1},
+        {"at": 0, "do": "loss", "rate": 0.1, "seconds": 1, "allow_no_packets": True},
         {"at": 1, "do": "loss", "rate": 1.0},
         {"at": 0, "do": "disk_full", "nodes": B, "seconds": 1},
         {"at": 0.5, "do": "disk_full", "nodes": B},
@@ -162,13 +162,13 @@ def test_the_report_counts_the_packets_of_each_fault(tmp_path):
     require_tun()
     done, report = cluster(
         tmp_path, 3,
-        {"at": 0, "do": "duplicate", "rate": 1.0, "seconds": 0.5},
+        {"at": 0, "do": "duplicate", "rate": 1.0, "seconds": 0.5, "allow_no_packets": True},
         {"at": 0.2, "do": "duplicate", "rate": 1.0},
         {"at": 0, "do": "delay", "delay": 0.01},
         {"at": 0, "do": "reorder", "rate": 1.0},
         {"at": 0, "do": "cut", "nodes": B, "to": A},
         {"at": 0, "do": "partition", "nodes": B},
-        {"at": 0, "do": "loss", "rate": 1e-9, "label": "drizzle"},
+        {"at": 0, "do": "loss", "rate": 1e-9, "label": "drizzle", "allow_no_packets": True},
         {"at": 1, "do": "fire", "nodes": B},
         reaches(1, False),
     )  # fmt: skip
@@ -231,7 +231,7 @@ def test_a_slow_link_follows_its_node_and_leaves_near_pairs_fast(tmp_path):
     done, report = cluster(
         tmp_path, 3,
         {"at": 0, "do": "delay", "nodes": far, "delay": 0.1},
-        {"at": 0, "do": "delay", "nodes": far, "delay": 0.1, "seconds": 0.4},
+        {"at": 0, "do": "delay", "nodes": far, "delay": 0.1, "seconds": 0.4, "allow_no_packets": True},
         {"at": 0.5, "do": "restart", "nodes": far, "new_address": True},
         round_trip(3, far, 0.2, 0.3),
         round_trip(3, A, 0, 0.05),
@@ -247,7 +247,7 @@ def test_no_segment_overtakes_another_when_a_slow_link_ends(tmp_path):
     done, _ = cluster(
         tmp_path, 2,
         {"at": 0, "do": "run", "nodes": "all", "command": [*PYTHON, STREAM]},
-        {"at": 1, "do": "delay", "nodes": B, "delay": 0.2, "seconds": 0.1},
+        {"at": 1, "do": "delay", "nodes": B, "delay": 0.2, "seconds": 0.1, "allow_no_packets": True},
     )  # fmt: skip
 
     assert done.returncode == 0, done.stdout
@@ -265,7 +265,7 @@ def test_a_user_without_root_keeps_the_ids_and_gains_no_rights(tmp_path):
     """
     done, _ = cluster(
         tmp_path, 1,
-        {"at": 0, "do": "partition", "nodes": B, "seconds": 0.5},
+        {"at": 0, "do": "partition", "nodes": B, "seconds": 0.5, "allow_no_packets": True},
         {"at": 0, "do": "run", "nodes": B, "command": ["sh", "-c", each_process_of_the_node]},
         prefix=user,
     )  # fmt: skip

@@ -71,7 +71,7 @@ def test_a_node_that_never_got_an_event_is_named_everywhere():
     assert document.data["events"][0]["missed"] == [C]
     assert document.data["figures"]["event at all, worst s"] == pytest.approx(4)
     assert document.data["figures"]["deliveries missing"] == 1
-    assert not pool_case(record).failed
+    assert not pool_case(plan, record).failed
     ticks = {lane.name: list(lane.ticks) for lane in lanes(record, "").lanes}
     assert ticks == {A: ["event fired"], B: ["event arrived"], C: ["event missed"]}
 
@@ -81,7 +81,7 @@ def test_an_event_that_died_with_its_sender_is_missing_and_passes():
 
     assert followed(record, plan)["fire deploy"] == f"reached 1 of 3 nodes: {C}; not {A}, {B}"
     assert figures([record])["deliveries missing"] == 2
-    assert not pool_case(record).failed
+    assert not pool_case(plan, record).failed
 
 
 def killed_and_noticed(**delays):

@@ -44,7 +44,7 @@ def test_a_run_that_ends_on_the_old_address_passes_but_claims_no_agreement():
 
     assert settled(record)
     assert record.verdicts[0].met
-    assert not pool_case(record).failed
+    assert not pool_case(plan, record).failed
     assert shown(record, FIGURE) == "at least 4 s; not seen for 1 of 1 move"
     assert figures([record])["views right after a start, s"] is None
     assert lanes(record, "").lanes[2].states[-1][2] == "moved"

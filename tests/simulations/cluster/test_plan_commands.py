@@ -245,7 +245,7 @@ def test_run_stops_at_the_first_failure(tmp_path):
 
     assert main(["run", path, "--fail-fast", "--seeds=3", "--jobs=1", "--junit", str(xml)]) == 1
 
-    assert [result for result, _ in junit(xml)] == ["failure", "skipped", "skipped"]
+    assert [result for result, _ in junit(xml)] == ["failure", "skipped", "skipped", "skipped"]
 
 
 @pytest.mark.slow

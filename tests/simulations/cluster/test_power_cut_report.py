@@ -89,7 +89,7 @@ def test_a_folder_without_files_is_a_warning_only(tmp_path, monkeypatch):
     [warning] = program_warnings(PLAN, record)
 
     assert warning.startswith("Program app had no file in its GOSSIP_FOLDER")
-    assert not pool_case(record).failed
+    assert not pool_case(Plan(), record).failed
 
 
 def test_file_names_stay_text(tmp_path, monkeypatch):

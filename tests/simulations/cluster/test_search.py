@@ -34,6 +34,7 @@ WORKLOAD = {"write": ["true"], "read": ["true"]}
 PLAN = {"nodes": 3, "seconds": 20, "chaos": {"faults": ["partition"], "end_early": True}}
 FAULTS = faults_of(Plan.parse(PLAN), 1)
 GUILTY = FAULTS[0]
+(GUILTY_STEP,) = GUILTY.steps()
 OUT = Path("reports/cluster")
 
 
@@ -64,7 +65,7 @@ def search(monkeypatch, tmp_path, capsys):
 
         monkeypatch.setattr(cluster, "router_for", lambda _plan: None)
         monkeypatch.setattr(cluster, "run_processes", run_processes)
-        monkeypatch.setattr(process_runs, "cases_of", lambda _plan, record: record.judged)
+        monkeypatch.setattr(process_runs, "judge", lambda _plan, record: record.judged)
         assert main(["cluster", saved(tmp_path, **PLAN), "--seed", "1", *flags]) == 1
         return capsys.readouterr().out, plans
 
@@ -76,7 +77,7 @@ def failure(reason="lost", result="failure", moments=()):
 
 
 def loses_writes(steps, _seed):
-    return [failure(moments=[(GUILTY.at, GUILTY.nodes[0])])] if GUILTY.step in steps else []
+    return [failure(moments=[(GUILTY.at, GUILTY.nodes[0])])] if GUILTY_STEP in steps else []
 
 
 @pytest.mark.slow
@@ -92,7 +93,7 @@ def test_all_runs_and_written_plans_have_the_same_network(search):
 def test_the_fault_that_the_evidence_points_at_is_tried_first(search):
     _, plans = search(loses_writes, "--shrink")
 
-    assert [plan.steps for plan in plans[1:]] == [(GUILTY.step,), (), (GUILTY.step,)]
+    assert [plan.steps for plan in plans[1:]] == [(GUILTY_STEP,), (), (GUILTY_STEP,)]
 
 
 @pytest.mark.slow
@@ -127,14 +128,16 @@ def test_the_next_search_removes_the_earlier_ones_files_and_no_others(search):
 def test_a_try_with_another_failure_is_rejected(search, other):
     last = FAULTS[-1]
 
-    output, _ = search(lambda steps, _: [failure()] if last.step in steps else other, "--shrink")
+    output, _ = search(
+        lambda steps, _: [failure()] if last.steps()[0] in steps else other, "--shrink"
+    )
 
-    assert Plan.load(OUT / "smallest.toml").steps == (last.step,)
+    assert Plan.load(OUT / "smallest.toml").steps == (last.steps()[0],)
     assert "does not pass without random faults either" in output
 
 
 def test_a_suspect_is_not_blamed_for_a_failure_that_needs_no_fault(search):
-    output, _ = search(lambda _, seed: loses_writes([GUILTY.step], seed), "--shrink")
+    output, _ = search(lambda _, seed: loses_writes([GUILTY_STEP], seed), "--shrink")
 
     assert "It fails without any random fault" in output
 
@@ -269,8 +272,11 @@ def test_a_busy_machine_is_reported_with_one_job(search, monkeypatch):
 
 @pytest.mark.slow
 def test_seeds_draw_the_faults_that_they_drew_in_0_4_0():
+    def as_then(step):
+        return {key: value for key, value in step.to_dict().items() if key != "allow_no_packets"}
+
     def digest(draws):
-        steps = [[s.to_dict() for fault in faults for s in fault.steps()] for faults in draws]
+        steps = [[as_then(s) for fault in faults for s in fault.steps()] for faults in draws]
         return hashlib.sha256(json.dumps(steps, sort_keys=True).encode()).hexdigest()[:16]
 
     plan = Plan.parse(

@@ -8,7 +8,7 @@ import pytest
 
 from simulations.__main__ import main
 from simulations.cluster import virtual
-from simulations.cluster.results.missing_events import missing_event_warnings
+from simulations.cluster.results.cases import pool_case
 from simulations.commands import cluster
 from simulations.local.agent import ALIVE
 from simulations.plans.plan import Plan
@@ -53,29 +53,29 @@ def verdict_in(output):
 
 
 @pytest.mark.slow
-def test_a_run_that_passes_without_an_event_says_so_in_its_verdict(tmp_path, capsys):
-    status, output, data, page = command("run", tmp_path, capsys, saved(tmp_path, *SKIPS_AN_EVENT))
+def test_a_baseline_that_passes_without_an_event_says_so_in_its_verdict(tmp_path, capsys):
+    path = saved(tmp_path, *SKIPS_AN_EVENT, protocol="swim")
+
+    status, output, data, page = command("run", tmp_path, capsys, path)
 
     assert (status, data["passed"], data["failures"]) == (0, True, [])
-    assert verdict_in(output).startswith(f"Passed: 1 of 1 checks. But {MISSING}. ")
-    assert f"**Passed: 1 of 1 checks.** But {MISSING}" in page
-    (warning,) = data["warnings"]
-    assert MISSING in warning
-    assert '"expect"' in warning
+    assert verdict_in(output).startswith(f"Passed: 2 of 2 checks. But {MISSING}. ")
+    assert f"**Passed: 2 of 2 checks.** But {MISSING}" in page
     assert '"expect"' in verdict_in(output)
 
 
 @pytest.mark.slow
 def test_the_expectation_that_the_verdict_suggests_fails_the_run(tmp_path, capsys):
     expect = {"at": 4, "do": "expect", "nodes": C, "event": "deploy", "within": 10}
+    path = saved(tmp_path, *SKIPS_AN_EVENT, expect, protocol="swim")
 
-    status, output, *_ = command("run", tmp_path, capsys, saved(tmp_path, *SKIPS_AN_EVENT, expect))
+    status, output, *_ = command("run", tmp_path, capsys, path)
 
-    assert (status, verdict_in(output)) == (1, "FAILED: 1 of 2 checks.")
+    assert (status, verdict_in(output)) == (1, "FAILED: 1 of 3 checks.")
 
 
 @pytest.mark.slow
-def test_an_event_that_is_missing_only_in_another_seed_is_named(tmp_path, capsys):
+def test_an_event_that_is_missing_only_in_another_seed_fails_the_run(tmp_path, capsys):
     partition, restart, fire = SKIPS_AN_EVENT
     path = saved(tmp_path, partition, restart | {"nodes": "random:1"}, fire)
 
@@ -83,9 +83,9 @@ def test_an_event_that_is_missing_only_in_another_seed_is_named(tmp_path, capsys
 
     lacking = [one["seed"] for one in data["results"] if one["figures"]["deliveries missing"]]
     assert lacking
-    assert (status, data["undelivered"]) == (0, 0)
-    assert f"in {len(lacking)} of 4 seeds: in seed {lacking[0]}, {MISSING}" in verdict_in(output)
-    assert data["warnings"][0].startswith(f"Seed {lacking[0]}: ")
+    assert (status, data["seed"]) == (1, lacking[0])
+    assert [one["seed"] for one in data["failed"]] == lacking
+    assert MISSING in output
 
 
 def restarted_and_lacking(*, joined_at):
@@ -100,9 +100,7 @@ def restarted_and_lacking(*, joined_at):
     return record
 
 
-def test_cluster_says_that_the_views_were_right_and_why_the_event_is_missing(
-    tmp_path, capsys, monkeypatch
-):
+def test_cluster_says_why_the_event_is_missing(tmp_path, capsys, monkeypatch):
     record = restarted_and_lacking(joined_at=4)
     monkeypatch.setattr(cluster, "run_processes", lambda *_, **_options: record)
 
@@ -110,8 +108,8 @@ def test_cluster_says_that_the_views_were_right_and_why_the_event_is_missing(
 
     assert status == 1
     assert (
-        f"WARNING: The views were right in the end, but {MISSING}. {C} started without memory "
-        "and joined only after it. Such a node skips older events.\n"
+        f"FAILED: 1 deliveries of events were missing: {MISSING}. {C} started without memory "
+        "and joined only after it. Such a node skips older events. "
     ) in output
 
 
@@ -119,9 +117,9 @@ def test_cluster_says_that_the_views_were_right_and_why_the_event_is_missing(
 def test_a_node_that_had_joined_or_has_its_memory_is_not_excused(joined_at, with_memory):
     plan = Plan.parse(plan_data(RESTART | {"with_memory": with_memory}))
 
-    warnings = missing_event_warnings(plan, restarted_and_lacking(joined_at=joined_at))
+    case = pool_case(plan, restarted_and_lacking(joined_at=joined_at))
 
-    assert warnings == [f"The views were right in the end, but {MISSING}."]
+    assert f"{MISSING}. If that is meant" in case.message
 
 
 @pytest.mark.slow

@@ -127,7 +127,7 @@ def test_run_fails_for_an_unmet_expectation_even_if_plots_are_broken(tmp_path, c
     assert main(["run", path, *flags]) == 1
 
     assert "on node-000 was unmet at 2.0 s: sees node-002 alive" in capsys.readouterr().out
-    assert [result for result, _ in junit(xml)] == ["failure", "passed"] * 2
+    assert [result for result, _ in junit(xml)] == ["failure", "passed", "passed"] * 2
     assert len(json.loads((tmp_path / "report.json").read_text())["failed"]) == 2
 
 

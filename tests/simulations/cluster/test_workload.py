@@ -7,7 +7,7 @@ import time
 import pytest
 
 from simulations.cluster.experiment import run_processes
-from simulations.cluster.results.cases import cases_of, pool_case
+from simulations.cluster.results.cases import cases_of, judge
 from simulations.cluster.results.history import History, Read, Values, Write
 from simulations.cluster.results.live import result_lines
 from simulations.cluster.results.outcomes import ProgramRun, Verdict
@@ -332,7 +332,7 @@ def test_clients_find_a_loss_on_processes(tmp_path):
     record = run_processes(plan, lambda _: None, logs=tmp_path / "out")
 
     record = pickle.loads(pickle.dumps(record))  # noqa: S301 - our own
-    cases = [*cases_of(plan, record), pool_case(record)]
+    cases = judge(plan, record)
     assert reasons(cases) == ["lost"]
     assert [excerpt.title.split()[0] for excerpt in cases[0].excerpts] == ["node-001.app.log"]
     dropped = (tmp_path / "dropped").read_text().strip()

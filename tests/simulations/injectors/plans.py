@@ -13,6 +13,7 @@ from pathlib import Path
 from simulations.campaign.faults import Faults
 from simulations.cluster.experiment import Interrupted, run_processes
 from simulations.plans.plan import Plan
+from simulations.plans.steps import ON_THE_NETWORK
 from simulations.world.world import World
 from tests import ROOT
 from tests.simulations.injectors import own_sockets, probe
@@ -29,6 +30,7 @@ def step_of(fault, nodes, at=0, phase=1):
     selectors = nodes | {"everybody": "all", "nobody": "dead:1", "": ""}
     step = fault | {key: selectors[fault[key]] for key in ("nodes", "to") if key in fault}
     step["seconds"] = fault.get("seconds", 0) * phase
+    step["allow_no_packets"] = fault["do"] in ON_THE_NETWORK  # the probes judge its effect
     return {"at": at} | {key: value for key, value in step.items() if value}
 
 

@@ -178,7 +178,7 @@ async def test_the_stateful_set_forms_one_pool_and_replaces_a_pod(start, tmp_pat
 
 
 async def test_the_unit_starts_with_a_key_that_others_cannot_read(start, tmp_path):
-    unit = configparser.ConfigParser(interpolation=None)
+    unit = configparser.ConfigParser(interpolation=None, strict=False)
     unit.read(EXAMPLES / "gossip-agent.service")
     service, user = unit["Service"], 987
     assert service["Type"] == "notify"

@@ -69,7 +69,12 @@ async def test_the_steps_stop_at_an_empty_etcd_and_finish_a_restored_one(tmp_pat
         assert (stopped.returncode, stopped.stdout) == (1, "")
         assert "etcd has no complete store" in stopped.stderr
 
-        (await shell(finish, tmp_path)).check_returncode()  # by mistake
+        refused = await shell(finish, tmp_path)  # by mistake
+        assert (refused.returncode, refused.stdout) == (1, "")
+        assert "as after a failed restore" in refused.stderr
+        async with opened(etcd.url()):  # a new server begins a store
+            pass
+        assert (await shell(finish, tmp_path)).returncode == 1
         assert "keys: 0," in (await shell(check, tmp_path)).stdout
 
         right = restore.replace("ETCD_DATA_DIR", str(member.folder / "restored"))

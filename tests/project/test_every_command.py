@@ -21,7 +21,7 @@ from simulations.local.wait import eventually
 from tests import ROOT
 from tests.support import internals
 from tests.support.clients import ours, settings
-from tests.support.etcd import etcd_cluster, leading, opened
+from tests.support.etcd import etcd_cluster, opened, put
 from tests.support.installed import add_own_modules, gossip
 
 KEY = bytes(16)
@@ -216,7 +216,7 @@ async def run_in_order(agent, project, **fields):
 @pytest.mark.system
 async def test_store_restored(project):
     async with etcd_cluster(project) as etcd:
-        async with opened(etcd.url()) as store, leading(store):
-            pass  # the datacenter now exists
+        async with opened(etcd.url()) as store:
+            await store.write(put("k"))
 
         assert "Indexes continue" in gossip(f"store restored {etcd.url()}", project)

@@ -69,6 +69,7 @@ async def test_the_image_runs_a_healthy_agent_by_default():
 
     assert shell("docker exec plain id -u") == "10001\n"
     assert "LOOPBACK" in shell("docker exec plain ip link show lo")
+    assert "127.0.0.1:8301" in shell("docker exec plain gossip members")  # it has no key
     shell("docker stop plain")
     assert inspect("plain", "{{.State.ExitCode}}") == "0"
 

@@ -39,7 +39,7 @@ gossip watch -type=keyprefix -prefix=app/
     HowTo(
         "",
         "Locks",
-        script="""gossip lock -child-exit-code locks/backup 'echo one at a time'
+        script="""gossip lock locks/backup 'echo one at a time'
 gossip lock -n=2 -timeout=10m locks/deploy 'echo two at a time'
 """,
         before=LEADER,

@@ -75,7 +75,8 @@ def test_a_reload_applies_valid_files_only(machines):
         machine.run(reload)
     one.until("test $(gossip members -detailed | grep -c app=web) = 2")
 
-    one.run("echo 'tags {' >/etc/gossip-agent/rack.hcl; systemctl reload gossip-agent")
+    one.run("echo 'tags {' >/etc/gossip-agent/rack.hcl")
+    one.run("systemctl reload gossip-agent", status=1)
     one.until("journalctl -u gossip-agent | grep rack.hcl")
     assert "rack.hcl" in one.run("gossip reload", status=1)
 

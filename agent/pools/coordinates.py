@@ -8,15 +8,25 @@ coordinates sent over HTTP.
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
+from math import inf
 from typing import TYPE_CHECKING, NamedTuple
 
 from gossip.events import MemberStatus
+from gossip.serf.coordinates import ORIGIN, distance
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from gossip.aio import Cluster
     from gossip.serf.coordinates import Coordinate
 
-__all__ = ["DatacenterCoordinates", "NodeCoordinate", "datacenter_coordinates", "node_coordinates"]
+__all__ = [
+    "DatacenterCoordinates",
+    "NodeCoordinate",
+    "datacenter_coordinates",
+    "nearest_first",
+    "node_coordinates",
+]
 
 
 @dataclass(slots=True, frozen=True)
@@ -72,3 +82,24 @@ def datacenter_coordinates(
         DatacenterCoordinates(dc, area, servers[dc])
         for dc in sorted(servers, key=lambda dc: (dc != datacenter, dc))
     ]
+
+
+def nearest_first(datacenters: Iterable[str], wan: Cluster) -> list[str]:
+    """Sort datacenters by the median round trip from this server to theirs, and then by name.
+
+    As in Consul, a failed server counts with its last coordinate, and the higher of two middle
+    values is the median. Unlike there, only measured servers count. A server that has probed nobody
+    sends the initial coordinate, which lies in the middle of the pool wherever that server is.
+    A datacenter without a measured server comes last.
+    """
+    measured = {name: one for name, one in wan.coordinates().items() if one != ORIGIN}
+    own = measured.get(wan.config.name)
+    if own is None:
+        return sorted(datacenters)
+    round_trips: dict[str, list[float]] = {}
+    for member in wan.members():
+        if member.name in measured and member.status is not MemberStatus.LEFT:
+            seconds = distance(own, measured[member.name])
+            round_trips.setdefault(member.tags.get("dc", ""), []).append(seconds)
+    medians = {name: sorted(times)[len(times) // 2] for name, times in round_trips.items()}
+    return sorted(datacenters, key=lambda name: (medians.get(name, inf), name))

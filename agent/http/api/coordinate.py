@@ -72,7 +72,7 @@ async def _to_update(call: Call, _rights: Rights) -> list[Need]:
 
 
 async def datacenters(call: Call) -> Reply:
-    """List the servers of each datacenter, this one first."""
+    """List the servers of each datacenter: this one, then the others by name."""
     return Reply(
         [
             {

@@ -115,6 +115,26 @@ async def test_a_remote_server_that_failed_in_the_wan_pool_is_left_out():
         assert (await ask("web.service.dc2.consul")).data == ["10.0.0.1"]
 
 
+@pytest.mark.usefixtures("no_sync")
+async def test_a_client_without_a_live_server_keeps_its_answers_for_another_datacenter():
+    async with (
+        server("one", "dc1", bootstrap=True) as one,
+        server("two", "dc2", bootstrap=True) as two,
+        running("client", pool=HASTY) as client,
+        serving(client) as ask,
+    ):
+        await join_wan(two, one)
+        await join(client, one)
+        await register(two, instance("b", "10.0.0.1"))
+        assert (await ask("web.service.dc2.consul")).data == ["10.0.0.1"]
+
+        await fail(one, client)
+
+        reply = await ask("web.service.dc2.consul")
+        assert reply.data == ["10.0.0.1"]
+        assert "Stale Answer" in reply.reason
+
+
 @pytest.mark.parametrize(
     ("down_policy", "status"),
     [("extend-cache", "NOERROR"), ("allow", "NOERROR"), ("deny", "SERVFAIL")],

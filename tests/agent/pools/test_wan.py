@@ -155,8 +155,8 @@ async def test_a_server_can_disable_its_wan_pool(path: str) -> None:
 
 
 @pytest.mark.slow
-async def test_datacenters_are_ours_first_and_the_others_by_name() -> None:
-    async with server("a", "m") as a, AsyncExitStack() as stack:
+async def test_datacenters_are_ours_first_and_without_coordinates_the_others_by_name() -> None:
+    async with server("a", "m", disable_coordinates=True) as a, AsyncExitStack() as stack:
         assert (await a.get("/v1/catalog/datacenters")).json == ["m"]
         for dc in ("z", "b"):
             other = await stack.enter_async_context(server("s", dc))
@@ -446,6 +446,64 @@ async def test_force_leave_with_wan_acts_on_that_pool_alone_and_takes_the_full_n
         assert await statuses(a, "?wan=1") == {"a.dc1": 1, "b.dc1": 3}
         assert (await a.put(f"/v1/agent/force-leave/b.dc1{query}&prune")).status == 200
         assert await statuses(a, "?wan=1") == {"a.dc1": 1}
+
+
+@asynccontextmanager
+async def failed_servers(*names: str) -> AsyncIterator[TestAgent]:
+    """The server "a" of the datacenter "prod", whose peers have failed in both pools."""
+    async with server("a", "prod", pool=HASTY) as a:
+        async with AsyncExitStack() as stack:
+            for name in names:
+                other = await stack.enter_async_context(server(name, "prod"))
+                assert (await other.put(f"/v1/agent/join/{a.gossip}")).status == 200
+            await seen(a, {"a.prod": 1} | {f"{name}.prod": 1 for name in names})
+        await seen(a, {"a": 1} | dict.fromkeys(names, 4), "")
+        await seen(a, {"a.prod": 1} | {f"{name}.prod": 4 for name in names})
+        yield a
+
+
+@pytest.mark.slow
+@pytest.mark.virtual_time
+@pytest.mark.parametrize(
+    ("requests", "wan_pool"),
+    [
+        (["b.prod"], {"b.prod": 4, "b.prod.prod": 3}),
+        (["B.prod"], {"b.prod": 4, "b.prod.prod": 3}),
+        (["b"], {"b.prod": 3, "b.prod.prod": 4}),
+        (["b.prod.prod"], {"b.prod": 4, "b.prod.prod": 3}),
+        (["b.prod?wan"], {"b.prod": 3, "b.prod.prod": 4}),
+        (["b.prod?prune", "b.prod?prune"], {"b.prod": 4}),
+        (["b.prod.prod?wan&prune", "b.prod"], {"b.prod": 4}),
+    ],
+)
+async def test_force_leave_tells_a_node_name_that_ends_with_the_datacenter_from_a_wan_name(
+    requests: list[str], wan_pool: dict[str, int]
+) -> None:
+    async with failed_servers("b", "b.prod") as a:
+        for request in requests:
+            assert (await a.put(f"/v1/agent/force-leave/{request}")).status == 200
+        assert await statuses(a, "?wan=1") == {"a.prod": 1} | wan_pool
+
+
+@pytest.mark.slow
+@pytest.mark.virtual_time
+async def test_force_leave_reaches_the_wan_entry_of_a_server_that_the_lan_pool_has_dropped() -> (
+    None
+):
+    async with failed_servers("b.prod") as a:
+        await a.agent.cluster.force_leave("b.prod", prune=True)  # as at a client
+        await a.put("/v1/agent/force-leave/b.prod")
+        assert await statuses(a, "?wan=1") == {"a.prod": 1, "b.prod.prod": 3}
+
+
+@pytest.mark.slow
+@pytest.mark.virtual_time
+async def test_a_repeated_force_leave_of_a_wan_name_still_reaches_its_entry() -> None:
+    async with failed_servers("b") as a:
+        await a.put("/v1/agent/force-leave/b.prod")
+        assert await statuses(a, "?wan=1") == {"a.prod": 1, "b.prod": 3}
+        await a.put("/v1/agent/force-leave/b.prod?prune")
+        assert await statuses(a, "?wan=1") == {"a.prod": 1}
 
 
 @pytest.mark.slow

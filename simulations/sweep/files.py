@@ -55,7 +55,7 @@ class Files:
         if with_plots and not plots.available():
             self.no_plots = f"matplotlib is not installed; {install_hint('sim')}"
         source = grid.source.path
-        self._copy = "sweep-plan.json" if source.suffix == ".json" else "sweep-plan.toml"
+        self._copy = "sweep-plan.json" if source.suffix.lower() == ".json" else "sweep-plan.toml"
         self._is_copy_read = (path / self._copy).exists() and source.samefile(path / self._copy)
         names = [RUNS, SUMMARY, REPORT, RECORD]
         if not self._is_copy_read:

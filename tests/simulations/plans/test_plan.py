@@ -11,6 +11,7 @@ import pytest
 from simulations.campaign.campaign import plan_of
 from simulations.campaign.faults import Faults
 from simulations.plans.plan import ACTIONS, Plan, PlanError, Step, select
+from simulations.sweep.grid import Source
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -126,6 +127,12 @@ def test_plans_survive_being_written_and_read(seed: int) -> None:
         ({"settings": {"bogus": 1}}, "settings.bogus is unknown"),
         ({"settings": {"name": "x"}}, "settings.name is unknown"),
         ({"settings": {"probe_interval": "x"}}, "settings.probe_interval 'x' is neither a number"),
+        (
+            {"settings": {"probe_interval": None}},
+            "settings.probe_interval null is neither a number",
+        ),
+        ({"nodes": None}, "nodes null is not a"),
+        ({"nodes": [None, {"a": True}, "None"]}, "nodes [null, {'a': true}, 'None'] is not a"),
         ({"settings": {"eager": 3}}, "settings.eager 3 is not true or false"),
         ({"settings": {"probe_interval": -1}}, "settings: probe_interval -1 is not between"),
         ({"settings": {"label": 3}}, "settings.label 3 is not text"),
@@ -240,3 +247,10 @@ def test_a_file_at_the_size_limit_is_read(tmp_path: Path, monkeypatch: pytest.Mo
     monkeypatch.setattr("simulations.plans.plan.MAX_FILE_BYTES", path.write_bytes(TOML.encode()))
 
     assert Plan.load(path).nodes == 10
+
+
+def test_a_json_plan_is_recognized_whatever_the_case_of_its_suffix(tmp_path):
+    path = tmp_path / "plan.JSON"
+    path.write_text('{"nodes": 7}')
+    assert Plan.load(path).nodes == 7
+    assert Source.find(str(path)).table == {"nodes": 7}

@@ -21,6 +21,7 @@ _STEPS = {
     "conflicting node ID": "give each agent its own node ID",
     "part of wrong datacenter": "give both agents the same -datacenter, or join servers with -wan",
     " WAN pool": "join the LAN port (8301) without -wan, and the WAN port (8302) with it",
+    "is not a server": "with -wan, give the WAN port (8302) of a server",
     "could decrypt": _KEY,
     "is not encrypted": _KEY,
     "encryption is not configured": _KEY,

@@ -116,15 +116,26 @@ def _changes(context: Context, client: Client, plan: Plan, progress: Progress) -
             time.sleep(delay)
             continue
         failures, was_away = 0, False
-        if missed := progress.missed:
-            context.note(f"missed {missed} event{'s' * (missed > 1)}, or more if the log was lost")
-            progress.missed, untold = 0, untold + missed
+        untold += _report_losses(context, progress)
         if news is not None:
             if first and context.flags.on("wan") and not news.value:
                 context.hint(no_wan_hint(client))
             yield replace(news, missed=untold) if plan.kind == EVENT else news
             first, untold = False, 0
         time.sleep(progress.pause)
+
+
+def _report_losses(context: Context, progress: Progress) -> int:
+    """Print the new losses, and return their number for the handler. An unknown number is 1."""
+    missed = progress.missed
+    if missed:
+        context.note(f"missed {missed} event{'s' * (missed > 1)}")
+    if progress.has_gap:
+        context.note("events may be missing: the agent has lost its log, or was replaced")
+        missed += 1
+    progress.missed = 0
+    progress.has_gap = False
+    return missed
 
 
 def _handle(args: Sequence[str], news: News, ending: Interrupts) -> None:

@@ -79,7 +79,7 @@ class FeedProgress(Progress):
         self._cursor = cursor
         for entry in entries if self._listed is not None else ():
             if entry["Kind"] == "gap" and entry["Count"] is None:
-                self.missed += 1
+                self.has_gap = True
                 self._cursor, self._listed = "", None
                 break
             if entry["Kind"] != "event":

@@ -83,6 +83,7 @@ class Progress:
 
     Attributes:
         missed: the events that are known to be lost. The caller resets it.
+        has_gap: an unknown number of events is lost, possibly none. The caller resets it.
     """
 
     def __init__(self, plan: Plan, *, wait: float) -> None:
@@ -93,6 +94,7 @@ class Progress:
         self._digest = b""
         self._last_event = ""
         self.missed = 0
+        self.has_gap = False
         self.pause = 0.0
 
     def target(self) -> str:

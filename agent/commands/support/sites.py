@@ -43,8 +43,10 @@ def no_path_hint(client: Client, name: str) -> str:
     if cause := _NO_PATH_CAUSES.get(states.get(name, "")):
         return f'Datacenter "{name}" {cause}.'
     names = [own, *states]
+    if name != name.lower() and name.lower() in names:
+        return f'The names of datacenters are in lower case; did you mean "{name.lower()}"?'
     if states and name not in names:  # without any, no server may have answered
-        return f'The servers list no datacenter "{name}"{suggest(name, names)}'
+        return f'The servers list no datacenter "{name}"{suggest(name.lower(), names)}'
     return ""
 
 

@@ -9,7 +9,7 @@ import pytest
 
 from agent.commands.rollout.machine import RolloutMachine
 from tests.agent.commands.fake_agent import Answer, member
-from tests.agent.released.machines import WEB, new_machines
+from tests.agent.released.machines import SERVER, WEB, new_machines
 from tests.support.rollouts import going_on
 
 RUN_PROGRAM = "agent.watches.script.run_program"
@@ -102,3 +102,24 @@ def test_the_name_of_a_saved_record_can_be_pasted(fake, gossip, tmp_path, monkey
     for name, words in (("a b", "'a b'"), ("-a", "-- -a")):
         fake.answer("/v1/agent/record", Answer(body=b"record"))
         assert gossip("record", "save", "--", name).out.endswith(f"gossip record replay {words}\n")
+
+
+@pytest.mark.slow
+def test_a_wan_join_at_a_client_is_sent_to_a_server_and_not_told_to_repeat(machines):
+    machines.start("s1", **SERVER, datacenter="east")
+
+    said = machines.gossip("s1", f"join -wan {machines.ip('w1')}:8301", status=1)
+
+    assert "the WAN port (8302) of a server" in said
+    assert "repeat" not in said
+
+
+@pytest.mark.slow
+def test_a_datacenter_in_capitals_gets_its_lower_case_name_suggested(machines):
+    machines.start("s1", **SERVER, datacenter="west_eu")
+    command, hint = "event -name=x -datacenter=WEST_EU", 'did you mean "west_eu"?'
+    assert hint in machines.gossip("s1", command, status=1)
+
+    machines.start("s2", **SERVER, datacenter="east", retry_join_wan=(machines.ip("s1"),))
+    machines.until(lambda: "west_eu" in machines.get("s2", "/v1/catalog/datacenters"))
+    assert hint in machines.gossip("s2", command, status=1)

@@ -179,6 +179,23 @@ def test_an_agent_that_fails_or_goes_away_is_asked_again(
     ]
 
 
+def test_a_lost_log_is_not_reported_as_a_number_of_missed_events(
+    fake: FakeAgent, gossip: Any, tmp_path: Path
+) -> None:
+    start = Answer.of({"Entries": [], "Cursor": "c0"})
+    gap = Answer.of({"Entries": [{"Kind": "gap", "Count": None}], "Cursor": "d0"})
+    fake.answer("/v1/event/feed", start, gap, start)
+    fake.answer(EVENTS, Answer.of([]), Answer.of([{"ID": "1"}]))
+    losses = tmp_path / "losses"
+    handler = f"echo $GOSSIP_EVENTS_MISSED >>{losses}; ! grep -q ID"
+
+    _, _, err = gossip("watch", "-type=event", handler)
+
+    assert err.startswith("events may be missing: the agent has lost its log")
+    assert "missed" not in err
+    assert losses.read_text().split() == ["0", "1"]
+
+
 def test_an_agent_that_refuses_a_later_request_ends_the_watch(fake: FakeAgent, gossip: Any) -> None:
     fake.answer(NODES, Answer.of([], index=7), Answer(403, b"Permission denied"))
     code, _, err = gossip("watch", "-type=nodes", "cat >/dev/null")

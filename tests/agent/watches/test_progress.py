@@ -190,7 +190,7 @@ def test_an_event_in_both_the_list_and_the_feed_is_delivered_once() -> None:
 def test_an_unknown_cursor_is_a_loss_and_does_not_replay_the_log() -> None:
     one = following()
     assert take(one, 0, page("d1", {"Kind": "gap", "Count": None}, event(5))) is None
-    assert (one.missed, one.target()) == (1, "/v1/event/feed?after=now")
+    assert (one.missed, one.has_gap, one.target()) == (0, True, "/v1/event/feed?after=now")
     assert take(one, 0, page("d9")) is None
     assert take(one, 9, [event(9)]) == [event(9)]
 

@@ -14,7 +14,7 @@ import sys
 from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
-from gossip.system import netlink
+from gossip.system import netlink, vxlan
 
 if TYPE_CHECKING:
     from gossip.system.zones import Zones
@@ -55,14 +55,14 @@ class Neighbors:
         route = netlink.route_to(ip, source, zone)
         if route.is_local:
             return _NO_ENTRY
-        state = netlink.neighbor_state(route)
+        state = _next_hop_state(route)
         if state not in {_NO_ENTRY, _FAILED}:
             self._without_entry.discard(route)
             return state
         if route in self._without_entry:
             return state
         _send_syn(address, str(source or ""), zone)
-        state = netlink.neighbor_state(route)
+        state = _next_hop_state(route)
         if state in {_NO_ENTRY, _FAILED}:
             # The link has no hardware addresses, as in a VPN, or the SYN took another way.
             # Another SYN would be as useless.
@@ -70,6 +70,15 @@ class Neighbors:
                 self._without_entry.clear()
             self._without_entry.add(route)
         return state
+
+
+def _next_hop_state(route: netlink.Route) -> int:
+    """Return the next hop's state. Once that is resolved, a tunnel's outer next hop counts."""
+    state = netlink.neighbor_state(route)
+    if state in {_NO_ENTRY, _INCOMPLETE, _FAILED}:
+        return state
+    outer = vxlan.outer_route(route)
+    return state if outer is None else netlink.neighbor_state(outer)
 
 
 def _send_syn(address: Address, source: str, zone: int) -> None:

@@ -179,6 +179,55 @@ async def test_packets_behind_a_dead_gateway_stop_nothing(rig):
     assert await received(witness, 1) == [b"ping"]
 
 
+def overlay_ip(number):
+    return f"10.8.0.{number}"
+
+
+def overlay_mac(number):
+    return f"02:00:00:00:00:{number:02x}"
+
+
+def join_overlay(segment, number, peers, device):
+    """Give a machine a VXLAN device with permanent entries, as Flannel does."""
+    with segment.on(number):
+        tunnel = f"type vxlan id 7 dstport 4789 local {segment.ip(number)} dev eth0 nolearning"
+        ip(f"link add vx0 up address {overlay_mac(number)} {tunnel}")
+        if device != "vx0":
+            ip(f"link add {device} up type bridge", f"link set vx0 master {device}")
+        ip(f"address add {overlay_ip(number)}/24 dev {device}")
+        ip(*(f"neigh add {overlay_ip(n)} lladdr {overlay_mac(n)} dev {device}" for n in peers))
+        entries = [f"{overlay_mac(n)} dev vx0 dst {segment.ip(n)}" for n in peers]
+        if device != "vx0":
+            entries += [f"{overlay_mac(n)} dev vx0 master static" for n in peers]
+        commands = "".join(f"fdb add {entry}\n" for entry in entries)
+        subprocess.run(["bridge", "-batch", "-"], input=commands, text=True, check=True)
+
+
+@pytest.mark.parametrize("device", ["vx0", "br1"], ids=["direct", "bridged"])
+async def test_dead_machines_behind_vxlan_stop_nothing(rig, device):
+    rig.segment.add(LATE)
+    rig.segment.cut_power(LATE)
+    join_overlay(rig.segment, SENDER, [LIVE, LATE, *DEAD[:6]], device)
+    await rig.rebind(overlay_ip(SENDER))
+
+    def witness(number):
+        join_overlay(rig.segment, number, [SENDER], "vx0")
+        with rig.segment.on(number):
+            return Machine().bind(socket.SOCK_DGRAM, overlay_ip(number), PORT)
+
+    with witness(LIVE) as live, witness(LATE) as late:
+        for payload in numbered(10):
+            packets = [(FULL, number) for number in DEAD[:6]] * 10
+            packets += [(payload, LIVE), (payload, LATE)]
+            rig.sender.send([(data, (overlay_ip(number), PORT)) for data, number in packets])
+        assert await received(live, 10) == numbered(10)
+
+        rig.segment.restore_power(LATE)
+        late.sendto(b"ping", (overlay_ip(SENDER), PORT))
+        assert await received(late, 10) == numbered(10)
+    assert not rig.stats
+
+
 async def test_a_socket_of_both_families_is_protected_too(rig):
     witness = rig.witness(LIVE)
     await rig.rebind("::")

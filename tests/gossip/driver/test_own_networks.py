@@ -38,7 +38,7 @@ def test_packets_that_the_local_firewall_or_a_route_refuses_are_counted() -> Non
 
 def test_packets_for_dead_neighbors_do_not_stop_those_for_live_ones() -> None:
     require_machines()  # for veth
-    require_program("tc")
+    require_program("tc", "bridge")
     require_tun()
     run_in_own_network("empty", "tests/gossip/driver/segment_cases.py", within=110)
 

@@ -122,6 +122,7 @@ def _redirect(request: Request, response: Response) -> Request | None:
     try:
         url = urljoin(request.url, response.location)
         old, new = urlsplit(request.url), urlsplit(url)
+        is_absolute = bool(urlsplit(response.location).scheme)
         if new.scheme not in _SCHEMES or not new.hostname or new.port == 0:
             return None
     except ValueError:
@@ -133,7 +134,10 @@ def _redirect(request: Request, response: Response) -> Request | None:
         user = old.netloc.rpartition("@")[0]
         if user and "@" not in new.netloc:
             url = new._replace(netloc=f"{user}@{new.netloc}").geturl()
-        return Request(url, method, request.headers, body, request.tls)
+        headers = request.headers
+        if is_absolute:  # as in Go, the server's choice of a host replaces the configured one
+            headers = [(name, value) for name, value in headers if name.lower() != "host"]
+        return Request(url, method, headers, body, request.tls)
     if body:
         return None
     return Request(url, method, tuple(_HEADERS.items()), b"", ClientTls(verify=request.tls.verify))

@@ -7,6 +7,7 @@ import re
 import ssl
 from contextlib import asynccontextmanager, suppress
 from typing import TYPE_CHECKING, Any
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -54,7 +55,7 @@ class Site:
 
 
 @asynccontextmanager
-async def serving(converse: Converse) -> AsyncIterator[int]:
+async def serving(converse: Converse, **options: Any) -> AsyncIterator[int]:
     """Run a server and yield its port. Connections end before the server stops."""
     conversations: list[asyncio.Task[None]] = []
 
@@ -70,7 +71,7 @@ async def serving(converse: Converse) -> AsyncIterator[int]:
             with suppress(ConnectionError):
                 await writer.wait_closed()
 
-    server = await asyncio.start_server(serve, "127.0.0.1", 0)
+    server = await asyncio.start_server(serve, "127.0.0.1", 0, **options)
     try:
         yield server.sockets[0].getsockname()[1]
     finally:
@@ -212,6 +213,41 @@ async def test_the_status_decides_though_the_body_never_ends() -> None:
     async with site(slow=b"HTTP/1.1 200 OK\r\n\r\nmore to come") as web:
         found = await ask(f"{web.url}slow", within=0.3)
     assert (found.status, found.output[-12:]) == (Status.PASSING, "more to come")
+
+
+async def test_a_proxy_in_the_environment_is_ignored(monkeypatch: pytest.MonkeyPatch) -> None:
+    async with site(answer("200 OK")) as web, site(answer("502 Bad Gateway")) as proxy:
+        loopback = await Names().resolve("127.0.0.1", web.port)
+        monkeypatch.setattr(Names, "resolve", AsyncMock(return_value=loopback))
+        monkeypatch.setenv("HTTP_PROXY", proxy.url)
+        await ask(f"http://shop.test:{web.port}/")
+
+        Names.resolve.assert_awaited_once_with("shop.test", web.port)
+    assert web.requests[0].startswith("GET / HTTP/1.1")
+    assert not proxy.requests
+
+
+@pytest.mark.parametrize(
+    ("location", "host"),
+    [
+        ("/ok", "shop.test"),
+        ("//127.0.0.1:{other}/ok", "shop.test"),
+        ("http://127.0.0.1:{own}/ok", "127.0.0.1:{own}"),
+        ("http://127.0.0.1:{other}/ok", "127.0.0.1:{other}"),
+        ("http://127.0.0.1:{other}/again", "127.0.0.1:{other}"),
+    ],
+)
+async def test_a_host_header_follows_only_relative_redirects(location: str, host: str) -> None:
+    """The expected hosts are those that Consul 1.8.7 sends."""
+    again = answer("302 Found", Location="/ok")
+    async with site(answer("200 OK")) as web, site(answer("200 OK"), again=again) as other:
+        ports = {"own": web.port, "other": other.port}
+        web.paths["/"] = answer("302 Found", Location=location.format(**ports))
+        await ask(web.url, Header={"host": ["shop.test"], "Token": ["s3cret"]})
+
+    last = [*web.requests, *other.requests][-1]
+    assert last.startswith(f"GET /ok HTTP/1.1\r\nHost: {host.format(**ports)}\r\n")
+    assert "Token: s3cret" in last
 
 
 async def test_redirects_to_other_hosts_are_followed_without_secrets() -> None:

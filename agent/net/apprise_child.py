@@ -115,11 +115,13 @@ def _failure(lines: list[str]) -> dict[str, Any]:
 
 
 def _verify_like_the_agent() -> None:
-    """Apply the flags of `agent.net.tls` to all connections, since Apprise accepts no context."""
+    """Apply the rules of `agent.net.tls` to all connections, since Apprise accepts no context."""
     original = ssl.SSLContext.wrap_socket
 
     def wrap_socket(context: ssl.SSLContext, *args: Any, **options: Any) -> ssl.SSLSocket:
         context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
+        if name := options.get("server_hostname"):
+            options["server_hostname"] = name.removesuffix(".") or name
         return original(context, *args, **options)
 
     ssl.SSLContext.wrap_socket = wrap_socket  # type: ignore[method-assign, assignment]

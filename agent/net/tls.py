@@ -1,21 +1,65 @@
-"""Makes every TLS context, so that the same files work everywhere and on every Python."""
+"""Makes every TLS context, so that the same files and names work everywhere and on every Python."""
 
 from __future__ import annotations
 
 import re
 import ssl
 from pathlib import Path
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    import socket
 
 __all__ = ["ca_expiry", "client_context", "make_context", "order_problem", "split_pem"]
 
 _CERTIFICATE = re.compile(r"-----BEGIN ((?:X509 )?CERTIFICATE)-----.*?-----END \1-----", re.DOTALL)
 
 
+class _Context(ssl.SSLContext):
+    """Applies `_certificate_name` to every connection, also those that a library opens."""
+
+    def wrap_socket(  # noqa: PLR0917 - the ssl module's signature
+        self,
+        sock: socket.socket,
+        server_side: bool = False,  # noqa: FBT001, FBT002
+        do_handshake_on_connect: bool = True,  # noqa: FBT001, FBT002
+        suppress_ragged_eofs: bool = True,  # noqa: FBT001, FBT002
+        server_hostname: str | bytes | None = None,
+        session: ssl.SSLSession | None = None,
+    ) -> ssl.SSLSocket:
+        name = _certificate_name(server_hostname)
+        return super().wrap_socket(
+            sock, server_side, do_handshake_on_connect, suppress_ragged_eofs, name, session
+        )
+
+    def wrap_bio(
+        self,
+        incoming: ssl.MemoryBIO,
+        outgoing: ssl.MemoryBIO,
+        server_side: bool = False,  # noqa: FBT001, FBT002 - the ssl module's signature
+        server_hostname: str | bytes | None = None,
+        session: ssl.SSLSession | None = None,
+    ) -> ssl.SSLObject:
+        name = _certificate_name(server_hostname)
+        return super().wrap_bio(incoming, outgoing, server_side, name, session)
+
+
+def _certificate_name(host: str | bytes | None) -> str | bytes | None:
+    """Remove a final dot, which only keeps a lookup from trying search domains.
+
+    Certificates lack it, and RFC 6066 forbids it in the handshake. A lone dot stays, because an
+    empty name could turn the comparison off. `apprise_child` repeats this rule.
+    """
+    if isinstance(host, str):
+        return host.removesuffix(".") or host
+    return host
+
+
 def make_context(
     protocol: ssl._SSLMethod = ssl.PROTOCOL_TLS_CLIENT, *, verify: bool = True
 ) -> ssl.SSLContext:
     """Return a context without certificates. Without `verify`, a client accepts any server."""
-    context = ssl.SSLContext(protocol)
+    context = _Context(protocol)
     # As in Go and curl, a chain may end at any trusted certificate, such as an intermediate CA.
     # Python's defaults vary: since 3.13 they add VERIFY_X509_STRICT, which rejects a CA made by a
     # plain `openssl req -x509`. `apprise_child` repeats these flags.

@@ -68,6 +68,7 @@ async def test_only_a_serving_service_is_passing(health, service, status, output
     [
         (TLS | {"TLSSkipVerify": True}, False, "success"),
         (TLS | {"TLSServerName": "web.example"}, True, "success"),
+        (TLS | {"TLSServerName": "web.example."}, True, "success"),
         (TLS | {"TLSServerName": "web.example"}, False, "tls: "),
         (TLS | {"TLSServerName": "other.example"}, True, "tls: Hostname mismatch"),
         ({}, True, "code = Unavailable"),

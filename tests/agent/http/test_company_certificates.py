@@ -136,7 +136,7 @@ async def test_apprise_verifies_by_the_same_rules(ca, error):
 
 def test_one_function_makes_every_context():
     top = Path(agent.__file__).parent
-    makes = re.compile(r"SSLContext\(|ssl\.create_default_context")
+    makes = re.compile(r"\b(?:SSL|_)Context\((?!ssl\.SSLContext\))|ssl\.create_default_context")
     found = [path for path in top.rglob("*.py") for _ in makes.findall(path.read_text())]
     assert found == [top / "net/tls.py"]
 

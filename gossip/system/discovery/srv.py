@@ -58,17 +58,23 @@ def _resolver() -> dns.resolver.Resolver:
     """Read resolv.conf anew, because it may be written after a machine's start.
 
     Like the C library, skip a name server that is no IP address. dnspython would reject the file.
+    If none is left, ask this machine, as the C library does.
     """
     try:
         text = RESOLV_CONF.read_text("utf-8", "replace")
     except OSError as error:
         raise OSError(f"cannot read {RESOLV_CONF}: {error.strerror}") from None
     lines = []
+    has_server = False
     for line in text.splitlines():
         match line.split():
-            case ["nameserver", server, *_] if not dns.inet.is_address(server):
-                continue
+            case ["nameserver", server, *_]:
+                if not dns.inet.is_address(server):
+                    continue
+                has_server = True
         lines.append(line)
+    if not has_server:
+        lines.append("nameserver 127.0.0.1")
     resolver = dns.resolver.Resolver(configure=False)
     resolver.read_resolv_conf(StringIO("\n".join(lines)))
     return resolver

@@ -5,19 +5,20 @@ restart, and the join fetches the events before a script can set them again. So 
 wait for tags, such an event is logged as visible:
 
     held --> selected    the tags have come; it is an ordinary event from now on
-        `--> skipped     the event list and the HTTP feed leave it out
+        `--> skipped     the event list, the HTTP feed and the streams leave it out
 
 Handlers wait in their own backlogs, as those of the library do. A configured tag that no client has
 ever changed is not waited for: a machine that returns with another value has a new purpose.
 
-The feed does show a skipped event after a further restart. A library member waits if it lacks the tag
-or has another value, so that it can set a tag in steps. Its wait also ends when a later event for the
-handler selects the present value of the tag.
+The feed and a resumed stream do show a skipped event after a further restart. A library member waits if
+it lacks the tag or has another value, so that it can set a tag in steps. Its wait also ends when a later
+event for the handler selects the present value of the tag.
 """
 
 from __future__ import annotations
 
 import asyncio
+from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 from gossip.consul_events import fired_event
@@ -25,7 +26,7 @@ from gossip.events import UserEvent
 from gossip.system.waiters import Waiters
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterator
 
     from gossip.api.event_feed import EventFeed
     from gossip.consul_events import FiredEvent
@@ -43,6 +44,12 @@ class LateTags:
         self._held: set[str | None] = set()  # cursors; both sets grow only during the wait
         self._skipped: set[str | None] = set()
         self._decisions: Waiters[None] = Waiters()
+        self._listeners: dict[asyncio.Event, None] = {}  # ordered, for reproducible runs
+
+    @property
+    def is_holding(self) -> bool:
+        """Whether any entry waits for `decide`."""
+        return bool(self._held)
 
     def hold_next(self, event: FiredEvent) -> bool:
         """Hold the event that is about to be logged, and return True, if tags may still come."""
@@ -69,6 +76,19 @@ class LateTags:
             self._skipped.add(logged.cursor)
             self._on_skip(logged)
         self._decisions.wake(None)
+        for listener in self._listeners:
+            listener.set()
+
+    @contextmanager
+    def waking(self, listener: asyncio.Event) -> Iterator[None]:
+        """During the block, set an event whenever entries are released or a held one is decided."""
+        self._listeners[listener] = None
+        self._feed.listen(listener)
+        try:
+            yield
+        finally:
+            self._feed.unlisten(listener)
+            del self._listeners[listener]
 
     async def wait(self, after: str, seconds: float) -> bool:
         """Like `EventFeed.wait`, but a held event is nothing to read yet."""

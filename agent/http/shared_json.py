@@ -19,7 +19,7 @@ __all__ = ["SharedJson", "entry_key", "shared_json"]
 MAX_BYTES = 16 * 1024 * 1024
 """Maximum size of the cache. It holds the largest page of the feed together with its entries."""
 MAX_VALUES = 4096
-"""Maximum number of values: four pages of the feed, or many times the events that a stream can send.
+"""Maximum number of values: four pages of the feed, or 16 batches of a stream.
 
 `MAX_BYTES` alone would keep 40,000 small events, long after the last reader has had them.
 """

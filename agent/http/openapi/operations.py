@@ -140,6 +140,7 @@ OPERATIONS: dict[str, list[Operation]] = {
                 _NAME,
                 parameter("after", TEXT, "A cursor, `oldest` or `now`."),
                 parameter("limit", COUNT | {"minimum": 1}, "The most entries on a page."),
+                parameter("listable", BOOLEAN, "Omit large events, as the list does."),
                 WAIT,
             ),
             {JSON: ref("FeedPage")},

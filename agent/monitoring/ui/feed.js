@@ -32,7 +32,6 @@ const origin = ({ Origin }) => (Origin ? [" ", muted("from ", bdi(short(Origin))
 
 function loss(notice) {
   const { Kind, Count, First, Last } = notice;
-  if (Kind === "behind") return ["events that came too fast for this page"];
   if (Kind === "gap") return [`${Count ? counted(Count) : "events"} that left the log unread`];
   const numbers = Count === 1 ? `number ${First}` : `numbers ${First} to ${Last}`;
   return [counted(Count), ...origin(notice), ` (${numbers})`];

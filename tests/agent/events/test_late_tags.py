@@ -9,6 +9,7 @@ from gossip.api import event_feed
 from gossip.consul_events import EVENT_PREFIX, FiredEvent, TagSelector, encode_event
 from gossip.wire.receipt import ReceiptState
 from simulations.peers import SerfRpc
+from tests.agent.http.api.test_stream import watching
 from tests.support.agents import eventually, running
 from tests.support.firing import ID, fire, logged
 from tests.support.handlers import handling
@@ -86,6 +87,25 @@ async def test_nothing_is_held_without_the_rpc_or_after_the_wait(settings, uptim
 
         assert await shown(one) == [["YWxs"]] * 2
         assert receipt(one) is ReceiptState.FILTERED
+
+
+@pytest.mark.parametrize(("app", "payloads"), [("web", ["d2Vi", "YWxs"]), ("db", ["YWxs"])])
+async def test_readers_that_begin_while_an_event_is_held_get_it_if_it_is_selected(
+    monkeypatch, app, payloads
+):
+    monkeypatch.setattr("agent.http.api.stream.HEARTBEAT_INTERVAL", 600)
+    async with running(**RPC) as one:
+        await fire_for_web_and_for_all(one)
+        cursor = (await one.get("/v1/event/list?detailed")).headers["x-gossip-cursor"]
+        async with watching(one, "event/stream") as stream:
+            assert "event" not in await stream.block()
+            await set_tags(one, {"app": app})
+            one.agent.cluster.feed.settle_tags(but=())
+            await set_tags(one, {"other": "x"})
+
+            assert [(await stream.next("event"))["Payload"] for _ in payloads] == payloads
+        page = (await one.get(f"/v1/event/feed?listable&after={cursor}")).json
+        assert [entry["Payload"] for entry in page["Entries"]] == payloads
 
 
 async def test_a_configured_tag_is_waited_for_only_once_a_client_has_changed_it(tmp_path):

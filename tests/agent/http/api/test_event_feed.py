@@ -7,7 +7,7 @@ from datetime import datetime
 
 import pytest
 
-from agent.http import shared_json
+from agent.http import log_reader, shared_json
 from agent.http.answers import to_json
 from agent.http.api import event_feed, stream
 from agent.http.gate import GateLimits
@@ -76,6 +76,19 @@ async def test_a_cursor_survives_a_restart_and_a_foreign_one_gives_a_gap(tmp_pat
         assert (names(entries), entries[0]["Count"]) == (["gap", "e"], None)
 
 
+async def test_listable_omits_large_events_and_after_a_foreign_cursor_earlier_starts(tmp_path):
+    async with running(data_dir=str(tmp_path)) as agent:
+        await fire(agent, "earlier")
+    async with running(data_dir=str(tmp_path)) as agent:
+        await agent.put("/v1/event/fire/big?large", bytes(5000))
+        await fire(agent, "small")
+        foreign = f"after={'1' * 16}-1"
+
+        assert names((await page(agent, "listable"))[0]) == ["earlier", "small"]
+        assert names((await page(agent, f"listable&{foreign}"))[0]) == ["gap", "small"]
+        assert names((await page(agent, foreign))[0]) == ["gap", "earlier", "big", "small"]
+
+
 async def test_a_gap_counts_the_entries_that_expired():
     async with running(event_log_size=1024) as agent:
         _, cursor = await page(agent)
@@ -92,7 +105,7 @@ async def test_a_page_ends_at_its_size(one, monkeypatch):
 
 
 async def test_a_scan_passes_other_names_and_lets_other_tasks_run(one, monkeypatch):
-    monkeypatch.setattr(event_feed, "BATCH", 2)
+    monkeypatch.setattr(log_reader, "BATCH", 2)
     await fire(one, *"aaaaaba")
     feed, turns = one.agent.cluster.feed, []
     read = feed.read
@@ -152,7 +165,7 @@ async def test_waiting_readers_share_one_encoding_and_take_turns(one, monkeypatc
     readers = [asyncio.create_task(page(one, f"after=now&wait=1m&{query}")) for _ in range(8)]
     await eventually(lambda: one.http.gate.blocked == 8)
     encoded = count_calls(monkeypatch, event_feed, "render_entry")
-    decoded = count_calls(monkeypatch, event_feed, "fired_event")
+    decoded = count_calls(monkeypatch, log_reader, "fired_event")
     bodies = count_calls(monkeypatch, event_feed, "_page_json")
     firing = asyncio.create_task(one.put("/v1/event/fire/big?large", bytes(50_000)))
 
@@ -199,7 +212,9 @@ async def test_a_stream_keeps_no_old_events_alive(one, monkeypatch):
 
     kept = objects_of(shared_json.shared_json(one.agent.cluster.feed))
 
-    assert sorted(event.name for event in kept if isinstance(event, FiredEvent)) == list("efgh")
+    texts = [text for text in kept if isinstance(text, str) and '"Name"' in text]
+    assert sorted(json.loads(text)["Name"] for text in texts) == list("efgh")
+    assert not any(isinstance(one, FiredEvent) for one in kept)
 
 
 async def test_a_wait_takes_a_slot_and_ends_with_an_event_of_its_name():

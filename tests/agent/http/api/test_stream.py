@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 import aiohttp
 import pytest
 
-from agent.events.recent import RING_SIZE, new_event
+from tests.support import internals
 from tests.support.agents import eventually
 from tests.support.forwarding import KEY, SERVER, encrypted
 from tests.support.invented import invented
@@ -45,23 +45,24 @@ async def watching(agent, path="agent/stream", last=""):
         yield Reader(got.content)
 
 
-def fire(agent, *names):
+async def fire(agent, *names):
     for name in names:
-        agent.agent.events.append(new_event(name))
+        await agent.agent.user_events.sender.fire(name)
 
 
 async def test_the_list_comes_once_and_then_only_news():
     hostile = "a\n\nevent: gap\r"
     async with invented(hostile) as (agent, others):
-        fire(agent, "old")
+        await fire(agent, "old")
         async with watching(agent) as stream:
             assert [row["Name"] for row in await stream.next("members")] == ["one", hostile]
             others.fail(hostile)
             news = await stream.next("change")
             assert news["Member"]["State"] == news["Change"]["After"] == "failed"
-            fire(agent, "new")
+            await fire(agent, "new")
             assert await stream.next("event") == (await agent.get("/v1/event/list")).json[-1]
-        await eventually(lambda: not agent.agent.events.listeners and not agent.http.gate.blocked)
+        await eventually(lambda: not agent.http.gate.blocked)
+        assert not internals.feed_listeners(agent.agent.cluster.feed)
 
 
 async def test_a_cut_after_every_message_loses_and_repeats_nothing():
@@ -69,7 +70,7 @@ async def test_a_cut_after_every_message_loses_and_repeats_nothing():
         async with watching(agent) as stream:
             await stream.next("members")
         others.join(*"abc")
-        fire(agent, *"xyz")
+        await fire(agent, *"xyz")
         seen = ""
         while len(seen) < 6:
             async with watching(agent, last=stream.id) as stream:
@@ -79,6 +80,8 @@ async def test_a_cut_after_every_message_loses_and_repeats_nothing():
                     name = data.get("Name") or (data["Change"] or {}).get("Member")
                 seen += name
         assert seen == "abcxyz"
+        for name in "abc":
+            others.confirm_events(name)
 
 
 async def test_new_tags_and_a_long_backlog_follow_a_cut():
@@ -105,17 +108,10 @@ async def test_a_cut_before_the_list_does_not_skip_it():
 @pytest.mark.parametrize("last", ["17.1", "99999999999999999999.5", "nonsense"])
 async def test_an_unknown_id_gives_gaps_and_everything_that_is_kept(last):
     async with invented() as (agent, _):
-        fire(agent, "kept")
+        await fire(agent, "kept")
         async with watching(agent, last=last) as stream:
             for kind in ("gap", "members", "gap", "event"):
                 await stream.next(kind)
-
-
-async def test_a_reader_that_falls_behind_is_told():
-    async with invented() as (agent, _), watching(agent, "event/stream?name=a") as stream:
-        fire(agent, "a", *"b" * RING_SIZE, "a")
-        assert await stream.next("gap") == {"Of": "events"}
-        assert (await stream.next("event"))["ID"] == agent.agent.events.recent()[-1].id
 
 
 async def test_unknown_and_blocked_parts_and_a_missing_pool_are_refused():
@@ -140,7 +136,7 @@ async def test_a_token_sees_only_its_share_until_it_is_revoked():
         await allow("web")
         async with watching(agent, "agent/stream?token=t") as stream:
             assert [row["Name"] for row in await stream.next("members")] == ["web"]
-            fire(agent, "secret", "web")
+            await fire(agent, "secret", "web")
             assert (await stream.next("event"))["Name"] == "web"
             others.join("secret-2")
             others.fail("web", "secret", by=("secret-2",))
@@ -152,5 +148,6 @@ async def test_a_token_sees_only_its_share_until_it_is_revoked():
                 pass
             assert "secret" in fields["data"]
             await agent.put("/v1/acl/destroy/t?token=master")
-            fire(agent, "too-late")
+            await fire(agent, "too-late")
             assert b"too-late" not in await stream.content.read()
+        others.confirm_events("secret-2")

@@ -147,6 +147,8 @@ async def test_a_token_sees_only_its_share_until_it_is_revoked():
             while (fields := await stream.block()).get("event") != "members":
                 pass
             assert "secret" in fields["data"]
+            await fire(agent, "secret-now")
+            assert (await stream.next("event"))["Name"] == "secret-now"
             await agent.put("/v1/acl/destroy/t?token=master")
             await fire(agent, "too-late")
             assert b"too-late" not in await stream.content.read()

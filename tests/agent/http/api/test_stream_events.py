@@ -184,10 +184,10 @@ async def test_the_command_follows_a_name_through_a_burst(one):
     try:
         assert await payload() == []
         await one.put("/v1/event/fire/a?large", b"x" * 5000)
-        await burst(one, ["a", *"b" * 2 * RING_SIZE], b"first")
+        await burst(one, ["a", *"b" * RING_SIZE] * 3, b"burst")
         await one.put("/v1/event/fire/a", b"last")
 
-        assert [await payload(), await payload()] == [[b"first"], [b"last"]]
+        assert [await payload() for _ in range(4)] == [[b"burst"]] * 3 + [[b"last"]]
     finally:
         command.kill()
         await command.communicate()

@@ -14,6 +14,7 @@ import pytest
 
 from agent.logs.stream import LogEntry
 from agent.rpc.server import RpcServer
+from gossip import UserEvent
 from tests.support.agents import HASTY, TestAgent, eventually, running
 
 if TYPE_CHECKING:
@@ -190,6 +191,36 @@ async def test_command_output_matches_a_genuine_agents(
     by_command = list(zip(COMPARED, outcomes[::2], outcomes[1::2], strict=True))
     different = [(argv, own, other) for argv, own, other in by_command if own != other]
     assert different == []
+
+
+async def test_a_monitor_that_was_stopped_shows_every_event(genuine_serf: str) -> None:
+    async with commanded(genuine_serf) as serf:
+        cluster, logs = serf.agent.agent.cluster, serf.agent.agent.logs
+        logs.publish(LogEntry(0.0, logging.ERROR, "agent.agent", "ready"))
+        process = await serf.start("monitor", "-log-level=err")
+        try:
+            async with asyncio.timeout(60):
+                await process.stdout.readuntil(b"ready\n")  # it opens the event stream first
+                process.send_signal(signal.SIGSTOP)
+                # The command itself drops what exceeds its channel of 1,024 records.
+                names = [f"deploy-{number}" for number in range(1000)]
+                await cluster.fire("plug", bytes(500 << 10), large=True)
+                published = cluster.subscribe(kinds=(UserEvent,))
+                for name in names:
+                    await cluster.firing.begin(name, bytes(400), coalesce=False, large=False)
+                async for event in published:
+                    if event.name == names[-1]:
+                        break
+                process.send_signal(signal.SIGCONT)
+                shown = b""
+                while names[-1].encode() not in shown:
+                    shown += await process.stdout.read(1 << 20)
+                    assert not process.stdout.at_eof()
+        finally:
+            process.kill()
+            await process.communicate()
+
+    assert re.findall(r"deploy-\d+", shown.decode()) == names
 
 
 async def test_the_monitor_shows_lines_like_serfs(genuine_serf: str) -> None:

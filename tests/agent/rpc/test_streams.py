@@ -12,8 +12,8 @@ import pytest
 from agent.logs.stream import KEPT, LogEntry
 from agent.rpc.command_error import RpcError as Refused
 from agent.rpc.session import Session
-from agent.rpc.stream_commands import QUEUE, Filter, parse_filters
-from gossip import MemberFailed, MemberJoined, MemberUpdated, UserEvent
+from agent.rpc.stream_commands import Filter, parse_filters
+from gossip import MemberFailed, MemberJoined, MemberUpdated
 from simulations.peers import RpcError
 from tests.support import internals
 from tests.support.agents import eventually
@@ -283,7 +283,7 @@ async def stuck(one: RpcAgent, command: str, body: dict[str, Any], publish: Any)
     await raw.values(2)
     async with one.client() as other, asyncio.timeout(20):
         while not any("dropped" in name for name in one.rpc.stats):
-            for _ in range(QUEUE):
+            for _ in range(512):
                 publish()
             assert await other.members()  # others are served meanwhile
     return raw
@@ -295,32 +295,6 @@ def backlog(one: RpcAgent) -> int:
         internals.rpc_writer(c).transport.get_write_buffer_size()
         for c in internals.rpc_connections(one.rpc)
     )
-
-
-@pytest.mark.slow
-async def test_r42_a_client_that_does_not_read_events_loses_some_and_goes_on_later(
-    one: RpcAgent,
-) -> None:
-    cluster = one.agent.cluster
-    numbers = iter(range(10**9))
-
-    def publish() -> None:
-        # Publish in bursts, because real events are rate limited.
-        event = UserEvent(next(numbers), "x", bytes(400), coalesce=False)
-        for subscription in internals.subscriptions(cluster):
-            subscription.publish(event)
-
-    raw = await stuck(one, "stream", {"Type": "user"}, publish)
-    assert backlog(one) < 256 * 1024
-    dropped = one.rpc.stats["rpc_events_dropped"]
-    async with one.client() as other:
-        assert (await other.stats())["agent"]["rpc_events_dropped"] == str(dropped)
-
-    raw.send(("stop", 2, {"Stop": 1}))
-    got = 0
-    while (value := (await raw.values(1))[0]) != answer(2):
-        got += value.get("Event") == "user"
-    assert got >= QUEUE
 
 
 @pytest.mark.slow

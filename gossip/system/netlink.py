@@ -1,19 +1,20 @@
 """Asks Linux about its network through a netlink socket (rtnetlink(7)).
 
 No request here needs a privilege, but a sandbox may forbid the socket. Each then raises `OSError`.
+So does a malformed reply, which an emulated kernel may give.
 """
 
 from __future__ import annotations
 
 import socket
 import struct
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from ipaddress import IPv4Address, IPv6Address
 
-__all__ = ["DUMP", "ROUTING", "Route", "ask", "attributes", "neighbor_state", "route_to"]
+__all__ = ["DUMP", "ROUTING", "Route", "ask", "attributes", "neighbor_state", "route_to", "unpack"]
 
 ROUTING = 0
 """The socket's protocol, NETLINK_ROUTE."""
@@ -28,6 +29,7 @@ _HEADER = struct.Struct("=IHHII")  # length, type, flags, sequence, port
 _ROUTE = struct.Struct("=BBBBBBBBI")  # family, lengths of the two prefixes, ..., type, flags
 _NEIGHBOR = struct.Struct("=BxxxiHBB")  # family, interface, state, flags, type
 _INDEX = struct.Struct("=i")  # of an interface
+_ERROR_CODE = struct.Struct("=i")  # negative
 _ATTRIBUTE = struct.Struct("=HH")  # length, type
 _TARGET, _SOURCE, _INTERFACE, _GATEWAY, _VIA = 1, 2, 4, 5, 18  # types of attributes
 _LOCAL = 2  # type of the routes to our own addresses
@@ -70,8 +72,8 @@ def route_to(
     found = attributes(answer[_ROUTE.size :])
     via = found.get(_VIA, b"")[2:]  # a gateway of the other family, after that family's number
     return Route(
-        is_local=_ROUTE.unpack_from(answer)[7] == _LOCAL,
-        interface=_INDEX.unpack(found[_INTERFACE])[0] if _INTERFACE in found else 0,
+        is_local=unpack(_ROUTE, answer)[7] == _LOCAL,
+        interface=unpack(_INDEX, found[_INTERFACE])[0] if _INTERFACE in found else 0,
         next_hop=found.get(_GATEWAY) or via or ip.packed,
     )
 
@@ -87,7 +89,7 @@ def neighbor_state(route: Route) -> int:
         answer = _ask_one(_GET_NEIGHBOR, _NEW_NEIGHBOR, request)
     except FileNotFoundError:
         return 0
-    state: int = _NEIGHBOR.unpack_from(answer)[2]
+    state: int = unpack(_NEIGHBOR, answer)[2]
     return state
 
 
@@ -97,18 +99,32 @@ def ask(request: int, wanted: int, flags: int, body: bytes) -> Iterator[bytes]:
         sock.settimeout(_TIMEOUT)
         sock.sendto(_HEADER.pack(_HEADER.size + len(body), request, flags, 1, 0) + body, (0, 0))
         while True:
-            data = sock.recv(65536)
-            while data:
-                length, kind, _, _, _ = _HEADER.unpack_from(data)
-                message = data[_HEADER.size : length]
+            for kind, message in _messages(sock.recv(65536)):
                 if kind == _DONE:
                     return
                 if kind == _ERROR:
-                    code = -struct.unpack_from("=i", message)[0]
-                    raise OSError(code, "netlink request failed")
+                    raise OSError(-unpack(_ERROR_CODE, message)[0], "netlink request failed")
                 if kind == wanted:
                     yield message
-                data = data[_aligned(length) :]
+
+
+def _messages(data: bytes) -> Iterator[tuple[int, bytes]]:
+    """Yield the type and body of each message in a datagram, which must have at least one."""
+    while True:
+        length, kind, _, _, _ = unpack(_HEADER, data)
+        if not _HEADER.size <= length <= len(data):
+            raise OSError(f"netlink gave a message of length {length} in {len(data)} bytes")
+        yield kind, data[_HEADER.size : length]
+        data = data[_aligned(length) :]
+        if not data:
+            return
+
+
+def unpack(layout: struct.Struct, data: bytes) -> tuple[Any, ...]:
+    """Return the fields at the start of a reply. Raise `OSError` if it is too short."""
+    if len(data) < layout.size:
+        raise OSError(f"netlink gave {len(data)} bytes instead of {layout.size}")
+    return layout.unpack_from(data)
 
 
 def attributes(data: bytes) -> dict[int, bytes]:

@@ -8,13 +8,16 @@ from agent.commands.support.requests import heading, with_next_step
 from agent.flags import Flag, UsageError
 from agent.join_advice import join_advice
 
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
 __all__ = ["COMMAND"]
 
 
 def run(context: Context) -> int:
     """Join each address. At least one must succeed."""
-    if not context.args:
-        raise UsageError(["at least one address to join must be specified"])
+    _check_addresses(context.args)
     query: dict[str, object] = {"wan": "1"} if context.flags.on("wan") else {}
     with heading("Error joining"):
         client = context.client()
@@ -43,6 +46,21 @@ def run(context: Context) -> int:
     else:
         context.print(f"Successfully joined cluster by contacting {joined} nodes.")
     return 0
+
+
+def _check_addresses(addresses: Sequence[str]) -> None:
+    if not addresses:
+        raise UsageError(["at least one address to join must be specified"])
+    line = "".join(addresses)  # a shell splits a wrapped invitation into several arguments
+    if "invitation" not in line:
+        return
+    from gossip.errors import ConfigError  # noqa: PLC0415 - the library slows the start
+    from gossip.wire.invitation import refuse_invitation  # noqa: PLC0415 - the same
+
+    try:
+        refuse_invitation(line)  # before any request, whose URL a proxy would log
+    except ConfigError as error:
+        raise CommandError(f"Error joining: {error}") from None
 
 
 COMMAND = Command(

@@ -12,6 +12,7 @@ from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import TypeAlias
 
 from gossip.errors import ConfigError, WireError
+from gossip.wire.invitation import refuse_invitation
 
 __all__ = [
     "Address",
@@ -120,6 +121,7 @@ def parse_seed(text: str, default_port: int) -> tuple[str | None, str, int]:
     Raises:
         ConfigError: the seed is malformed.
     """
+    refuse_invitation(text)
     name, slash, rest = text.partition("/")
     if not slash:
         return None, *_host_and_port(text, text, default_port)

@@ -7,6 +7,7 @@ from typing import TypeAlias, TypeGuard
 
 from gossip.arguments import checked_names
 from gossip.wire.address import join_host_port, parse_seed
+from gossip.wire.invitation import refuse_invitation
 
 __all__ = ["Addresses", "checked_addresses"]
 
@@ -19,8 +20,10 @@ def checked_addresses(what: str, given: object) -> list[str]:
 
     Raises:
         TypeError: it has another form.
-        ConfigError: the host or port of a pair is malformed.
+        ConfigError: the host or port of a pair is malformed, or a bare text is an invitation.
     """
+    if isinstance(given, str):  # the TypeError would quote it
+        refuse_invitation(given)
     if _is_pair(given):
         given = [given]
     if isinstance(given, Iterable) and not isinstance(given, str | bytes):

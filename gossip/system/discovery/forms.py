@@ -9,6 +9,7 @@ from importlib.util import find_spec
 from gossip.errors import ConfigError
 from gossip.system.extras import install_hint
 from gossip.wire.address import parse_seed
+from gossip.wire.invitation import hide_invitations, refuse_invitation
 
 __all__ = ["Source", "check_seed", "discover_problem", "program_of", "shown_seed", "split_seed"]
 
@@ -33,6 +34,7 @@ def split_seed(seed: str) -> tuple[Source, str]:
 
 def check_seed(seed: str) -> None:
     """Raise `ConfigError` if no attempt with this seed can ever succeed."""
+    refuse_invitation(seed)
     source, text = split_seed(seed)
     match source:
         case Source.COMMAND:
@@ -70,5 +72,5 @@ def shown_seed(seed: str) -> str:
     """Return a seed for logs and answers. A command's arguments and variables may be secret."""
     source, text = split_seed(seed)
     if source is not Source.COMMAND or (program := program_of(text)) == text:
-        return seed
+        return hide_invitations(seed)
     return f"exec={program} ..." if program else "exec=..."

@@ -338,8 +338,8 @@ def test_sighup_reloads_and_updates_the_signal_settings(tmp_path: Path) -> None:
             agent.process.send_signal(signal.SIGHUP)
             agent.until(r"keys=ports\.dns$")
             agent.until("joined nodes=1 attempt=1")
-            agent.get("/v1/agent/self?say=t0psecret")
-            agent.until("url=.*say=<hidden>")
+            agent.get("/v1/agent/self?name=t0psecret")
+            agent.until("url=.*name=<hidden>")
 
             settings.unlink()
             agent.process.send_signal(signal.SIGHUP)

@@ -106,6 +106,18 @@ async def test_a_failed_join_returns_a_count_and_a_line_per_address(one: RpcAgen
     assert values[4] == {"Num": 0}
 
 
+async def test_a_join_does_not_quote_an_invitation(one, caplog):
+    caplog.set_level("DEBUG")
+    raw = await one.raw()
+    invitation = "gossip-invitation-1.eyJrZXkiOiJodXNoIn0=.0123abcd"
+    raw.send(("handshake", 0, {"Version": 1}), ("join", 1, {"Existing": [invitation]}))
+
+    error = (await raw.values(3))[1]["Error"]
+
+    assert "gossip init -invitation" in error
+    assert "eyJ" not in error + caplog.text
+
+
 @pytest.mark.sampled
 @pytest.mark.parametrize("replay", [False, True])
 async def test_a_join_replays_older_events_only_when_asked(

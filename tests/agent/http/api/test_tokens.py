@@ -142,6 +142,6 @@ def test_a_token_that_was_changed_is_hidden_in_the_log(tmp_path: Path) -> None:
         agent.get("/v1/agent/token/default", "PUT", b'{"Token": "a-changed-s3cret"}')
         agent.until("token changed setting=acl_token")
         agent.until("tokens are configured and not sent to any server")
-        agent.get("/v1/agent/self?say=a-changed-s3cret")
-        agent.until("url=.*say=<hidden>")
+        agent.get("/v1/agent/self?name=a-changed-s3cret")
+        agent.until("url=.*name=<hidden>")
     assert "s3cret" not in "\n".join(agent.lines)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 
 from agent.commands.query import send_query
-from agent.commands.support.base import HTTP_FLAGS, Command, no_args, printable
+from agent.commands.support.base import HTTP_FLAGS, Command, CommandError, no_args, printable
 from agent.commands.support.requests import heading
 from agent.flags import Flag
 
@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 __all__ = ["COMMAND"]
 
 ALIVE = 1  # Serf's status code, as the API shows it
+HIDDEN = "(hidden)"  # the sender, if the token may not read it
 
 
 def run(context: Context) -> int:
@@ -27,6 +28,8 @@ def run(context: Context) -> int:
         replies = send_query(client, "_serf_ping", {"ack": ""})["Replies"]
     live = {str(member.get("Name")) for member in members if member.get("Status") == ALIVE}
     acks = Counter(str(reply.get("From")) for reply in replies if reply.get("Type") == "ack")
+    if HIDDEN in acks:
+        raise CommandError("Error testing reachability: the token needs node:read on all members")
     missing, unknown = sorted(live - acks.keys()), sorted(acks.keys() - live)
     reached = not missing and not unknown
     if context.json:

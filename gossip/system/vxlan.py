@@ -48,5 +48,5 @@ def _look_up(family: int, interface: int, kind: int, key: bytes) -> tuple[int, d
     request += _ATTRIBUTE.pack(_ATTRIBUTE.size + len(key), kind) + key
     request += bytes(-len(key) % 4)
     for answer in netlink.ask(_GET_NEIGHBOR, _NEW_NEIGHBOR, _ONE, request):
-        return _ENTRY.unpack_from(answer)[1], netlink.attributes(answer[_ENTRY.size :])
+        return netlink.unpack(_ENTRY, answer)[1], netlink.attributes(answer[_ENTRY.size :])
     raise OSError("netlink gave no answer")

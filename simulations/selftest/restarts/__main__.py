@@ -6,6 +6,7 @@ is 1 if a feed lacks an accepted event, repeats one or breaks a sender's order. 
 it is 1 if the events fired, the runs of the handlers and the receipts disagree under faults. With
 ``-rollouts`` it is 1 if a rollout is unsafe, or reports something other than what its handlers did.
 With ``-power``, which needs root, it is 1 if a power cut costs more than the manual says.
+With ``-readers`` it is 1 if a reader of events does not get what the log has, and is not told so.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ from collections import Counter
 from functools import partial
 from itertools import cycle, islice
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from simulations.local.power_disk import check_power_disks, private_mounts
 from simulations.peers.find import PeerMissingError
@@ -30,30 +32,25 @@ from simulations.selftest.restarts.handlers import disturb_handlers
 from simulations.selftest.restarts.history import FAULTS, met
 from simulations.selftest.restarts.power import rules as power_rules
 from simulations.selftest.restarts.power.rounds import cut_power
+from simulations.selftest.restarts.readers.record import Got
+from simulations.selftest.restarts.readers.rounds import disturb_readers
 from simulations.selftest.restarts.rollouts import rules
 from simulations.selftest.restarts.rollouts.record import ON_PROCESSES, Kind
 from simulations.selftest.restarts.rollouts.rounds import disturb_rollouts
 from simulations.selftest.restarts.rollouts.stories import story_of
 
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
 
 def main() -> int:
     """Run the command; returns its exit status."""
-    parser = argparse.ArgumentParser(prog="simulations.selftest.restarts", description=__doc__)
-    parser.add_argument("-cycles", type=int, default=100, metavar="N", help="faults (default 100)")
-    parser.add_argument("-seed", type=int, metavar="N", help="seed for the faults")
-    mode = parser.add_mutually_exclusive_group()
-    mode.add_argument("-agent", action="store_true", help="kill an agent, and check the feeds")
-    mode.add_argument("-handlers", action="store_true", help="check handlers and receipts")
-    mode.add_argument("-rollouts", action="store_true", help="check rollouts and their receipts")
-    mode.add_argument("-power", action="store_true", help="cut the power of agents; needs root")
-    rollouts = parser.add_argument_group("with -rollouts")
-    rollouts.add_argument(
-        "-kind", action="append", type=Kind, choices=list(Kind), help="only such rounds; repeatable"
-    )
-    rollouts.add_argument("-release", help="test this commit, or the gossip at this path")
+    parser = _parser()
     options = parser.parse_args()
-    if (options.kind or options.release) and not options.rollouts:
-        parser.error("-kind and -release need -rollouts")
+    if options.kind and not options.rollouts:
+        parser.error("-kind needs -rollouts")
+    if options.release and not (options.rollouts or options.readers):
+        parser.error("-release needs -rollouts or -readers")
     possible = list(ON_PROCESSES if options.release else Kind)
     if not set(options.kind or ()) <= set(possible):
         parser.error(f"-release needs a -kind that runs on processes: {', '.join(possible)}")
@@ -65,11 +62,7 @@ def main() -> int:
             parser.error(f"-power cannot run here: {error}")
     logging.disable(logging.WARNING)  # warnings about the killed member are expected
     with tempfile.TemporaryDirectory(prefix="gossip-restarts-") as folder:
-        run = _handlers if options.handlers else _kill_agent if options.agent else _kill_node
-        if options.power:
-            run = _power
-        if options.rollouts:
-            run = partial(_rollouts, kinds=options.kind or possible, release=options.release)
+        run = _mode(options, possible)
         try:
             wrong = run(options.cycles, Path(folder), options.seed)
         except PeerMissingError as error:
@@ -77,6 +70,40 @@ def main() -> int:
     for line in wrong:
         print(f"WRONG  {line}")
     return 1 if wrong else 0
+
+
+def _parser() -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(prog="simulations.selftest.restarts", description=__doc__)
+    parser.add_argument("-cycles", type=int, default=100, metavar="N", help="faults (default 100)")
+    parser.add_argument("-seed", type=int, metavar="N", help="seed for the faults")
+    mode = parser.add_mutually_exclusive_group()
+    mode.add_argument("-agent", action="store_true", help="kill an agent, and check the feeds")
+    mode.add_argument("-handlers", action="store_true", help="check handlers and receipts")
+    mode.add_argument("-rollouts", action="store_true", help="check rollouts and their receipts")
+    mode.add_argument("-power", action="store_true", help="cut the power of agents; needs root")
+    mode.add_argument("-readers", action="store_true", help="check every kind of event reader")
+    parser.add_argument(
+        "-release", help="with -rollouts or -readers: test this commit, or the gossip at this path"
+    )
+    rollouts = parser.add_argument_group("with -rollouts")
+    rollouts.add_argument(
+        "-kind", action="append", type=Kind, choices=list(Kind), help="only such rounds; repeatable"
+    )
+    return parser
+
+
+def _mode(
+    options: argparse.Namespace, kinds: list[Kind]
+) -> Callable[[int, Path, int | None], list[str]]:
+    if options.rollouts:
+        return partial(_rollouts, kinds=options.kind or kinds, release=options.release)
+    if options.readers:
+        return partial(_readers, release=options.release)
+    if options.power:
+        return _power
+    if options.handlers:
+        return _handlers
+    return _kill_agent if options.agent else _kill_node
 
 
 def _handlers(cycles: int, folder: Path, seed: int | None) -> list[str]:
@@ -112,6 +139,21 @@ def _power(cycles: int, folder: Path, seed: int | None) -> list[str]:
     for name, number in sum(map(power_rules.costs, records), Counter[str]()).items():
         print(f"{name:27}{number}")
     return [f"{title}: {line}" for title, wrong in verdicts for line in wrong]
+
+
+def _readers(cycles: int, folder: Path, seed: int | None, *, release: str | None) -> list[str]:
+    seed = random.randrange(1 << 32) if seed is None else seed
+    progress = partial(print, file=sys.stderr)
+    progress(f"seed {seed}")
+    record, wrong = asyncio.run(
+        disturb_readers(cycles, folder, seed=seed, release=release, progress=progress)
+    )
+    print(f"events fired               {record.fired}")
+    for kind in sorted({session.kind for session in record.sessions}):
+        seen = [one for session in record.sessions if session.kind is kind for one in session.seen]
+        events = sum(isinstance(one, Got) for one in seen)
+        print(f"{kind:27}{events} events, {len(seen) - events} reports of a loss")
+    return wrong
 
 
 def _rollouts(

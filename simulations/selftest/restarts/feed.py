@@ -12,7 +12,9 @@ from typing import TYPE_CHECKING, Any
 
 from gossip.wire.address import join_host_port
 from simulations.cluster.cluster import LocalCluster
+from simulations.local.agent import DEFAULT_COMMAND
 from simulations.local.wait import eventually
+from simulations.peers.release import release_command
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
@@ -20,7 +22,15 @@ if TYPE_CHECKING:
 
     from simulations.local.agent import LocalAgent
 
-__all__ = ["MEMBERS", "WITHIN", "FeedReport", "check_feed", "kill_agent", "start_pool"]
+__all__ = [
+    "MEMBERS",
+    "WITHIN",
+    "FeedReport",
+    "check_feed",
+    "kill_agent",
+    "program_of",
+    "start_pool",
+]
 
 MEMBERS = ("sender", "bystander", "victim")
 MAX_LIFE = 0.6
@@ -106,6 +116,16 @@ async def kill_agent(kills: int, folder: Path, *, seed: int | None = None) -> Fe
             report.wrong += [f"{who}: {line}" for line in check_feed(reader.entries, names)]
         report.read = len(follower.entries)
     return report
+
+
+def program_of(release: str | None, folder: Path) -> tuple[str, ...]:
+    """Return the ``gossip`` program of this checkout, or of a `release` unpacked below `folder`."""
+    if not release:
+        return DEFAULT_COMMAND
+    (folder / "release").mkdir()
+    command = release_command(release, folder / "release")
+    # After a path, "agent" is the subcommand. After the launcher, it is the module.
+    return command[:1] if "/" in release else command
 
 
 async def start_pool(

@@ -14,11 +14,9 @@ from typing import TYPE_CHECKING, Literal
 
 from gossip.wire.address import join_host_port
 from simulations.cluster.cluster import LocalCluster
-from simulations.local.agent import DEFAULT_COMMAND
 from simulations.local.process import Process
 from simulations.local.wait import eventually
-from simulations.peers.release import release_command
-from simulations.selftest.restarts.feed import WITHIN
+from simulations.selftest.restarts.feed import WITHIN, program_of
 from simulations.selftest.restarts.history import Fault
 from simulations.selftest.restarts.rollouts.record import Command, Record, Survey
 from simulations.selftest.restarts.witness import CONFIG, Journal
@@ -57,12 +55,7 @@ class Fleet:
     def __init__(self, folder: Path, stack: contextlib.AsyncExitStack, release: str | None) -> None:
         self._folder = folder
         self._stack = stack
-        self._program = DEFAULT_COMMAND
-        if release:
-            (folder / "release").mkdir()
-            command = release_command(release, folder / "release")
-            # After a path, "agent" is the subcommand. After the launcher, it is the module.
-            self._program = command[:1] if "/" in release else command
+        self._program = program_of(release, folder)
         self._journal = stack.enter_context(contextlib.closing(Journal(folder, MEMBERS)))
         self._cluster = LocalCluster(
             0, folder=folder, command=(*self._program, "agent"), start_within=WITHIN

@@ -39,6 +39,7 @@ ADMITTED = {
     ),
     "a token that fires": ({"http_tokens": (WRITER,)}, {"X-Consul-Token": WRITER.secret}, LOCAL),
 }
+UNTRIED = "this client may not have it run"
 ALL_FLAGS = "&".join(sorted(FLAGS - {"read-only", "consistent", "wan"}))
 QUERIES = (
     "",
@@ -95,7 +96,7 @@ async def test_no_route_runs_a_check_for_a_client_that_may_not_fire(fleet, clien
     status, text = await answer_of(
         one, "GET", "/v1/event/receipts/deploy?expect=v2", headers, source=source
     )
-    assert (status, "Unchecked" in text) == (200, True)
+    assert (status, UNTRIED in text) == (200, True)
 
 
 async def test_a_client_whose_fire_is_blocked_has_no_check_run(fleet):
@@ -103,7 +104,7 @@ async def test_a_client_whose_fire_is_blocked_has_no_check_run(fleet):
 
     status, text = await answer_of(one, "GET", "/v1/event/receipts/deploy?expect=v2", {})
 
-    assert (status, "Unchecked" in text, fleet.runs) == (200, True, 0)
+    assert (status, UNTRIED in text, fleet.runs) == (200, True, 0)
 
 
 @pytest.mark.sampled
@@ -134,6 +135,6 @@ async def test_a_forwarded_request_keeps_what_the_first_agent_has_seen(fleet):
 
         for refused in (target, f"{target}&read-only=false", f"http://localhost{target}#"):
             status, text = await answer_of(here, "GET", refused, {}, source=FAR)
-            assert (status, "Unchecked" in text, fleet.runs) == (200, True, 0)
+            assert (status, UNTRIED in text, fleet.runs) == (200, True, 0)
         status, text = await answer_of(here, "GET", target, {})
-        assert (status, "Unchecked" in text, fleet.runs) == (200, False, 1)
+        assert (status, UNTRIED in text, fleet.runs) == (200, False, 1)

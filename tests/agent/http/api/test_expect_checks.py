@@ -110,15 +110,18 @@ async def test_a_broken_application_is_awaited_until_15_s_after_the_handler(flee
 
 
 @pytest.mark.slow
-async def test_a_member_that_passes_on_an_old_status_is_named(fleet):
+async def test_an_old_status_confirms_nothing_to_a_client_that_may_not_have_checks_run(fleet):
     await fleet.register("w1", Interval=RARELY)
     await deploy(fleet)
 
     old, _ = await confirm(fleet, f"&token={READER.secret}")
     fresh, _ = await confirm(fleet)
+    later, _ = await confirm(fleet, f"&token={READER.secret}")
 
-    assert (old["Complete"], "Unchecked" in old["Members"]["w1"]) == (True, True)
+    assert not old["Complete"]
+    assert "this client may not have it run" in old["Members"]["w1"]["Problem"]
     assert "Unchecked" not in fresh["Members"]["w1"]
+    assert (fresh["Complete"], later["Complete"]) == (True, True)
 
 
 async def test_a_failure_after_a_good_result_is_not_awaited(fleet):

@@ -58,15 +58,14 @@ def test_a_client_whose_server_has_failed_refuses_and_keeps_its_cached_list(mach
 
 
 @pytest.mark.slow
-def test_a_client_refuses_after_its_server_was_reaped_and_until_its_own_restart(machines):
+def test_a_client_refuses_only_until_its_server_is_reaped(machines):
     machines.fleet.reap_timeout = 60.0
     federate(machines)
     machines.kill("e1")
-    machines.until(lambda: "e1" not in machines.members("c1"), within=300)
+    machines.until(lambda: machines.members("c1")["e1"] == "failed")
     assert answers(machines, "c1") == REFUSED
 
-    machines.stop("c1")
-    machines.start("c1", **EAST)
+    machines.until(lambda: "e1" not in machines.members("c1"), within=300)
 
     machines.until(lambda: answers_alone(machines, "c1"), within=120)
 
@@ -82,7 +81,7 @@ def test_a_newcomer_refuses_while_the_server_is_away_and_until_it_is_removed(mac
     assert answers(machines, "c1") == answers(machines, "c2") == REFUSED
 
     machines.put("c1", "/v1/agent/force-leave/e1?prune", "")
-    machines.until(lambda: answers_alone(machines, "c2"))
+    machines.until(lambda: answers_alone(machines, "c1") and answers_alone(machines, "c2"))
 
 
 @pytest.mark.slow

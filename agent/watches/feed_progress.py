@@ -13,7 +13,7 @@ from urllib.parse import urlencode
 
 from agent.events.rendering import id_index
 from agent.watches.pacing import NO_PROGRESS
-from agent.watches.progress import AnswerError, News, Progress, as_line, parse
+from agent.watches.progress import AnswerError, News, Progress, as_line, event_key, parse
 
 if TYPE_CHECKING:
     from agent.model.watches import Plan
@@ -34,7 +34,7 @@ class FeedProgress(Progress):
         super().__init__(plan, wait=wait)
         self._has_feed = True
         self._cursor = ""
-        self._listed: set[str] | None = None  # IDs that the feed may repeat; None before the list
+        self._listed: set[str] | None = None  # keys that the feed may repeat; None before the list
 
     def target(self) -> str:
         """Return the path and query of the next request."""
@@ -55,7 +55,7 @@ class FeedProgress(Progress):
         if not self._is_at_feed:
             news = super().answered(index, body, elapsed)
             if self._has_feed:
-                self._listed = {event["ID"] for event in news.value} if news else set()
+                self._listed = set(map(event_key, news.value)) if news else set()
                 self._index, self.pause = 0, 0.0
             return news
         try:
@@ -84,9 +84,9 @@ class FeedProgress(Progress):
                 break
             if entry["Kind"] != "event":
                 self.missed += entry.get("Count", 0)
-            elif self._listed and entry["ID"] in self._listed:
-                self._listed.remove(entry["ID"])
+            elif self._listed and event_key(entry) in self._listed:
+                self._listed.remove(event_key(entry))
             else:
                 events.append({key: entry[key] for key in entry if key not in _FEED_FIELDS})
-                self._last_event = entry["ID"]
+                self._last_event = event_key(entry)
         return events

@@ -151,12 +151,17 @@ class Progress:
         ):
             raise AnswerError("the answer is not a list of events")
         new = list(events or ())
-        ids = [event["ID"] for event in new]
-        if self._last_event in ids:
-            del new[: ids.index(self._last_event) + 1]
+        keys = list(map(event_key, new))
+        if self._last_event in keys:
+            del new[: keys.index(self._last_event) + 1]
         # An empty list means that the agent restarted, so a Serf event's ID may occur again.
-        self._last_event = ids[-1] if ids else ""
+        self._last_event = keys[-1] if keys else ""
         return new
+
+
+def event_key(event: dict[str, Any]) -> str:
+    """Return what identifies an event of an answer. Two names can share an ID."""
+    return f"{event['ID']} {event.get('Name')}"
 
 
 def parse(body: bytes) -> Any:

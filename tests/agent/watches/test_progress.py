@@ -187,6 +187,18 @@ def test_an_event_in_both_the_list_and_the_feed_is_delivered_once() -> None:
     assert (news.value, news.index) == ([event(2)], 2)
 
 
+def test_a_second_name_with_a_listed_id_is_delivered():
+    second = event(1) | {"Name": "second"}
+    assert take(following(), 0, page("c1", second)) == [second]
+
+
+def test_a_list_is_cut_after_the_last_name_and_id():
+    one = progress("event")
+    listed = [event(1), event(2), event(1) | {"Name": "second"}]
+    assert take(one, 7, listed) == listed
+    assert take(one, 9, [*listed, event(3)]) == [event(3)]
+
+
 def test_an_unknown_cursor_is_a_loss_and_does_not_replay_the_log() -> None:
     one = following()
     assert take(one, 0, page("d1", {"Kind": "gap", "Count": None}, event(5))) is None

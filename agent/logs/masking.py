@@ -16,10 +16,14 @@ __all__ = ["HIDDEN", "hide_stray_secrets"]
 HIDDEN = "<hidden>"
 _TOKEN = re.compile(
     rf"""
-    (?<=[^\s"'`]) (?<![\s"'`]-)      # attached to other text, so neither a log key nor a flag
-    (token (?:=|%(?:25)*3D))         # however often it was percent-encoded
+    (
+        (?: (?<=[^\s"'`_]) (?<![\s"'`]-)  # attached to other text: no log key, flag or has_token
+          | [&;?] [a-z]+_                 # or a parameter such as access_token
+        )
+        token (?:=|%(?:25)*3D)            # however often it was percent-encoded
+    )
     (?!{HIDDEN}|\*\*\*)
-    [^"'`\\\n]+                      # a plus has become a space, so only a quote ends it
+    [^"'`\\\n]+                           # a plus has become a space, so only a quote ends it
     """,
     re.IGNORECASE | re.VERBOSE,
 )

@@ -12,7 +12,7 @@ from gossip.errors import ConfigError
 __all__ = ["PREFIX", "hide_invitations", "is_invitation", "refuse_invitation"]
 
 PREFIX = "gossip-invitation-"
-_LINE = re.compile(rf"{PREFIX}[0-9]+\.eyJ[\w=%.-]*")
+_LINE = re.compile(rf"{PREFIX}[0-9]+\.eyJ[\w=%.-]*", re.IGNORECASE)
 """A JSON object in base64 begins with ``eyJ``. So a host or file may still have a name with the prefix."""
 
 

@@ -26,6 +26,7 @@ SLIPS = (
     "?token:{}",
     "?stale&amp;token={}",
     "&token={}",
+    "&access_token={}",
     ";token={}",
     "%3Ftoken%3D{}",
     "%253Ftoken%253D{}",
@@ -77,8 +78,41 @@ async def test_no_route_repeats_a_token_of_a_mistyped_url(log):
 
 
 @pytest.mark.parametrize(
+    "target",
+    [
+        "event/fire/deploy&token=",
+        "event/fire/deploy%3FToken%3D",
+        "event/fire/deploy?node=a?token=",
+        "agent/query/disk;token=",
+    ],
+)
+async def test_a_token_in_a_name_or_a_selector_is_not_sent_to_the_pool(target):
+    async with running("one") as one:
+        answer = await one.put(f"/v1/{target}{SECRET}")
+        assert (answer.status, "hush" in answer.text) == (400, False)
+        assert (await one.get("/v1/event/list")).json == []
+
+
+async def test_a_token_in_a_path_without_its_version_is_not_logged(log):
+    async with running("one") as one:
+        await one.get(f"/acl/info/{SECRET}")
+    assert ("acl/info" in log(), "hush" in log()) == (True, False)
+
+
+def test_an_invitation_as_the_agents_address_is_not_quoted(capsys):
+    assert main(["members", f"-http-addr={INVITATION}"]) == 1
+    assert BODY.lower() not in capsys.readouterr().err.lower()
+
+
+@pytest.mark.parametrize(
     "text",
-    ["use -token=-", "fired token_name=ci", 'url="/x?token=<hidden>&dc=a" status=200'],
+    [
+        "use -token=-",
+        "fired token_name=ci",
+        'url="/x?token=<hidden>&dc=a" status=200',
+        "lock lost: fencing_token=17 is older than 18",
+        "forget it with -where=has_token=yes",
+    ],
 )
 def test_other_mentions_of_tokens_stay(text):
     assert hide_stray_secrets(text) == text

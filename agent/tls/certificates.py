@@ -212,10 +212,11 @@ def _pair(certificate: x509.Certificate, key: ec.EllipticCurvePrivateKey) -> Pai
 
 
 def _dns(name: str) -> x509.GeneralName:
-    try:
-        return x509.DNSName(name)
-    except ValueError:
-        raise GossipError(f'"{name}" is not a DNS name in ASCII') from None
+    """Return the name without a final dot, as clients compare it."""
+    bare = name.removesuffix(".")
+    if not bare or not bare.isascii():
+        raise GossipError(f'"{name}" is not a DNS name in ASCII')
+    return x509.DNSName(bare)
 
 
 def _ip(text: str) -> x509.GeneralName:

@@ -147,6 +147,7 @@ def test_files_that_do_not_belong_together_are_named(gossip: Any) -> None:
         ([f"-key={CA}"], f"{CA} is not a private key in PEM form without password"),
         ([f"-ca={CA_KEY}"], f"{CA_KEY} is not a certificate in PEM form"),
         (["-additional-ipaddress=x"], '"x" is not an IP address'),
+        (["-additional-dnsname=."], '"." is not a DNS name in ASCII'),
         (["-additional-dnsname=ü"], '"ü" is not a DNS name in ASCII'),
     ):
         assert gossip(*client, *extra) == (1, "", f"{error}\n")

@@ -82,6 +82,8 @@ async def test_no_route_repeats_a_token_of_a_mistyped_url(log):
     [
         "event/fire/deploy&token=",
         "event/fire/deploy%3FToken%3D",
+        "event/fire/deploy&X-Consul-Token=",
+        "event/fire/deploy%2526token%253D",
         "event/fire/deploy?node=a?token=",
         "agent/query/disk;token=",
     ],

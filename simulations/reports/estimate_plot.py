@@ -294,7 +294,7 @@ class _Rows(_Layout):
             for point in series.points:
                 place = point.tick - 0.4 + (number + 0.5) * apart
                 self._point(axes, series, point, place)
-                texts = [point.text] if len(self._plot.panels) == 1 else []
+                texts = [point.text] if len(self._plot.panels) == 1 and point.value < inf else []
                 if point.never:
                     texts.append(f"never in {point.never} of {point.runs}")
                 if texts:

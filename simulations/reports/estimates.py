@@ -27,6 +27,7 @@ class Point:
     tick: int
     """An index into `EstimatePlot.ticks`."""
     value: float
+    """Infinite if it was never reached and has no lower bound. The point then gets no mark."""
     interval: tuple[float, float] | None
     """Its upper end is infinite if it was never reached."""
     runs: int
@@ -90,10 +91,11 @@ class EstimatePlot:
         """Return the scale of the figure's axis, ``linear`` or ``log``, and its two ends."""
         points = list(self.points())
         shown = [one for point in points for one in (point.value, *point.dots, *_ends(point))]
-        least, most = min(shown), max(shown)
+        shown = [one for one in shown if one < inf]
+        least, most = min(shown, default=0.0), max(shown, default=0.0)
         is_open = any(one.is_bound or inf in (one.interval or ()) for one in points)
-        middle = [point.value for point in points]
-        if least > 0 and max(middle) > WIDE_RANGE * min(middle):
+        middle = [point.value for point in points if point.value < inf]
+        if least > 0 and middle and max(middle) > WIDE_RANGE * min(middle):
             margin: float = (most / least) ** 0.06
             return "log", least / margin, most * margin ** (3 if is_open else 1)
         return "linear", 0.0, (most or 1.0) * (1.25 if is_open else 1.08)

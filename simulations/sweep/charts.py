@@ -86,7 +86,7 @@ class Arrangement:
             for setting in self._settings(self._panelled)
         ]
         note = self._note(reading, drivers, results.missing + results.unmeasured)
-        title, figure = reading.figure.title, _axis_of(reading)
+        title, figure = reading.title, _axis_of(reading)
         return EstimatePlot(title, note, key, figure, ticks, self._numbers, panels)
 
     def _series(self, reading: Reading, drivers: list[str], panel: tuple[str, ...]) -> list[Series]:

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Any, Self
 
 from gossip import __version__
 from gossip.system.extras import install_hint
-from simulations.cluster.results.samples import FIGURES
 from simulations.reports import plots
 from simulations.reports.estimate_plot import FORMATS, images_of
 from simulations.reports.page import html
@@ -61,7 +60,7 @@ class Files:
         if not self._is_copy_read:
             names.append(self._copy)
         if self._has_plots:
-            names += [f"{figure}.{kind}" for figure in FIGURES for kind in FORMATS]
+            names += [f"{one.file}.{kind}" for one in grid.figures.values() for kind in FORMATS]
         self._folder = Folder(path, names)
         self._refresh_at = 0.0
 
@@ -138,4 +137,4 @@ class Files:
         except Exception as error:  # noqa: BLE001 - a broken extra must not cost the report
             self.no_plots = f"{name} could not be drawn: {error!r}"
             return {}
-        return {f"{name}.{kind}": content for kind, content in images.items()}
+        return {f"{reading.figure.file}.{kind}": content for kind, content in images.items()}

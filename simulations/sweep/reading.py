@@ -9,8 +9,10 @@ from simulations.cluster.results.samples import Kind
 from simulations.reports.units import number, unit_of
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from simulations.cluster.results.samples import Figure
-    from simulations.sweep.results import Results
+    from simulations.sweep.results import Cell, Results
     from simulations.sweep.summary import Summary
 
 __all__ = ["Reading"]
@@ -27,9 +29,15 @@ class Reading:
         self.unit, self.factor = figure.unit, 1.0
         if figure.kind is Kind.TIME:
             medians = [cell.summaries[figure.name].median_at_least for cell in self.cells]
-            self.unit, self.factor = unit_of([max(medians)])
+            reached = [median for median in medians if median < inf]
+            self.unit, self.factor = unit_of([max(reached, default=None)])
         self.suffix = f" {self.unit}" if figure.kind is Kind.TIME else ""
         """What follows a value in a table. Other figures have their unit in their name."""
+        self.median_of = _median_of(figure, self.cells)
+        """Text such as ``median of 2 events`` if some run has several, or an empty string."""
+        self.title = figure.title
+        if self.median_of:
+            self.title += f" ({self.median_of} in each run)"
 
     def value(self, summary: Summary) -> float:
         """Return the statistic in `unit`. If it `is_bound`, the true one is at least that."""
@@ -49,7 +57,9 @@ class Reading:
         return self.factor * low, self.factor * high
 
     def value_text(self, summary: Summary) -> str:
-        """Return text such as ``5.57`` or ``at least 5.4``."""
+        """Return text such as ``5.57``, ``at least 5.4`` or ``never``."""
+        if self.value(summary) == inf:
+            return "never"
         text = number(self.value(summary))
         return f"at least {text}" if self.is_bound(summary) else text
 
@@ -58,3 +68,11 @@ class Reading:
         return " to ".join(
             "never" if end == inf else number(end) for end in self.interval(summary) or ()
         )
+
+
+def _median_of(figure: Figure, cells: Sequence[Cell]) -> str:
+    sizes = {size for cell in cells for size in cell.median_sizes(figure.name)}
+    if sizes <= {1}:
+        return ""
+    count = f"{min(sizes)} to {max(sizes)}" if len(sizes) > 1 else str(max(sizes))
+    return f"median of {count} {figure.median_of}"

@@ -7,13 +7,13 @@ from dataclasses import replace
 from functools import cached_property
 from typing import TYPE_CHECKING
 
-from simulations.cluster.results.samples import FIGURES, KILL_IN_DATACENTER, Kind
+from simulations.cluster.results.samples import KILL_IN_DATACENTER, Kind
 from simulations.reports.units import duration
 from simulations.sweep.summary import summarise
 from simulations.sweep.task import FAILED, UNMEASURED, Task
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Iterator, Mapping
 
     from simulations.cluster.results.samples import Figure
     from simulations.sweep.grid import Grid
@@ -32,9 +32,12 @@ MAX_WARNINGS = 3
 class Cell:
     """The runs of one combination, by seed."""
 
-    def __init__(self, combination: Combination, outcomes: dict[int, Outcome]) -> None:
+    def __init__(
+        self, combination: Combination, outcomes: dict[int, Outcome], figures: Mapping[str, Figure]
+    ) -> None:
         self.combination = combination
         self.outcomes = outcomes
+        self._figures = figures
 
     def count(self, status: str) -> int:
         """Return how many runs ended like this."""
@@ -45,11 +48,19 @@ class Cell:
         found = (outcome.figures.get(column) for outcome in self.outcomes.values())
         return [value for value in found if value is not None]
 
+    def median_sizes(self, name: str) -> set[int]:
+        """Return of how many kills, events or partitions a figure is the median, in the runs with it."""
+        return {
+            outcome.median_sizes.get(name, 1)
+            for outcome in self.outcomes.values()
+            if outcome.figures.get(name) is not None
+        }
+
     @cached_property
     def summaries(self) -> dict[str, Summary]:
         """By name, for the figures that some run has."""
         summaries = {}
-        for name, figure in FIGURES.items():
+        for name, figure in self._figures.items():
             if name != BUSY and (values := self.values(name)):
                 figures = (outcome.figures for outcome in self.outcomes.values())
                 busy = sum(bool(one[BUSY]) for one in figures if one.get(name) is not None)
@@ -70,7 +81,9 @@ class Results:
         self.grid = grid
         self.cells = [
             Cell(
-                one, {seed: ended for seed in grid.seeds if (ended := outcome_of(Task(one, seed)))}
+                one,
+                {seed: ended for seed in grid.seeds if (ended := outcome_of(Task(one, seed)))},
+                grid.figures,
             )
             for one in grid.combinations
         ]
@@ -86,7 +99,7 @@ class Results:
     def figures(self) -> list[Figure]:
         """Return the figures that apply to some run."""
         names = {name for cell in self.cells for name in cell.summaries}
-        figures = dict(FIGURES)
+        figures = dict(self.grid.figures)
         if self.grid.source.plan.datacenters:
             figures["kill_all_s"] = replace(figures["kill_all_s"], title=KILL_IN_DATACENTER)
         return [figure for name, figure in figures.items() if name in names]

@@ -11,7 +11,8 @@ from simulations.cluster.faults import check, check_power
 from simulations.cluster.mechanism import router_for
 from simulations.cluster.results.cases import judge
 from simulations.cluster.results.record import OBSERVING_ENDED
-from simulations.cluster.results.samples import measure
+from simulations.cluster.results.samples import measure, median_sizes
+from simulations.cluster.results.step_figures import measure_steps
 from simulations.cluster.virtual import run_virtual
 from simulations.cluster.watched import run_watched
 from simulations.plans.effects import faults_of, with_faults
@@ -45,7 +46,8 @@ def run(task: Task) -> Outcome:
         else:
             record, _ = run_watched(plan, partial(_on_processes, seed=task.seed))
         failures = [one.message for one in judge(plan, record) if one.failed]
-        figures = measure(record)
+        figures = measure(record) | measure_steps(plan, record)
+        sizes = median_sizes(record)
         doubts = [*record.warnings, *caveats(plan, record)]
     except Exception as error:  # noqa: BLE001 - one run must not end the sweep, which reports it
         return Outcome(UNMEASURED, problem=_line(str(error) or repr(error)), host=host)
@@ -55,7 +57,7 @@ def run(task: Task) -> Outcome:
     if len(warnings) > MAX_WARNINGS:
         warnings[MAX_WARNINGS:] = [f"The run had {len(warnings)} warnings in all."]
     problem = _line(failures[0]) if failures else ""
-    return Outcome(FAILED if failures else PASSED, figures, problem, warnings, host)
+    return Outcome(FAILED if failures else PASSED, figures, problem, warnings, host, sizes)
 
 
 def _on_processes(plan: Plan, seed: int) -> Record:

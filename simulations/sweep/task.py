@@ -79,3 +79,5 @@ class Outcome:
     warnings: list[str] = field(default_factory=list)
     host: str = ""
     """The machine of a real run. A virtual run is the same on every machine."""
+    median_sizes: dict[str, int] = field(default_factory=dict)
+    """For each figure that is a median of several kills, events or partitions: their number."""

@@ -168,6 +168,7 @@ def test_the_manual_explains_every_column_and_field(runs, capsys):
     names = {*document["columns"], *document["summary"][0], *document}
     names -= json.loads((OUT / "sweep.json").read_text()).keys()
     words = set(re.findall(r"`(\w+)`", page("reference/sweeps")))
+    names = {re.sub(r"^step_.+_s$", "step_LABEL_s", name) for name in names}
     assert {re.sub(r"\w+_s(?=_at_least)", "NAME", name) for name in names} <= words
 
 

@@ -37,6 +37,7 @@ def plot_of(results, name):
     return Arrangement(results.grid).plot(Reading(figure, results), results)
 
 
+@pytest.mark.slow
 def test_a_fire_takes_as_long_as_its_link_even_if_a_baseline_shifts_the_steps(tmp_path):
     results = swept(tmp_path, "steps.link.delay=0,0.03,0.06", seconds=2, steps=[CALM, LINK, FAR])
 
@@ -48,6 +49,7 @@ def test_a_fire_takes_as_long_as_its_link_even_if_a_baseline_shifts_the_steps(tm
     assert list(rows[0])[-3:] == ["wan_kill_all_s_at_least", "step_calm_s", "step_far_s"]
 
 
+@pytest.mark.slow
 def test_a_kill_lasts_until_its_last_victim_is_noticed_as_an_expectation_finds_too(tmp_path):
     [row] = runs_table(swept(tmp_path, nodes=5, steps=[CRASH, SEEN])).rows
 
@@ -72,6 +74,7 @@ def test_the_kill_of_a_whole_datacenter_lasts_until_the_wan_pool_has_noticed(tmp
     assert float(row["step_crash_s"]) == pytest.approx(float(row["step_seen_s"]), abs=0.1)
 
 
+@pytest.mark.slow
 def test_steps_that_never_completed_have_no_time(tmp_path):
     steps = [
         CRASH,
@@ -110,6 +113,7 @@ def test_a_plot_counts_a_step_that_never_completed_and_gives_it_no_place(tmp_pat
     assert b"never" in images_of(plot)["svg"]
 
 
+@pytest.mark.slow
 def test_a_median_over_several_steps_is_named_and_a_single_step_is_not(tmp_path):
     results = swept(tmp_path, nodes=4, steps=[CALM, FAR, CRASH | {"at": 2, "nodes": "last:1"}])
 

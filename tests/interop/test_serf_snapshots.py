@@ -149,6 +149,7 @@ async def test_we_start_from_a_genuine_serfs_file_and_find_its_pool(
         await eventually(
             lambda: cluster.node.event_clock.time == 5, within=10, what="the new event"
         )
+        await cluster.feed.stored()  # subscribers get an event only after its write
         subscription.close()
         assert names([event async for event in subscription]) == ["missed", "new"]
         assert (await stays.members())["moving"] == "alive"

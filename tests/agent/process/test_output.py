@@ -124,7 +124,7 @@ def test_a_stalled_pipe_stops_nothing_and_its_dropped_lines_are_counted(
     requests = MAX_BYTES // len(PADDING) + 50
     with running(tmp_path, *argv, stdout=write, stderr=subprocess.DEVNULL) as agent:
         for number in range(requests):
-            agent.ask(f"/v1/status/leader?n={number}&{PADDING}")
+            agent.ask(f"/v1/status/leader?name={number}&{PADDING}")
         assert agent.dropped("stdout") >= 50
         assert agent.dropped("file") == 0
         (file,) = tmp_path.glob("a-*.log")
@@ -139,7 +139,7 @@ def test_a_stalled_pipe_stops_nothing_and_its_dropped_lines_are_counted(
 
     text = output.decode().lstrip()
     assert text.startswith("==> gossip")
-    numbers = [int(number) for number in re.findall(r"\?n=(\d+)", text)]
+    numbers = [int(number) for number in re.findall(r"\?name=(\d+)", text)]
     assert numbers == list(range(len(numbers)))
     notice = json.loads(next(line for line in text.splitlines() if "lines_dropped=" in line))
     assert notice["@message"].endswith(f"destination=stdout lines_dropped={dropped}")

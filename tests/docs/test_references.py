@@ -40,7 +40,7 @@ def test_the_index_lists_every_page():
 
 def named_pages():
     """Yield each file that names a page, with the page's path and anchor."""
-    folders = ("gossip", "agent", "simulations", "docs/examples", "docs/metrics")
+    folders = ("gossip", "agent", "simulations", "docs/examples")
     files = [path for folder in folders for path in (ROOT / folder).rglob("*") if path.is_file()]
     for path in (*files, ROOT / "Makefile", ROOT / "pyproject.toml"):
         if "__pycache__" in path.parts or "reports" in path.parts[len(ROOT.parts) + 2 :]:

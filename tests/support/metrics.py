@@ -4,8 +4,8 @@ from tests import ROOT
 
 JSON = "/v1/agent/metrics"
 TEXT = "/v1/agent/metrics?format=prometheus"
-ALERTS = ROOT / "docs/metrics/alerts.yml"
-DASHBOARD = ROOT / "docs/metrics/dashboard.json"
+ALERTS = ROOT / "agent/monitoring/metrics/alerts.yml"
+DASHBOARD = ROOT / "agent/monitoring/metrics/dashboard.json"
 ODD_NAMES = ("a-b", "a.b", 'x"} 1\nforged{a="\\', "größe", "\udcfe", "\udcff")
 
 

@@ -7,11 +7,14 @@ another member.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from operator import index
 from reprlib import repr  # noqa: A004 - cut where it is long: a megabyte helps nobody
+from typing import SupportsIndex
 
 from gossip.errors import LimitError
 
 __all__ = [
+    "checked_count",
     "checked_names",
     "checked_patterns",
     "checked_payload",
@@ -64,6 +67,20 @@ def checked_seconds(what: str, value: float) -> float:
     if not is_positive:
         raise ValueError(f"{what} {value} is not a positive number of seconds")
     return value
+
+
+def checked_count(what: str, value: object) -> int:
+    """Return `value` if it is a whole number, and not negative.
+
+    Raises:
+        TypeError: it is not a whole number.
+        ValueError: it is negative.
+    """
+    if isinstance(value, bool) or not isinstance(value, SupportsIndex):
+        raise TypeError(f"{what} {repr(value)} is {_kind(value)}, not int")
+    if (count := index(value)) < 0:
+        raise ValueError(f"{what} {count} is negative")
+    return count
 
 
 def checked_names(what: str, values: object) -> list[str]:

@@ -21,6 +21,7 @@ __all__ = [
     "JoinError",
     "LimitError",
     "MemberUnavailableError",
+    "MembersTimeoutError",
     "NoHandlerError",
     "QueryError",
     "RecordError",
@@ -75,6 +76,10 @@ class UnfitRecordError(RecordError):
 
 class JoinError(GossipError):
     """No address could be joined; the text has one line per address with its reason."""
+
+
+class MembersTimeoutError(GossipError, TimeoutError):
+    """`gossip.Cluster.wait_for_members` saw too few members in time. The text says how many."""
 
 
 class LimitError(GossipError, ValueError):

@@ -28,7 +28,7 @@ EXCUSED = {
         local_address local_member log_members member members members_changed members_version
         missing_events node owner owners path_to paths query_timeout record rejoining
         set_aside_events set_aside_reason stalls state_of stats suspects suspicion_timeout telemetry
-        troubled_accusers view_digest
+        troubled_accusers view_digest wait_for_members
     """,
 }
 

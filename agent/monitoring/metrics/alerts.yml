@@ -3,13 +3,37 @@
 groups:
   - name: gossip
     rules:
-      # An agent that is cut off sees all others as failed.
-      - alert: GossipMemberFailed
-        expr: max by (job, pool) (gossip_members{status="failed"}) > 0
+      # The other rules need an agent that answers. A job counts as ours if it has had our
+      # metrics, and for as long as this alert lasts.
+      - alert: GossipNoAgentScraped
+        expr: >-
+          max by (job) (up) == 0
+          and on (job) (
+            last_over_time(gossip_isolated[3d])
+            or last_over_time(ALERTS{alertname="GossipNoAgentScraped"}[3d])
+          )
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "An agent sees {{ $value }} of the members of the {{ $labels.pool }} pool as failed."
+          summary: "No agent of the job {{ $labels.job }} can be scraped, so its other alerts are silent."
+          description: See the errors on Prometheus's page of targets. Run `gossip top` on any member.
+
+      # One alert for each named member, and one for the rest. An agent that is cut off sees all
+      # others as failed, so its names count only if no better agent is scraped. The last line
+      # covers agents that name nobody.
+      - alert: GossipMemberFailed
+        expr: >-
+          max by (job, pool, member) (
+            gossip_failed_members
+            unless on (job, instance, pool) (gossip_isolated == 1 and on (job, pool) gossip_isolated == 0)
+          ) > 0
+          or on (job, pool) max by (job, pool) (gossip_members{status="failed"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            {{ if $labels.member }}{{ $labels.member }} has failed in the {{ $labels.pool }} pool.
+            {{- else }}Failed members of the {{ $labels.pool }} pool that no alert names: {{ $value }}.{{ end }}
           description: Run `gossip members -status failed`, then `gossip explain NODE`.
 
       # A client that hangs in its reboot has the status "left", like a retired one.

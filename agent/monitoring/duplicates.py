@@ -1,4 +1,7 @@
-"""Words two mistakes that leave the member list green: a copied node ID, and a shared datacenter name."""
+"""Words the problems that leave the member list green: a node ID or a name is used twice.
+
+The name is that of a failed member that this agent replaces, or that of the datacenter.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,7 @@ if TYPE_CHECKING:
     from agent.monitoring.datacenters import Federation
     from agent.pools.pool import Pool
 
-__all__ = ["copied_ids", "second_site"]
+__all__ = ["copied_ids", "held_name", "second_site"]
 
 MAX_NAME = 128
 """Characters of the name of a machine that is no member."""
@@ -60,6 +63,23 @@ def _twins(pool: Pool, shows: Callable[[str], bool] | None) -> Finding | None:
             reason = "This agent lists all of them as alive, but they refuse each other."
             return Finding("refused", f"{names} have the same node ID", reason, NEW_ID, names)
     return None
+
+
+def held_name(pool: Pool, shows: Callable[[str], bool] | None) -> Finding | None:
+    """Return the finding about an agent whose name the others still reserve for its predecessor."""
+    address = pool.cluster.internals.name_held_at()
+    if address is None:
+        return None
+    name = pool.cluster.config.name
+    old = join_host_port(*address) if shows is None or shows(name) else "another address"
+    return Finding(
+        "refused",
+        f"Other members still list {name} at {old}, where it has failed",
+        f"This agent has that name at {join_host_port(*pool.cluster.local_address)}. They reserve"
+        " a failed member's name for a while, and do not list this agent as alive until then.",
+        f"Wait: that usually ends within a minute or two. If not, run `gossip explain {name}` on"
+        " another member.",
+    )
 
 
 def second_site(federation: Federation, datacenter: str) -> Finding | None:

@@ -13,7 +13,7 @@ from simulations.local.python import python_module
 from simulations.local.wait import eventually
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Mapping, Sequence
     from pathlib import Path
 
     from simulations.local.ports import Ports
@@ -59,12 +59,14 @@ class LocalAgent:
         enter: Callable[[], None] | None = None,
         namespace: int | None = None,
         fork: bool = False,
+        environment: Mapping[str, str] | None = None,
+        working_folder: Path | None = None,
     ) -> None:
         """Describe the agent without starting it.
 
         `command` starts an agent, and `arguments` follow the generated flags. If `http_socket` is
         given, requests use that Unix socket, which `arguments` must configure. Only servers have a
-        `wan_port`. See `Process` for `watch`, `enter`, `namespace` and `fork`.
+        `wan_port`. See `Process` for the arguments from `watch` on.
         """
         self.name = name
         self.http = (host, http_port)
@@ -90,6 +92,8 @@ class LocalAgent:
             enter=enter,
             namespace=namespace,
             fork=fork,
+            environment=environment,
+            working_folder=working_folder,
         )
 
     @property

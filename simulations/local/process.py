@@ -50,6 +50,7 @@ class Process:
         enter: Callable[[], None] | None = None,
         namespace: int | None = None,
         fork: bool = False,
+        working_folder: Path | None = None,
     ) -> None:
         """Describe the child without starting it.
 
@@ -66,11 +67,13 @@ class Process:
             namespace: the descriptor of a namespace for the child to enter.
             fork: if the command is our agent, try `simulations.local.forking` first. Ignored with
                 `watch`, `commanded` or `enter`.
+            working_folder: the child's working directory, if it is not ours.
         """
         self.name = name
         self.command = [str(part) for part in command]
         self.log = log
         self._environment = {"PYTHONDONTWRITEBYTECODE": "", **(environment or {})}
+        self._working_folder = working_folder
         self._watch = watch
         self._commanded = commanded
         self._enter = enter
@@ -135,7 +138,9 @@ class Process:
     async def _spawn(self, output: int) -> asyncio.subprocess.Process | Fork:
         parent, environment = os.getpid(), os.environ | self._environment
         if self._fork and (
-            child := await fork_agent(self.command, environment, output, self._namespace)
+            child := await fork_agent(
+                self.command, environment, output, self._namespace, self._working_folder
+            )
         ):
             return child
 
@@ -150,6 +155,7 @@ class Process:
             stdout=output,
             stderr=output,
             env=environment,
+            cwd=self._working_folder,
             start_new_session=True,
             preexec_fn=prepare,
         )

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import uuid
 from typing import TYPE_CHECKING
-from urllib.parse import quote
 
+from simulations.cluster.firing import fire_path, further_parts
 from simulations.cluster.results.datacenters import Crossing
 
 if TYPE_CHECKING:
@@ -34,14 +34,16 @@ async def fire_across(
     for _ in range(step.count):
         # We choose the ID, to recognise an event that arrives although its confirmation was lost.
         key = str(uuid.uuid4())
-        path = f"/v1/event/fire/{quote(step.name, safe='')}?dc={step.datacenter}&id={key}"
+        path = fire_path(step, dc=step.datacenter, id=key)
         at = observer.now
         error = ""
         try:
-            await host.agent.call("PUT", path, step.payload.encode(), within=ANSWER_WITHIN)
+            answer = await host.agent.call("PUT", path, step.payload.encode(), within=ANSWER_WITHIN)
         except OSError as failure:
             # The request and the path of a temporary socket would only hide the agent's reason.
             error = str(failure).split(f"{host.agent.socket}: ", 1)[-1] or type(failure).__name__
+        else:
+            record.merge_parts(key, further_parts(answer.json()))
         record.crossed(
             Crossing(key, step.name, host.name, step.datacenter, number, at, observer.now, error)
         )

@@ -13,7 +13,7 @@ from simulations.local.program import LOG_LIMIT, earlier_log
 if TYPE_CHECKING:
     from pathlib import Path
 
-__all__ = ["LOSS_REPORT", "LogMark", "Logs"]
+__all__ = ["LOSS_REPORT", "LogMark", "Logs", "whole_log"]
 
 CHECK_INTERVAL = 1.0
 """Seconds between two looks at the size of the agents' logs."""
@@ -70,8 +70,13 @@ class LogMark:
         """Whether `text` has been logged since."""
         content = _content(self._path)
         if not content.startswith(self._before):  # it was rotated
-            content = _content(earlier_log(self._path)) + content
+            content = whole_log(self._path)
         return text in content.removeprefix(self._before)
+
+
+def whole_log(path: Path) -> bytes:
+    """Return what is left of a log, including its earlier file."""
+    return _content(earlier_log(path)) + _content(path)
 
 
 def _content(path: Path) -> bytes:

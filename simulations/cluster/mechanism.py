@@ -43,7 +43,7 @@ _FIELDS_ON_OWN_SOCKETS: Final = {
     "restart": ("with_memory",),
     "pause": ("seconds",),
     "disk_damage": (),
-    "fire": ("name", "payload", "count", "datacenter"),
+    "fire": ("name", "payload", "count", "datacenter", "where", "retain"),
     "ask": ("name", "payload"),
     "tags": ("tags",),
     "rotate_key": (),

@@ -8,7 +8,7 @@ from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Final
 
 from gossip.errors import ConfigError
-from simulations.campaign.faults import refuse_commands
+from simulations.campaign.faults import refuse_commands, refuse_selective_fires
 from simulations.cluster.faults import check_datacenters
 from simulations.plans.plan import PlanError
 from simulations.plans.tuning import agent_keys
@@ -30,6 +30,7 @@ def check_virtual(plan: Plan) -> None:
     """Raise PlanError, with the reason, for the first thing that virtual time does not support."""
     refuse_commands(plan)
     if not plan.datacenters:
+        refuse_selective_fires(plan)
         return
     check_datacenters(plan)
     for number, step in enumerate(plan.steps):

@@ -60,7 +60,8 @@ def copy_examples(options: argparse.Namespace) -> int:
         sys.stderr.write(f"error: {options.directory} exists: name a new directory\n")
         return 1
     places = {file: file.relative_to(source) for file in files}
-    places |= {plan: Path("plans", plan.name) for plan in sorted(INCLUDED_PLANS.glob("*.toml"))}
+    included = sorted([*INCLUDED_PLANS.glob("*.toml"), *INCLUDED_PLANS.glob("*.hcl")])
+    places |= {file: Path("plans", file.name) for file in included}
     copies = []
     for file, place in places.items():
         copy = options.directory / place

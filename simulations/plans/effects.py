@@ -1,7 +1,8 @@
 """Find the steps of a plan that are certain to have no effect, without running it.
 
 The steps are followed in order, with what is known of each node: it runs, it is stopped, or either
-may be true, as after ``kill random:1``. Whatever depends on chance or timing is left to the run.
+may be true, as after ``kill random:1``. Likewise, a node has one of several possible sets of tags.
+Whatever depends on chance or timing is left to the run.
 The same knowledge keeps the faults of ``[chaos]`` out of the way of the plan's own steps.
 """
 
@@ -18,12 +19,15 @@ from simulations.plans.steps import (
     NoEffectError,
     count_in,
     datacenters_in,
+    has_tags,
     names_in,
     select,
+    tag_in,
+    tags_text,
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterable, Iterator, Mapping
 
     from simulations.plans.chaos import DrawnFault, Spared
     from simulations.plans.plan import Plan, Step
@@ -141,6 +145,8 @@ class _Nodes:
         self._runs: dict[str, bool | None] = dict.fromkeys(plan.names, True)
         """By name, in the order of the first start. None if it may be running or stopped."""
         self._killed_programs: set[str] = set()
+        self._tags: dict[str, list[Mapping[str, str]]] = {}
+        """The possible tags of each node that a ``tags`` step may have selected."""
 
     def objection(self, step: Step) -> str:
         """Say why a step is certain to miss its nodes. Empty if it may work."""
@@ -150,20 +156,29 @@ class _Nodes:
             if not found.possible:
                 reason = "no node is stopped" if _is_dead(selector) else "none is running"
                 reason = "it has not joined yet" if names_in(selector) else reason
+                reason = "none has that tag by then" if tag_in(selector) else reason
                 return f"{key} = {selector!r} selects no node, because {reason}"
             needs_running = key == "nodes" and _needs_running(step)
             if needs_running and (_is_dead(selector) or not self._may_run(found.possible)):
                 return f"{key} = {selector!r} selects no running node"
             if count_in(selector) > len(found.possible):
                 return f"{key} = {selector!r} can select at most {len(found.possible)}"
+        if step.where and not self._with_tags(step.where, self._runs).possible:
+            return f"where selects no node, because none has {tags_text(step.where)} by then"
         if step.splits_nodes and self._is_one_sided(step):
             return f"nodes = {step.nodes!r} leaves all running nodes on one side"
         return ""
 
     def apply(self, step: Step) -> None:
-        """Note which nodes a step starts or stops."""
+        """Note which nodes a step starts or stops, or whose tags it sets."""
         if step.do == "join":
             self._runs |= dict.fromkeys(step.names(), True)
+        elif step.do == "tags":
+            found = self._targets(step)
+            for name in self._may_run(found.possible):
+                is_certain = name in found.certain and self._runs[name]
+                former = [] if is_certain else self._possible_tags(name)
+                self._tags[name] = [*former, step.tags]
         elif step.do == "kill" and step.program:
             self._killed_programs.add(step.program)
         elif step.do in {"kill", "restart", "leave", "reuse_address"} and not step.program:
@@ -217,6 +232,8 @@ class _Nodes:
         if datacenters_in(selector):
             members = set(select(selector, known, (), Random(0)))
             return _Selection(members, members)
+        if tag := tag_in(selector):
+            return self._with_tags(tag, known)
         if names := set(names_in(selector)):
             return _Selection(names.intersection(known), names.intersection(known))
         kind, _, count = selector.partition(":")
@@ -230,6 +247,19 @@ class _Nodes:
             chosen = set(possible[:number] if kind == "first" else possible[-number:])
             return _Selection(chosen, chosen)
         return _Selection(set(), set(possible))
+
+    def _possible_tags(self, name: str) -> list[Mapping[str, str]]:
+        return self._tags.get(name, [self._plan.settings.get("tags", {})])
+
+    def _with_tags(self, wanted: Mapping[str, str], names: Iterable[str]) -> _Selection:
+        found = _Selection(set(), set())
+        for name in names:
+            matches = [has_tags(tags, wanted) for tags in self._possible_tags(name)]
+            if any(matches):
+                found.possible.add(name)
+            if all(matches):
+                found.certain.add(name)
+        return found
 
     def _may_run(self, names: set[str]) -> set[str]:
         return {name for name in names if self._runs[name] is not False}

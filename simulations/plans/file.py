@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -13,14 +13,33 @@ if TYPE_CHECKING:
 
     from simulations.plans.plan import Plan
 
-__all__ = ["save_plan"]
+__all__ = ["moved_text", "save_plan"]
 
 
 def save_plan(plan: Plan, path: Path) -> None:
     """Write a file that loads as the same plan, and whose commands run in the same folder."""
-    data = plan.to_dict()
-    if plan.has_commands:
+    text = _toml(plan.to_dict() | _paths(plan, path))
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(text, encoding="utf-8", errors="replace")
+
+
+def moved_text(plan: Plan, table: Mapping[str, Any], path: Path) -> str:
+    """Return the `table` from which a plan was parsed as a file, with paths that are right at `path`."""
+    data = {**table, **_paths(plan, path)}
+    return json.dumps(data, indent=2) + "\n" if path.suffix == ".json" else _toml(data)
+
+
+def _paths(plan: Plan, path: Path) -> dict[str, str]:
+    """Return the keys that depend on where a plan's file is."""
+    data = {}
+    if plan.agent_config:
+        data["agent_config"] = os.path.relpath(plan.agent_config, path.parent.resolve())
+    if plan.uses_folder:
         data["folder"] = os.path.relpath(plan.folder.resolve(), path.parent.resolve())
+    return data
+
+
+def _toml(data: dict[str, Any]) -> str:
     tables = [(key, table) for key in ("programs", "steps") for table in data.pop(key, ())]
     workload = data.pop("workload", None)
     lines = _pairs(data)
@@ -28,8 +47,7 @@ def save_plan(plan: Plan, path: Path) -> None:
         lines += ["", "[workload]", *_pairs(workload)]
     for key, table in tables:
         lines += ["", f"[[{key}]]", *_pairs(table)]
-    path.parent.mkdir(parents=True, exist_ok=True)
-    path.write_text("\n".join(lines) + "\n", encoding="utf-8", errors="replace")
+    return "\n".join(lines) + "\n"
 
 
 def _pairs(table: Mapping[str, object]) -> list[str]:

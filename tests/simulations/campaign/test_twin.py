@@ -29,6 +29,8 @@ def test_bundled_plans_are_valid_for_processes_and_converge_in_virtual_time(
 ) -> None:
     plan = Plan.find(name)
     check(plan)
+    if plan.agent_config:  # tests/simulations/cluster/test_agent_config.py runs it
+        return
 
     record = run_virtual(plan, seed=1)
 

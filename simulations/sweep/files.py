@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Self
 from gossip import __version__
 from gossip.system.extras import install_hint
 from simulations.cluster.results.samples import FIGURES
+from simulations.plans.file import moved_text
 from simulations.reports import plots
 from simulations.reports.estimate_plot import FORMATS, images_of
 from simulations.reports.page import html
@@ -56,6 +57,7 @@ class Files:
             self.no_plots = f"matplotlib is not installed; {install_hint('sim')}"
         source = grid.source.path
         self._copy = "sweep-plan.json" if source.suffix.lower() == ".json" else "sweep-plan.toml"
+        self._path = path
         self._is_copy_read = (path / self._copy).exists() and source.samefile(path / self._copy)
         names = [RUNS, SUMMARY, REPORT, RECORD]
         if not self._is_copy_read:
@@ -84,7 +86,10 @@ class Files:
         if not self._is_copy_read:
             # A plan may have secrets, so its copy is no more readable than it.
             mode = source.path.stat().st_mode & 0o066 | 0o600
-            self._folder.write(self._copy, source.content, mode)
+            content = source.content
+            if source.plan.agent_config:
+                content = moved_text(source.plan, source.table, self._path / self._copy).encode()
+            self._folder.write(self._copy, content, mode)
         self._folder.write(RECORD, f"{json.dumps(self.record(), indent=2)}\n".encode())
         self._folder.write(RUNS, runs_table(self.results()).csv())
 

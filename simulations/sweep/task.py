@@ -46,8 +46,11 @@ class Combination:
     @cached_property
     def digest(self) -> str:
         """Changes with the plan, the values or our code. It cannot see the user's programs."""
-        folder = self.folder if self.plan().has_commands else ""
+        plan = self.plan()
+        folder = self.folder if plan.uses_folder else ""
         parts = [build(), self.on, self.values, self.table, folder]
+        if plan.agent_config:
+            parts.append(hashlib.sha256(plan.agent_config.read_bytes()).hexdigest())
         return hashlib.sha256(json.dumps(parts, sort_keys=True).encode()).hexdigest()[:24]
 
 

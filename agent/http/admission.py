@@ -32,8 +32,8 @@ if TYPE_CHECKING:
 
 __all__ = [
     "NOT_FORWARDED",
-    "PUBLIC",
     "admit",
+    "is_public",
     "lease_of",
     "record_firing",
     "record_token",
@@ -68,6 +68,11 @@ NO_KEYRING = _CLOSED.format("the keyring, because a gossip key allows more than 
 NO_RULE = _CLOSED.format("this route, because no rule can name it")
 
 
+def is_public(route: Route) -> bool:
+    """Whether every client may use a route. The variant of a public one has its own access."""
+    return route.path in PUBLIC and route.access is OPEN
+
+
 def admit(route: Route, call: Call, caller: Caller) -> None:
     """Set `Call.own_token` if the client needs or sends a token, or raise `AclError`."""
     secret = token_of(call.parameters, call.headers)
@@ -75,7 +80,7 @@ def admit(route: Route, call: Call, caller: Caller) -> None:
     if caller.on_this_machine and not secret and not inherited:
         return
     closed = _why_closed(route, call)
-    if route.path not in PUBLIC:
+    if not is_public(route):
         # This may be a local user or a proxy. Either way, the last hop has crossed no network.
         is_untrusted_local = not caller.trust_local and caller.connects_locally
         if not secret and not inherited:

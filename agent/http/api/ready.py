@@ -1,27 +1,115 @@
-"""``/v1/agent/ready``: the route of a readiness probe."""
+"""``/v1/agent/ready``: the route of a readiness probe, which can also wait for members."""
 
 from __future__ import annotations
 
-from agent.http.access import OPEN
-from agent.http.endpoint import Call, Methods, Reply, Route
-from agent.http.error_responses import escaped
+import asyncio
+from typing import TYPE_CHECKING
+
+from agent.http.access import OPEN, authorize
+from agent.http.api.member_selection import (
+    EXACT_SELECTORS,
+    READS_MEMBERS,
+    MemberSelection,
+    positive_number,
+    refuse_if_list_is_blocked,
+)
+from agent.http.api.unknown_parameters import unknown_headers
+from agent.http.endpoint import Call, Methods, Reply, Route, Variant
+from agent.http.error_responses import HttpError, escaped
+from agent.http.query import blocking
+from agent.pools.headcount import Headcount
+
+if TYPE_CHECKING:
+    from agent.pools.pool import Pool
+    from gossip.events import Member
 
 __all__ = ["routes"]
 
+PATH = "/v1/agent/ready"
 NOT_READY = "Not ready: this agent has not met another member"
+MAX_AT_LEAST = 1_000_000
+_COUNTING = frozenset({"at-least", "wait", *EXACT_SELECTORS})
 
 
 def routes() -> tuple[Route, ...]:
     """Return the routes."""
-    return (Route("/v1/agent/ready", Methods.READ, ready, OPEN),)
+    counting = Route(
+        PATH,
+        Methods.READ,
+        ready_with_members,
+        READS_MEMBERS,
+        check=refuse_if_list_is_blocked,
+        waits=_wait,
+        combines=EXACT_SELECTORS,
+    )
+    return (Route(PATH, Methods.READ, ready, OPEN, variant=Variant(_COUNTING, counting)),)
 
 
 async def ready(call: Call) -> Reply:
-    """Answer 200 if the agent is [ready](agents.md#readiness), and otherwise 503 with the reason."""
+    """Answer 200 if the agent is [ready](agents.md#readiness), and otherwise 503 with the reason.
+
+    With ``?at-least=``, so many live members must also match ``?where=`` and ``?member=``.
+    """
+    return _reply(call, _why_not_ready(call))
+
+
+async def ready_with_members(call: Call) -> Reply:
+    """Like `ready`, once enough live members match, or after ``?wait=``."""
+    selection = MemberSelection(call)
+    wanted = len(selection.names) or 1
+    if call.has("at-least"):
+        wanted = positive_number(call, "at-least", most=MAX_AT_LEAST)
+    if (pool := selection.pool) is None:
+        return _reply(call, "Not ready: this agent is not in the WAN pool")
+    clock = asyncio.get_running_loop().time
+    deadline = clock() + _wait(call)
+    while True:
+        rights, may_wait = call.rights, clock() < deadline
+        problem = await _wait_for_members(call, pool, selection, wanted, deadline)
+        if may_wait and call.agent.config.acl_datacenter:
+            await authorize(READS_MEMBERS, call, local=True)
+        if call.rights is rights:  # else the token's rules have changed, so count again
+            return _reply(call, problem)
+
+
+async def _wait_for_members(
+    call: Call, pool: Pool, selection: MemberSelection, wanted: int, deadline: float
+) -> str:
+    """Return "" once the agent is ready with enough members, or at the deadline why it is not."""
+    clock, shows = asyncio.get_running_loop().time, call.shows
+
+    def counts(member: Member) -> bool:
+        return selection.selects(member) and (shows is None or shows(member))
+
+    headcount, is_waiting = Headcount(pool.live_members, counts), True
+    while True:
+        index, seen = pool.members_index, headcount.current()
+        # Another live member is proof enough of a meeting, and its arrival ends the wait.
+        problem = _why_not_ready(call) if len(pool.live_members.by_name) < 2 else ""
+        if seen < wanted:
+            too_few = f"{seen} of at least {wanted} live members"
+            problem = f"{problem}; it sees {too_few}" if problem else f"Not ready: {too_few}"
+        if not problem or not is_waiting or clock() >= deadline:
+            return problem
+        is_waiting = await pool.members_changed(index=index, wait=deadline - clock()) != index
+
+
+def _wait(call: Call) -> float:
+    if call.has("wait") and call.get("wait")[:1] in {"", "-"}:
+        raise HttpError(400, "Invalid wait time")
+    return blocking(call.parameters, default=0.0).wait
+
+
+def _reply(call: Call, problem: str) -> Reply:
+    headers = unknown_headers(call, _COUNTING)
+    return Reply(status=503 if problem else 200, text=problem or "Ready", headers=headers)
+
+
+def _why_not_ready(call: Call) -> str:
     if not (reason := call.agent.seeds.why_not_ready()):
-        return Reply(text="Ready")
+        return ""
     details = "its log says why" if _needs_token_to_read(call) else escaped(reason)
-    return Reply(status=503, text=f"{NOT_READY}: {details}")
+    return f"{NOT_READY}: {details}"
 
 
 def _needs_token_to_read(call: Call) -> bool:

@@ -1,0 +1,105 @@
+"""``/v1/agent/targets``: the members in the format of Prometheus's ``http_sd_configs``.
+
+All labels begin with ``__meta_``, as those of Prometheus's own discoveries do. It drops them unless
+the job keeps them. So a changed tag starts no new series, and no tag can replace ``job``.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from typing import TYPE_CHECKING
+from zlib import crc32
+
+from agent.http.answers import row_json
+from agent.http.api.member_selection import (
+    EXACT_SELECTORS,
+    READS_MEMBERS,
+    MemberSelection,
+    positive_number,
+    refuse_if_list_is_blocked,
+)
+from agent.http.api.unknown_parameters import unknown_headers
+from agent.http.endpoint import Call, Methods, Reply, Route, Rows
+from agent.http.error_responses import HttpError
+from gossip.events import MemberStatus
+from gossip.wire.address import join_host_port
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from gossip.events import Member
+
+__all__ = ["routes"]
+
+PREFIX = "__meta_gossip_"
+MAX_PORT = 65535
+_NOT_IN_LABEL = re.compile("[^a-zA-Z0-9_]")
+
+
+def routes() -> tuple[Route, ...]:
+    """Return the routes. Consul has none of them."""
+    return (
+        Route(
+            "/v1/agent/targets",
+            Methods.READ,
+            targets,
+            READS_MEMBERS,
+            check=refuse_if_list_is_blocked,
+            combines=EXACT_SELECTORS,
+        ),
+    )
+
+
+async def targets(call: Call) -> Reply:
+    """List the members that have not left as [targets for Prometheus](metrics.md#find-the-members).
+
+    ``?port=`` is required. ``?where=`` and ``?member=`` select.
+    """
+    if not call.has("port"):
+        raise HttpError(400, "Missing port: name the one to scrape, as in ?port=9100")
+    port = positive_number(call, "port", most=MAX_PORT)
+    selection = MemberSelection(call)
+    headers = unknown_headers(call, {"port", *EXACT_SELECTORS})
+    if (pool := selection.pool) is None:
+        return Reply([], headers)
+    datacenter, pretty = call.agent.config.datacenter, call.pretty
+
+    def select(found: Sequence[Member]) -> Sequence[Member]:
+        # A failed member stays, so that its `up` becomes 0 instead of disappearing.
+        present = [one for one in selection.among(found) if one.status is not MemberStatus.LEFT]
+        return call.visible(present)
+
+    def render(member: Member) -> str:
+        labels = {
+            f"{PREFIX}name": member.name,
+            f"{PREFIX}datacenter": member.tags.get("dc", datacenter),
+            **_tag_labels(member.tags),
+        }
+        group = {"targets": [join_host_port(member.addr, port)], "labels": labels}
+        return row_json(group, pretty=pretty)
+
+    return Reply(
+        lambda: Rows(pool.cluster.members(), render, select, is_indented=pretty),
+        headers,
+        version=(pool.name, pool.members_index, port, selection.key),
+    )
+
+
+def _tag_labels(tags: Mapping[str, str]) -> dict[str, str]:
+    """Return one label for each tag. Characters that a label's name cannot have become ``_``.
+
+    If that gives several tags one name, as with ``a-b`` and ``a_b``, each changed name gets a checksum
+    of its key.
+    """
+    names = {key: _NOT_IN_LABEL.sub("_", key) for key in sorted(tags)}
+    uses = Counter(names.values())
+    labels = {}
+    for key, plain in names.items():
+        name = plain
+        if plain != key and uses[plain] > 1:
+            while name in uses:
+                name += f"_{crc32(key.encode('utf-8', 'surrogatepass')):08x}"
+            uses[name] = 1
+        labels[f"{PREFIX}tag_{name}"] = tags[key]
+    return labels

@@ -1,0 +1,79 @@
+"""Counts the live members that meet a condition, for many waiting requests at once.
+
+A pass over the pool for each request and each change would stop the loop. So a request makes one
+pass at its start. After a change, the first request to wake finds the members that differ, and the
+others only look at those.
+
+The differences form a linked list. Each `Headcount` holds the last link that it has applied, so a
+link is freed once all have passed it.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
+
+from gossip.events import MemberStatus
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from gossip.aio import Cluster
+    from gossip.events import Member
+
+__all__ = ["Headcount", "LiveMembers"]
+
+
+@dataclass(slots=True)
+class _Difference:
+    """How the live members changed. A member with new tags is both removed and added."""
+
+    removed: list[Member] = field(default_factory=list)
+    added: list[Member] = field(default_factory=list)
+    following: _Difference | None = None
+
+
+class LiveMembers:
+    """The live members of a pool, and their latest difference, as of the last `refresh`."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        self._version = -1
+        self.by_name: dict[str, Member] = {}
+        self.latest = _Difference()
+
+    def refresh(self) -> None:
+        """Catch up with the pool. This costs nothing if it has not changed."""
+        if self._version == self._cluster.members_version:
+            return
+        self._version = self._cluster.members_version
+        old = self.by_name
+        new = {one.name: one for one in self._cluster.members() if one.status is MemberStatus.ALIVE}
+        # Every change of a member makes a new `Member`.
+        difference = _Difference(
+            removed=[one for name, one in old.items() if new.get(name) is not one],
+            added=[one for name, one in new.items() if old.get(name) is not one],
+        )
+        self.latest.following = difference
+        self.latest = difference
+        self.by_name = new
+
+
+class Headcount:
+    """The number of live members for which `counts` is true. It must depend on the member alone."""
+
+    def __init__(self, live: LiveMembers, counts: Callable[[Member], bool]) -> None:
+        live.refresh()
+        self._live = live
+        self._counts = counts
+        self._applied = live.latest
+        self._number = sum(map(counts, live.by_name.values()))
+
+    def current(self) -> int:
+        """Return the number as of now."""
+        self._live.refresh()
+        while (difference := self._applied.following) is not None:
+            self._number += sum(map(self._counts, difference.added))
+            self._number -= sum(map(self._counts, difference.removed))
+            self._applied = difference
+        return self._number

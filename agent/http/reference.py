@@ -35,6 +35,7 @@ OURS = frozenset(
         "/v1/agent/record",
         "/v1/agent/stream",
         "/v1/agent/tags",
+        "/v1/agent/targets",
         "/v1/event/feed",
         "/v1/event/receipts/",
         "/v1/event/aside/adopt",
@@ -86,6 +87,7 @@ _FORWARDED = {
 }
 
 _CHECKED_LATER = {
+    "/v1/agent/ready": "with `?at-least=`, `?where=`, `?member=` or `?wait=`: node:read per item",
     "/v1/event/fire/": "; node:read on each member that `?where=`, `?member=` or `?member-tag=` "
     "selects",
     "/v1/event/receipts/": "; node:read on each `?member=`",

@@ -1,8 +1,8 @@
 """Builds the OpenAPI 3.1 document from the route table.
 
-It covers ``/v1/event/*`` and the members, tags, changes, join, leave, force-leave and history of
-``/v1/agent/``, with only the methods that ``strict_http_methods`` accepts. A flag has the single
-value ``true``. The messages of streams and of ``?progress`` are described only as text.
+It covers ``/v1/event/*`` and the members, tags, changes, join, leave, force-leave, history, readiness
+and targets of ``/v1/agent/``, with only the methods that ``strict_http_methods`` accepts. A flag has
+the single value ``true``. The messages of streams and of ``?progress`` are described only as text.
 """
 
 from __future__ import annotations
@@ -72,7 +72,11 @@ def document(routes: Iterable[Route]) -> Schema:
 
 
 def _operation(route: Route, operation: Operation) -> Schema:
-    text = f"{route.description}\n\nPermission: {route.access.text}."
+    permission = route.access.text
+    if variant := route.variant:
+        names = ", ".join(f"`{name}`" for name in sorted(variant.parameters))
+        permission = f"{permission or 'none'}; with any of {names}, {variant.route.access.text}"
+    text = f"{route.description}\n\nPermission: {permission}."
     described: Schema = {
         "operationId": operation.name,
         "description": _MANUAL_LINK.sub(r"\1", text),
@@ -119,7 +123,7 @@ def _responses(route: Route, operation: Operation) -> Schema:
     errors = _ERRORS | _PAYLOAD_ERRORS if route.body else _ERRORS
     if operation.request:
         errors = errors | _BODY_ERRORS
-    for status, text in errors.items():
+    for status, text in (errors | operation.errors).items():
         responses[status] = {"description": text, "content": _content({"text/plain": TEXT})}
     if operation.partial_failure:
         content = _content({JSON: operation.content[JSON]})

@@ -21,6 +21,8 @@ GROUPS = {
         "/v1/agent/history",
         "/v1/agent/changes",
         "/v1/agent/tags",
+        "/v1/agent/ready",
+        "/v1/agent/targets",
     ),
 }
 """The beginnings of the described paths. Each such route needs an entry in `OPERATIONS`."""
@@ -40,6 +42,7 @@ class Operation:
         headers: the descriptions of its headers, by name.
         partial_failure: the meaning of a 502 that has the same JSON as a success.
         request: the schema of the JSON body that the request must have.
+        errors: the statuses that have a meaning of their own here.
     """
 
     name: str
@@ -49,6 +52,7 @@ class Operation:
     headers: dict[str, str] = field(default_factory=dict)
     partial_failure: str = ""
     request: Schema | None = None
+    errors: dict[str, str] = field(default_factory=dict)
 
 
 def parameter(name: str, schema: Schema, description: str, place: str = "query") -> Schema:
@@ -71,9 +75,12 @@ _EVENT = _in_path("name", "The event's name.")
 _NODE = _in_path("node", "The member's name.")
 _NAME = parameter("name", TEXT, "Only events of this name.")
 _DETAILED = parameter("detailed", FLAG, "Return entries of the feed.")
-_SELECTORS = (
+_EXACT = (
     parameter("member", TEXTS, "Select members by their exact names."),
     parameter("where", TEXTS, "Each `key=value` must equal a member's tag."),
+)
+_SELECTORS = (
+    *_EXACT,
     parameter("member-tag", TEXTS, "Each `key=expression` must match a member's tag."),
     parameter("node", TEXT, "A regular expression for node names."),
     parameter("service", TEXT, "A regular expression for service names."),
@@ -168,11 +175,41 @@ OPERATIONS: dict[str, list[Operation]] = {
             "listMembers",
             (
                 _WAN,
+                *_EXACT,
                 parameter("segment", TEXT, "Only members with this `segment` tag, or `_all`."),
                 parameter("without-receipts", FLAG, "Only members that give no receipts."),
                 parameter("awaited", FLAG, "Also members that have not been seen since a restart."),
             ),
             {JSON: array(ref("Member"))},
+        )
+    ],
+    "/v1/agent/ready": [
+        Operation(
+            "checkReady",
+            (
+                parameter(
+                    "at-least",
+                    COUNT | {"minimum": 1},
+                    "How many live members must match. By default one, or each `member`.",
+                ),
+                *_EXACT,
+                _WAN,
+                WAIT,
+            ),
+            {"text/plain": TEXT},
+            errors={"503": "The agent has not met another member, or too few members match."},
+        )
+    ],
+    "/v1/agent/targets": [
+        Operation(
+            "listTargets",
+            (
+                parameter("port", COUNT | {"minimum": 1, "maximum": 65535}, "The port to scrape.")
+                | {"required": True},
+                *_EXACT,
+                _WAN,
+            ),
+            {JSON: array(ref("TargetGroup"))},
         )
     ],
     "/v1/agent/members/": [

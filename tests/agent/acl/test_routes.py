@@ -76,6 +76,7 @@ CASES = [
     Case("GET agent/host", "operator:read"),
     Case("PUT agent/force-leave/x", "operator:write"),
     Case("GET agent/members", "node:read", "lead"),
+    Case("GET agent/targets?port=9100", "node:read", "lead"),
     Case("GET agent/changes", "node:read", "lead"),
     Case("GET agent/members/lead/history", "node:read", "lead"),
     Case("PUT agent/maintenance?enable=false", "node:write"),

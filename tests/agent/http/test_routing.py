@@ -185,6 +185,7 @@ METHODS = {
     "/v1/agent/notify/test": "PUT",
     "/v1/agent/agreement": "GET,HEAD",
     "/v1/agent/ready": "GET,HEAD",
+    "/v1/agent/targets": "GET,HEAD",
     "/v1/catalog/register": "PUT,POST",
     "/v1/catalog/deregister": "PUT,POST",
     "/v1/catalog/connect/": "GET,HEAD",

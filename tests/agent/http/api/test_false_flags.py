@@ -16,8 +16,8 @@ from tests.support.forwarding import KEY, encrypted, join, server
 from tests.support.pages import ROOT
 
 WITH_VALUES = (SELECTORS - FLAGS) | {
-    "expect", "flags", "for", "format", "hash", "index", "limit", "loglevel", "max_stale", "note",
-    "reason", "relay-factor", "request-id", "timeout", "token", "versions", "wait",
+    "at-least", "expect", "flags", "for", "format", "hash", "index", "limit", "loglevel", "max_stale",
+    "note", "port", "reason", "relay-factor", "request-id", "timeout", "token", "versions", "wait",
 }  # fmt: skip
 """The parameters for which ``false`` is a value like any other, or a malformed one."""
 SPELLED_OUT = {"coalesce", "enable", "serf"}

@@ -64,6 +64,7 @@ async def test_ordinary_requests_get_described_responses(agent):
     assert await checked(agent, "/v1/event/list")
     assert await checked(agent, "/v1/event/list", "detailed")
     assert (await checked(agent, "/v1/event/feed"))["Entries"]
+    assert await checked(agent, "/v1/agent/targets", "port=9100")
     history = await checked(agent, "/v1/agent/history")
     assert history["Entries"]
     assert history["Events"]

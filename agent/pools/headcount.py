@@ -1,8 +1,8 @@
 """Counts the live members that meet a condition, for many waiting requests at once.
 
-A pass over the pool for each request and each change would stop the loop. So a request makes one
-pass at its start. After a change, the first request to wake finds the members that differ, and the
-others only look at those.
+A pass over the pool for each request and each change would stop the loop. So a request starts
+with the members that have one of its names or tags. After a change, the first request to wake finds the
+members that differ, and the others only look at those.
 
 The differences form a linked list. Each `Headcount` holds the last link that it has applied, so a
 link is freed once all have passed it.
@@ -16,12 +16,15 @@ from typing import TYPE_CHECKING
 from gossip.events import MemberStatus
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Collection, Iterable, Mapping
 
     from gossip.aio import Cluster
     from gossip.events import Member
 
 __all__ = ["Headcount", "LiveMembers"]
+
+MAX_KEYS = 16
+"""Tags by whose values the members are grouped at one time. Clients choose the keys."""
 
 
 @dataclass(slots=True)
@@ -39,6 +42,7 @@ class LiveMembers:
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
         self._version = -1
+        self._by_tag: dict[str, dict[str | None, list[Member]]] = {}
         self.by_name: dict[str, Member] = {}
         self.latest = _Difference()
 
@@ -57,17 +61,43 @@ class LiveMembers:
         self.latest.following = difference
         self.latest = difference
         self.by_name = new
+        self._by_tag.clear()
+
+    def candidates(self, names: Collection[str], tags: Mapping[str, str]) -> Iterable[Member]:
+        """Return live members that include all those with one of the names, and with the tags."""
+        if names:
+            return [self.by_name[name] for name in names if name in self.by_name]
+        if not tags:
+            return self.by_name.values()
+        key = min(tags)
+        if key not in self._by_tag:
+            if len(self._by_tag) >= MAX_KEYS:
+                self._by_tag.clear()
+            groups = self._by_tag[key] = {}
+            for member in self.by_name.values():
+                groups.setdefault(member.tags.get(key), []).append(member)
+        return self._by_tag[key].get(tags[key], ())
 
 
 class Headcount:
-    """The number of live members for which `counts` is true. It must depend on the member alone."""
+    """The number of live members for which `counts` is true.
 
-    def __init__(self, live: LiveMembers, counts: Callable[[Member], bool]) -> None:
+    `counts` must depend on the member alone. It must be false for a member that lacks one of `tags`,
+    or whose name is not among `names`, if there are any.
+    """
+
+    def __init__(
+        self,
+        live: LiveMembers,
+        counts: Callable[[Member], bool],
+        names: Collection[str],
+        tags: Mapping[str, str],
+    ) -> None:
         live.refresh()
         self._live = live
         self._counts = counts
         self._applied = live.latest
-        self._number = sum(map(counts, live.by_name.values()))
+        self._number = sum(map(counts, live.candidates(names, tags)))
 
     def current(self) -> int:
         """Return the number as of now."""

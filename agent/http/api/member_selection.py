@@ -38,6 +38,7 @@ class MemberSelection:
     Attributes:
         pool: None if the request is for the WAN pool, and this agent is outside it.
         names: the values of ``?member=``.
+        tags: the values of ``?where=``, by key.
         key: equal for requests with the same conditions, for `Reply.version`.
 
     Raises:
@@ -53,6 +54,7 @@ class MemberSelection:
             raise HttpError(400, str(error)) from None
         self.pool: Pool | None = call.agent.wan if call.get("wan") else call.agent.lan
         self.names = frozenset(names)
+        self.tags = self._selector.where if self._selector else {}
         self.key: Hashable = frozenset(where), self.names
 
     def selects(self, member: Member) -> bool:

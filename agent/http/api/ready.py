@@ -81,7 +81,8 @@ async def _wait_for_members(
     def counts(member: Member) -> bool:
         return selection.selects(member) and (shows is None or shows(member))
 
-    headcount, is_waiting = Headcount(pool.live_members, counts), True
+    headcount = Headcount(pool.live_members, counts, selection.names, selection.tags)
+    is_waiting = True
     while True:
         index, seen = pool.members_index, headcount.current()
         # Another live member is proof enough of a meeting, and its arrival ends the wait.

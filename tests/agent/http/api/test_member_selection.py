@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import socket
 
 import pytest
 
@@ -27,10 +28,11 @@ async def pool():
         yield one, others
 
 
-async def change(one, how, *names, **options):
-    """Change the invented members, and fire an event so that the driver notices it."""
+def change(one, how, *names, **options):
+    """Change the invented members, and send a packet so that the driver notices it."""
     how(*names, **options)
-    await one.put("/v1/event/fire/wake")
+    with socket.socket(type=socket.SOCK_DGRAM) as sender:
+        sender.sendto(b"?", one.agent.cluster.local_address)
 
 
 async def listed(one, query):
@@ -163,7 +165,7 @@ async def test_a_change_costs_each_waiter_only_the_changed_members(pool, monkeyp
     looked_at, selects = [], Selector.selects
     monkeypatch.setattr(Selector, "selects", lambda *a: looked_at.append(a[1]) or selects(*a))
 
-    await change(one, others.join, "new")
+    change(one, others.join, "new")
 
     assert {answer.status for answer in await task} == {200}
     assert looked_at == ["new"] * 20
@@ -173,10 +175,10 @@ async def test_a_member_that_fails_during_the_wait_no_longer_counts(pool):
     one, others = pool
     task = await waiting(one, one.get(READY + "at-least=3&where=app=web&wait=5m"))
     others.fail("web-1")
-    await change(one, others.join, "web-2", tags={"app": "web"})
+    change(one, others.join, "web-2", tags={"app": "web"})
     assert (await one.get(READY + "at-least=3&where=app=web")).status == 503
     assert not task.done()
-    await change(one, others.join, "web-1", tags={"app": "web"})
+    change(one, others.join, "web-1", tags={"app": "web"})
     assert (await task).status == 200
 
 

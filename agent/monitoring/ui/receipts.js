@@ -116,20 +116,27 @@ export function tally(label, counts, tones = {}) {
   return html("p", { class: "bar" }, muted(label), parts);
 }
 
-function addCard({ name, payload, isLarge }) {
+/** Add the card of an event that is being sent. */
+export function addCard({ name, payload, isLarge }) {
   const time = html("time", {}, clock(Date.now()));
   const start = muted(bdi(short(payload.slice(0, 100))));
-  const body = html("div", {});
+  const body = html("div", {}, status("suspect", "Sent."), " The agent has not answered yet.");
   const title = html("p", {}, time, " ", html("b", {}, bdi(name)), " ", start);
-  $("receipts").prepend(html("li", {}, title, isLarge && html("p", {}, muted(LARGE)), body));
+  const card = html("li", {}, title, isLarge && html("p", {}, muted(LARGE)), body);
+  $("receipts").prepend(card);
   $("receipts").children[KEPT]?.remove();
   $("receipts").scrollTop = 0;
-  return body;
+  return card;
 }
 
-/** Show a fired event and the `lines` of its answer, which `controller` aborts. */
-export async function showReceipts(event, lines, controller) {
-  const body = addCard(event);
+export function showFailure(card, error, mayHaveFired) {
+  const outcome = mayHaveFired ? status("suspect", "It may have been fired.") : status("failed", "Not fired.");
+  fill(card.lastChild, outcome, " ", error.status ? short(error.message, 200) : "The agent did not answer.");
+}
+
+/** Show the `lines` of a fired event's answer, which `controller` aborts. */
+export async function showReceipts(card, lines, controller) {
+  const body = card.lastChild;
   let counts = {};
   waiting.add(controller);
   if (waiting.size > MAX_WAITING) [...waiting][0].abort("replaced");

@@ -12,8 +12,9 @@ agent outside that pool. The finer rules of the states are:
   the readable servers. An agent that is cut off says only that it reaches no leader.
 * A datacenter is ``lost`` if its servers have failed, not left. One with Consul's servers is
   leaderless if no majority of them is alive.
-* For ``critical``, ``serfHealth`` counts only if its node is not listed as failed or left. If more
-  members are unhealthy than ``Checks`` covers, that finding comes first and names them all.
+* For ``critical``, ``serfHealth`` counts only if its node is not listed as failed or left in the LAN
+  pool, and has not joined, returned or been removed in the last 20 s. If more members are unhealthy
+  than ``Checks`` covers, that finding comes first and names them all.
 * ``expected`` also covers a server of a datacenter that has ``left``.
 
 The finer rules of the fields are:

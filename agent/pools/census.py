@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from itertools import islice
 from operator import attrgetter
 from typing import TYPE_CHECKING
 
 from gossip.swim.evidence import State
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Mapping, Sequence
 
     from gossip.swim.evidence import Change
 
@@ -21,16 +22,25 @@ class Census:
     Attributes:
         last: the last change of each member.
         counts: the number of members in each state.
-        newest: the newest change, or None without members.
+        newest: the newest change, or the `journal`'s last removal if that is newer; None without any.
     """
 
-    def __init__(self, latest: Mapping[str, Change], shows: Callable[[str], bool] | None) -> None:
+    def __init__(
+        self,
+        latest: Mapping[str, Change],
+        shows: Callable[[str], bool] | None,
+        journal: Sequence[Change] = (),
+    ) -> None:
         self.last = {name: latest[name] for name in filter(shows, latest)}
         self._by_state: dict[State, list[Change]] = {state: [] for state in State}
         for change in self.last.values():
             self._by_state[change.after].append(change)
         self.counts = {state: len(changes) for state, changes in self._by_state.items()}
-        self.newest = max(self.last.values(), key=attrgetter("at"), default=None)
+        removals = (one for one in reversed(journal) if one.after is State.FORGOTTEN)
+        shown = (one for one in removals if shows is None or shows(one.member))
+        self.newest = max(
+            [*self.last.values(), *islice(shown, 1)], key=attrgetter("at"), default=None
+        )
 
     def changes_to(self, *states: State) -> list[Change]:
         """Return the last changes of the members in these states, oldest first."""

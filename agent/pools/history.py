@@ -81,7 +81,8 @@ class History:
         if self._censuses_at != self.index or len(self._censuses) > MAX_CENSUSES:
             self._censuses_at, self._censuses = self.index, {}
         if key not in self._censuses:
-            self._censuses[key] = Census(self._cluster.last_changes(), shows)
+            cluster = self._cluster
+            self._censuses[key] = Census(cluster.last_changes(), shows, cluster.changes())
         return self._censuses[key]
 
     def troubled_accusers(self) -> dict[str, int]:

@@ -8,6 +8,7 @@ from datetime import UTC, datetime, timedelta
 
 from agent.http.access import OPEN
 from agent.http.api import ui
+from agent.http.api.stream import OVERVIEW_HEARTBEAT_INTERVAL
 from agent.http.endpoint import Methods, Reply, Route
 from agent.http.error_responses import HttpError
 from agent.http.routing import Router
@@ -25,6 +26,7 @@ class StagedPool:
 
     def __init__(self, url, size):
         self.url = url
+        self.heartbeat = OVERVIEW_HEARTBEAT_INTERVAL  # with None, a new stream has no comments
         self.rows, self.coordinates, self.changes, self.streams = {}, {}, [], []
         self.entries, self.events, self.events_since = [], [], ""
         self.history_calls, self.history_status = 0, 200
@@ -123,8 +125,13 @@ class StagedPool:
         self.streams.append(queue)
         try:
             while True:
-                kind, data = await queue.get()
-                yield f"event: {kind}\ndata: {json.dumps(data)}\n"
+                try:
+                    async with asyncio.timeout(self.heartbeat):
+                        kind, data = await queue.get()
+                except TimeoutError:
+                    yield ": idle\n"
+                else:
+                    yield f"event: {kind}\ndata: {json.dumps(data)}\n"
         finally:
             self.streams.remove(queue)
 

@@ -99,6 +99,8 @@ class Answer:
         if not error.status:
             return cls(at, ERROR_PAUSE, problem="no answer")
         text = str(error).partition("(")[2].removesuffix(")")
+        if "rpc error getting client: " in text:
+            return cls(at, ERROR_PAUSE, problem="no server answers")
         sentence = text.replace("rpc error making call: ", "").partition(". ")[0]
         problem = shorten(sentence, MAX_PROBLEM) or f"status {error.status}"
         return cls(at, ERROR_PAUSE, problem=problem)

@@ -27,6 +27,12 @@ function detailOf({ Before, After, Planned, Accusers }) {
   return Accusers.length > 0 && `did not answer ${some(Accusers)}`;
 }
 
+/** A member that has failed cannot leave, so it was removed. */
+function outcome(change) {
+  const isRemoval = change.Before === "failed" && change.After === "left";
+  return isRemoval ? status("left", "removed") : status(outcomeOf(change));
+}
+
 const counted = (count) => `${number(count)} event${count === 1 ? "" : "s"}`;
 const origin = ({ Origin }) => (Origin ? [" ", muted("from ", bdi(short(Origin)))] : []);
 
@@ -38,7 +44,7 @@ function loss(notice) {
 }
 
 function content(item) {
-  if (item.After) return [status(outcomeOf(item)), [memberButton(item.Member), " ", muted(detailOf(item))]];
+  if (item.After) return [outcome(item), [memberButton(item.Member), " ", muted(detailOf(item))]];
   if (!item.ID) return [status("suspect", "missed"), loss(item)];
   const text = [bdi(short(item.Name)), " ", muted(bdi(short(payload(item)))), ...origin(item)];
   const isLate = Date.parse(item.Time) - Date.parse(item.FiredAt) > LATE;
@@ -59,7 +65,8 @@ function row([item, firedAt]) {
 export function renderFeed() {
   const { changes, events, notices, loaded } = state;
   $("feed").dataset.empty = NO_CHANGES[loaded.changes] ?? "Loading";
-  const items = [...changes, ...[...notices, ...events].filter((item) => item.Time)];
+  const arrived = [...notices, ...events].filter((item) => item.AgentTime);
+  const items = [...changes, ...arrived.map((item) => ({ ...item, Time: item.AgentTime }))];
   items.sort((a, b) => Date.parse(a.Time) - Date.parse(b.Time));
   list($("feed"), items.slice(-SHOWN).reverse().map((item) => [item, clock(item.Time)]), line);
 

@@ -89,11 +89,12 @@ export function clearReport() {
   fill($("member-time"));
 }
 
-/** Show that part of an explanation. What it lacks is unknown, and never shown as good. */
-export function showReport({ Checks = {}, LastRuns }) {
+/** Show that part of an explanation, or of none. What it lacks is unknown, and never shown as good. */
+export function showReport(explanation) {
+  const { Checks = {}, LastRuns } = explanation ?? {};
   const runs = LastRuns?.map(buildRun) ?? [];
   fill($("member-checks"), checks(Checks));
   fill($("member-troubles"), troubles(Checks));
   fill($("member-runs"), runs.length ? runs : note(Checks.Known ? "No run is known." : "Unknown."));
-  fill($("member-time"), `Asked at ${clock(Date.now())}.`);
+  fill($("member-time"), `${explanation ? "Asked" : "No answer"} at ${clock(Date.now())}.`);
 }

@@ -12,6 +12,7 @@ const PAUSE = 10_000; // between two requests for one list, at least
 const ERROR_PAUSE = 30_000;
 const BYTES_PER_MILLISECOND = 10; // a long list is read less often
 const PROBLEM_LIMIT = 120; // characters
+const UNREACHED = "rpc error getting client: ";
 const UNREAD = { // state -> [tone, word]; all others are outages
   alive: ["suspect", "suspected"],
   unknown: ["suspect", "unknown"],
@@ -40,6 +41,7 @@ export function answerOf(text, size, at) {
 /** Keep the first sentence of a refusal, or the heading of a proxy's error page. */
 export function failureOf({ status, message }, at) {
   if (!status) return { at, pause: ERROR_PAUSE, problem: "no answer" };
+  if (message.includes(UNREACHED)) return { at, pause: ERROR_PAUSE, problem: "no server answers" };
   const text = message.match(/^<.*?<h1>(.+?)<\/h1>/s)?.[1] ?? message;
   const [sentence] = text.trim().replaceAll("rpc error making call: ", "").split(". ");
   return { at, pause: ERROR_PAUSE, problem: short(sentence, PROBLEM_LIMIT) || `status ${status}` };

@@ -32,11 +32,18 @@ const COLUMNS = { // `text` is what the filter searches; `rank` replaces it for 
   tag: { title: "Tags", text: (row) => tags(row).join(" ") },
 };
 
-function matches(row, term) {
+/** The words that a row shows beside the name. */
+function labels(row, flaps) {
+  const absence = absences().get(row.Name);
+  return [roleOf(row), flaps.has(row.Name) ? "flapping" : "", absence ? absenceNote(absence)[1] : ""];
+}
+
+function matches(row, term, flaps) {
   const [, key, value] = term.match(/^(\w+):(.*)/) ?? [];
   const contains = (column, text) => column.text?.(row).toLowerCase().includes(text);
   if (COLUMNS[key]?.text) return contains(COLUMNS[key], value);
-  return Object.values(COLUMNS).some((column) => contains(column, term));
+  if (Object.values(COLUMNS).some((column) => contains(column, term))) return true;
+  return labels(row, flaps).some((label) => label.toLowerCase().includes(term));
 }
 
 function order() {
@@ -101,8 +108,8 @@ export function renderTable() {
   list($("columns"), headings, buildHeading);
 
   const terms = view.find.toLowerCase().match(/\S+/g) ?? [];
-  const found = sorted(all.filter((row) => terms.every((term) => matches(row, term))));
   const flaps = flapCounts();
+  const found = sorted(all.filter((row) => terms.every((term) => matches(row, term, flaps))));
   const away = absences();
   const since = (row) => (began(row) ? age(began(row)) : "–");
   const shown = found

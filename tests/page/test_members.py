@@ -124,6 +124,6 @@ async def test_a_force_leave_does_not_repeat_the_accusers_of_the_failure(page):
         pool.change("web-2", "failed", "web-0")
         pool.change("web-2", "left", "web-0")
         await page.goto(pool.url)
-        await shows(page, "#feed li:first-child", "leftweb-2")
+        await shows(page, "#feed li:first-child", "removedweb-2")
         await shows(page, "#feed li:nth-child(2)", "web-2 did not answer web-0")
         assert "did not answer" not in await page.inner_text("#feed li:first-child")

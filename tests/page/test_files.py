@@ -13,7 +13,10 @@ async def test_every_file_is_served_under_the_strict_policy():
     async with running() as agent:
         for path in FOLDER.iterdir():
             answer = await agent.get(f"/ui/{path.name}")
-            assert answer.body == path.read_bytes()
+            lines = zip(answer.body.splitlines(), path.read_bytes().splitlines(), strict=True)
+            for sent, stored in lines:
+                is_comment = path.suffix == ".js" and stored.strip().startswith((b"//", b"/**"))
+                assert sent == stored or (is_comment and not sent)
             assert answer.headers["content-security-policy"].startswith("default-src 'none';")
         assert (await agent.get("/ui?member=a")).headers["location"] == "ui/?member=a"
 
@@ -29,5 +32,8 @@ async def test_the_page_can_be_blocked():
         assert (await agent.get("/ui/")).status == 403
 
 
-def test_the_page_is_within_its_size_budget():
-    assert sum(len(gzip.compress(path.read_bytes())) for path in FOLDER.iterdir()) < 60_000
+async def test_the_page_is_within_its_size_budget():
+    async with running() as agent:
+        answers = [await agent.get(f"/ui/{path.name}") for path in FOLDER.iterdir()]
+    assert {answer.status for answer in answers} == {200}
+    assert sum(len(gzip.compress(answer.body)) for answer in answers) < 57_000

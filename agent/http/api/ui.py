@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from functools import cache
 from pathlib import Path
 
@@ -27,6 +28,7 @@ HEADERS = {
     ),
     "Cache-Control": "no-cache",  # modules of two versions must not meet after an upgrade
 }
+_COMMENT_LINE = re.compile(rb"^ *(//.*|/\*\*.*\*/)$", re.MULTILINE)
 
 
 def routes() -> tuple[Route, ...]:
@@ -45,4 +47,10 @@ async def serve(call: Call) -> Reply:
 
 @cache
 def _files() -> dict[str, bytes]:
-    return {path.name: path.read_bytes() for path in FOLDER.iterdir() if path.suffix in TYPES}
+    return {path.name: _content(path) for path in FOLDER.iterdir() if path.suffix in TYPES}
+
+
+def _content(path: Path) -> bytes:
+    """Return what the browser gets. A script's comment lines are emptied, so line numbers stay."""
+    content = path.read_bytes()
+    return _COMMENT_LINE.sub(b"", content) if path.suffix == ".js" else content

@@ -1,0 +1,138 @@
+"""What the readers of ``/v1/event/retained`` share: the state that they list, and the wait for the next.
+
+While any reader waits, one task follows the keeper. It wakes the readers of the names that have
+changed, and each of those compares its own answer. An event that is not retained costs them nothing.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import Counter
+from contextlib import contextmanager, suppress
+from typing import TYPE_CHECKING, NamedTuple
+from weakref import WeakKeyDictionary
+
+from agent.delivery.answers import NOT_JOINED
+from gossip.system.tasks import Tasks
+from gossip.system.waiters import Waiters
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from agent.agent import Agent
+    from gossip.api.retained.keeper import Keeper
+    from gossip.wire.retained import RetainedEvent
+
+__all__ = ["RetainedState", "doubt_of", "retained_state"]
+
+log = logging.getLogger(__name__)
+
+NOT_FETCHED = "the agent has yet to fetch the pool's retained events"
+DOUBT_INTERVAL = 0.5
+"""Seconds between looks at `Caveats`. Joins, fetches and files change them without a notification."""
+
+
+class Caveats(NamedTuple):
+    """Why a list may be incomplete. `doubt` is from `doubt_of`, and the rest from the keeper."""
+
+    doubt: str = ""
+    loss: str = ""
+    aside_reason: str = ""
+    aside: Sequence[RetainedEvent] = ()
+
+
+async def doubt_of(agent: Agent, join_wait: float) -> str:
+    """Wait a while until the agent knows its pool and what that retains. Say why it does not."""
+    if not await agent.seeds.joined(join_wait):
+        return NOT_JOINED
+    return "" if await agent.cluster.internals.keeper.up_to_date() else NOT_FETCHED
+
+
+class RetainedState:
+    """One agent's retained events, as of the last `refresh`.
+
+    Attributes:
+        events: all of them, oldest first.
+        local: those that select this agent.
+        caveats: why they may be incomplete.
+        version: changes whenever an answer may have.
+    """
+
+    def __init__(self) -> None:
+        self.events: list[RetainedEvent] = []
+        self.local: list[RetainedEvent] = []
+        self.caveats = Caveats()
+        self.version = 0
+        self._source: object = None  # the keeper's state that the lists were made from
+        self._readers: Counter[str] = Counter()
+        self._waiters: Waiters[str] = Waiters()
+        self._tasks = Tasks(log)
+        self._follower: asyncio.Task[None] | None = None
+
+    @property
+    def waiting(self) -> int:
+        """The number of blocked readers."""
+        return len(self._waiters)
+
+    def refresh(self, keeper: Keeper, doubt: str) -> None:
+        """Catch up with the keeper, and wake the readers whose answer may have changed."""
+        caveats = Caveats(doubt, keeper.loss(), keeper.aside.reason, keeper.aside.events)
+        source = keeper.changes, keeper.table.digest
+        if (source, caveats) == (self._source, self.caveats):
+            return
+        events = keeper.table.events()
+        local = keeper.selected(events)
+        changed = (set(events) ^ set(self.events)) | (set(local) ^ set(self.local))
+        names = {"", *(event.name for event in changed)} if changed else set()
+        if caveats != self.caveats or caveats.aside or keeper.dropped:  # these are not kept by name
+            names = set(self._readers)
+        self.events = events
+        self.local = local
+        self.caveats = caveats
+        self._source = source
+        self.version += 1
+        for name in sorted(names):
+            self._waiters.wake(name)
+
+    async def wait(self, name: str, deadline: float) -> bool:
+        """Within `following`, wait for a change. Return False at `deadline`, on the loop's clock."""
+        return await self._waiters.wait(name, deadline)
+
+    @contextmanager
+    def following(self, agent: Agent, name: str) -> Iterator[None]:
+        """Keep the state current during the block, for a reader of one name, or with "" of all."""
+        if self._follower is None:
+            self._follower = self._tasks.spawn(self._follow(agent))
+        self._readers[name] += 1
+        try:
+            yield
+        finally:
+            self._readers[name] -= 1
+            if not self._readers[name]:
+                del self._readers[name]
+            if not self._readers and self._follower is not None:
+                self._follower.cancel()
+                self._follower = None
+
+    async def _follow(self, agent: Agent) -> None:
+        keeper = agent.cluster.internals.keeper
+        changed = asyncio.Event()
+        keeper.followers.append(changed)
+        try:
+            while True:
+                changed.clear()
+                self.refresh(keeper, await doubt_of(agent, 0))
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(DOUBT_INTERVAL):
+                        await changed.wait()
+        finally:
+            keeper.followers.remove(changed)
+
+
+_BY_KEEPER: WeakKeyDictionary[Keeper, RetainedState] = WeakKeyDictionary()
+
+
+def retained_state(keeper: Keeper) -> RetainedState:
+    """Return what the readers of one agent's retained events share."""
+    return _BY_KEEPER.get(keeper) or _BY_KEEPER.setdefault(keeper, RetainedState())

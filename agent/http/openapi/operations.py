@@ -71,6 +71,12 @@ _EVENT = _in_path("name", "The event's name.")
 _NODE = _in_path("node", "The member's name.")
 _NAME = parameter("name", TEXT, "Only events of this name.")
 _DETAILED = parameter("detailed", FLAG, "Return entries of the feed.")
+_LOCAL = parameter(
+    "local",
+    FLAG,
+    "Only events that select this agent. An agent that does not know this parameter ignores it, and "
+    "sends no `X-Consul-Index`.",
+)
 _SELECTORS = (
     parameter("member", TEXTS, "Select members by their exact names."),
     parameter("where", TEXTS, "Each `key=value` must equal a member's tag."),
@@ -125,7 +131,8 @@ OPERATIONS: dict[str, list[Operation]] = {
             (_EVENT, *_SELECTORS, *_FIRE, WAIT),
             {JSON: ref("FiredEvent"), "application/x-ndjson": TEXT},
             rest="{name}",
-            partial_failure="With `?dc=*`: at least one of `Datacenters` has an `Error`.",
+            partial_failure="With `?dc=*`: at least one of `Datacenters` has an `Error`. "
+            "The key `*` stands for the other datacenters if no server has listed them.",
         )
     ],
     "/v1/event/list": [
@@ -154,7 +161,9 @@ OPERATIONS: dict[str, list[Operation]] = {
             rest="{name}",
         )
     ],
-    "/v1/event/retained": [Operation("listRetained", (_NAME,), {JSON: ref("RetainedEvents")})],
+    "/v1/event/retained": [
+        Operation("listRetained", (_NAME, _LOCAL), {JSON: ref("RetainedEvents")})
+    ],
     "/v1/event/retained/": [
         Operation(
             "forgetRetained", (_EVENT, *_SELECTORS), {JSON: ref("RetainedEvent")}, rest="{name}"

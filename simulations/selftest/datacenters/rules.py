@@ -121,7 +121,8 @@ class Judge:
             may_have_fired = result["ID"] or "may have been fired" in result["Error"]
             if may_have_fired and site not in attempt.cut_off:
                 event.possible.add(site)
-        if any("no answer" in error for error in attempt.errors.values()):
+        # Nothing was sent to the unlisted sites under "*", and their list has a timeout of its own.
+        if any("no answer" in error for site, error in attempt.errors.items() if site != "*"):
             wait = float(event.options.partition("wait=")[2].removesuffix("s") or 10)
             took = self._clock() - attempt.at
             self.need(took > wait - 0.1, f"W9 {event.version} is given up after {took:.1f} s")

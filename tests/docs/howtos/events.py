@@ -137,6 +137,21 @@ def waiting_for_an_event() -> str:
     )
 
 
+def reading_the_configuration() -> str:
+    """The guide's blocking query for retained events, which only a change for this agent ends."""
+    retain, first, second = events_guide("Read the current configuration")[0].splitlines()
+    blocking = second.replace("INDEX", "'$index'")
+    return (
+        f"{retain}\n"
+        + expect("Ymx1ZQ==", first)
+        + f"index=$({first} | grep -i ^X-Consul-Index | tr -dc 0-9)\n"
+        f"{blocking} >woken & waiting=$!\n"
+        "gossip event -retain -where=app=db color red\n"
+        "gossip event -retain -where=app=web color green\nwait $waiting\n"
+        + expect("Z3JlZW4=", "cat woken")
+    )
+
+
 def filtering() -> str:
     """The guide's filters. An event for all follows, so that each list is complete when read."""
     lists = {1: "flush restock restart reload", 2: "flush reload", 3: "reload"}
@@ -185,7 +200,10 @@ HOW_TOS = [
             "gossip events -name": "(?s)greeting +hi.*greeting +again",
             "gossip events -time": r"(?s)\A(?!.*backup).*restart.*reload",
         },
-        after="gossip events -time\n" + reading_the_feed() + waiting_for_an_event(),
+        after="gossip events -time\n"
+        + reading_the_feed()
+        + waiting_for_an_event()
+        + reading_the_configuration(),
     ),
     HowTo("", "The guide to filters", script=filtering(), before=THREE_NODES),
     HowTo(

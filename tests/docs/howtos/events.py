@@ -146,7 +146,7 @@ def reading_the_configuration() -> str:
         + expect("Ymx1ZQ==", first)
         + f"index=$({first} | grep -i ^X-Consul-Index | tr -dc 0-9)\n"
         f"{blocking} >woken & waiting=$!\n"
-        "gossip event -retain -where=app=db color red\n"
+        "curl -X PUT -d red 'http://127.0.0.1:8500/v1/event/fire/color?retain&where=app=db'\n"
         "gossip event -retain -where=app=web color green\nwait $waiting\n"
         + expect("Z3JlZW4=", "cat woken")
     )

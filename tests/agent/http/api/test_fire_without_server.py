@@ -1,6 +1,7 @@
 """Events for other datacenters while a server does not answer. Handlers are the witnesses."""
 
 import asyncio
+import json
 from contextlib import contextmanager
 
 import pytest
@@ -8,6 +9,7 @@ import pytest
 from agent.cli import main
 from agent.forward.post import Poster
 from agent.forward.post_errors import UnreachedError
+from tests.agent.released.machines import SERVER, new_machines
 from tests.support.agents import eventually, running
 from tests.support.firing import ID, fire, logged
 from tests.support.forwarding import two_datacenters
@@ -81,6 +83,20 @@ async def test_without_an_id_a_hung_server_means_that_nothing_is_fired(ident):
 
         assert (answer.status, "nothing was fired" in answer.text) == (500, True)
         assert await logged(client) == []
+
+
+@pytest.mark.parametrize("options", ["retain&wait=300ms", "receipts=handled&wait=4s"])
+def test_a_paused_server_does_not_hide_the_result_of_the_own_datacenter(options):
+    with new_machines() as machines:
+        machines.start("s1", **SERVER)
+        machines.start("c1", join="s1")
+        machines.wait(10)
+        machines.pause("s1")
+
+        status, body = machines.request("c1", "PUT", f"/v1/event/fire/x?dc=*&id={ID}&{options}")
+
+    own = json.loads(body)["Datacenters"]["dc1"]
+    assert (status, own["ID"], own["Error"]) == (502, ID, "")
 
 
 async def test_a_token_that_cannot_be_resolved_fires_nothing():

@@ -79,7 +79,7 @@ def _create_certificate(context: Context) -> tuple[Path, Path]:
     kind = "server" if flags.on("server") else "client"
     domain, datacenter = _domain(context), _name(flags.text("dc", "dc1"), "dc")
     name = f"{kind}.{datacenter}.{domain}"
-    names = [text.strip() for text in flags.list("additional-dnsname")]
+    names = [text.strip() for text in flags.list("additional-dnsname") if text.strip()]
     if node := flags.text("node"):
         names.append(f"{node}.{name}")
     authority = Authority(

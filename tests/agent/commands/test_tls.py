@@ -70,6 +70,7 @@ def test_existing_files_are_never_overwritten(gossip: Any) -> None:
 def test_a_certificate_has_the_requested_names(gossip: Any) -> None:
     gossip("tls", "ca", "create", "-domain=example.org.")
     more = ["-node=n1", "-additional-dnsname=a.example.", "-additional-ipaddress=::1"]
+    more.append("-additional-dnsname=")
     code, out, _ = gossip(
         "tls", "cert", "create", "-server", "-dc=dc2", "-domain=example.org", *more
     )

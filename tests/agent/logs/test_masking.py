@@ -95,6 +95,11 @@ async def test_a_token_in_a_name_or_a_selector_is_not_sent_to_the_pool(target):
         assert (await one.get("/v1/event/list")).json == []
 
 
+async def test_another_word_that_ends_in_token_is_fired():
+    async with running("one") as one:
+        assert (await one.put("/v1/event/fire/rotate;api-token=next")).status == 200
+
+
 async def test_a_token_in_a_path_without_its_version_is_not_logged(log):
     async with running("one") as one:
         await one.get(f"/acl/info/{SECRET}")

@@ -23,11 +23,13 @@ if TYPE_CHECKING:
     from agent.pools.pool import Pool
     from gossip.events import Member
 
-__all__ = ["routes"]
+__all__ = ["routes", "why_not_ready"]
 
 PATH = "/v1/agent/ready"
 NOT_READY = "Not ready: this agent has not met another member"
 MAX_AT_LEAST = 1_000_000
+LONE_INTERVAL = 0.25
+"""Seconds between looks whether a lone agent is ready. A lookup of its seeds ends without a notice."""
 _COUNTING = frozenset({"at-least", "wait", *EXACT_SELECTORS})
 
 
@@ -50,7 +52,7 @@ async def ready(call: Call) -> Reply:
 
     With ``?at-least=``, so many live members must also match ``?where=`` and ``?member=``.
     """
-    return _reply(call, _why_not_ready(call))
+    return _reply(call, why_not_ready(call))
 
 
 async def ready_with_members(call: Call) -> Reply:
@@ -66,6 +68,7 @@ async def ready_with_members(call: Call) -> Reply:
     while True:
         rights, may_wait = call.rights, clock() < deadline
         problem = await _wait_for_members(call, pool, selection, wanted, deadline)
+        refuse_if_list_is_blocked(call)  # a reload may have come during the wait
         if may_wait and call.agent.config.acl_datacenter:
             await authorize(READS_MEMBERS, call, local=True)
         if call.rights is rights:  # else the token's rules have changed, so count again
@@ -86,13 +89,16 @@ async def _wait_for_members(
     while True:
         index, seen = pool.members_index, headcount.current()
         # Another live member is proof enough of a meeting, and its arrival ends the wait.
-        problem = _why_not_ready(call) if len(pool.live_members.by_name) < 2 else ""
+        problem = why_not_ready(call) if len(pool.live_members.by_name) < 2 else ""
         if seen < wanted:
             too_few = f"{seen} of at least {wanted} live members"
             problem = f"{problem}; it sees {too_few}" if problem else f"Not ready: {too_few}"
         if not problem or not is_waiting or clock() >= deadline:
             return problem
-        is_waiting = await pool.members_changed(index=index, wait=deadline - clock()) != index
+        if seen < wanted:
+            is_waiting = await pool.members_changed(index=index, wait=deadline - clock()) != index
+        else:
+            await asyncio.sleep(min(LONE_INTERVAL, deadline - clock()))
 
 
 def _wait(call: Call) -> float:
@@ -106,7 +112,8 @@ def _reply(call: Call, problem: str) -> Reply:
     return Reply(status=503 if problem else 200, text=problem or "Ready", headers=headers)
 
 
-def _why_not_ready(call: Call) -> str:
+def why_not_ready(call: Call) -> str:
+    """Return the text of the 503 of an agent that is not ready, or an empty string."""
     if not (reason := call.agent.seeds.why_not_ready()):
         return ""
     details = "its log says why" if _needs_token_to_read(call) else escaped(reason)

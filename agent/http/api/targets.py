@@ -19,6 +19,7 @@ from agent.http.api.member_selection import (
     positive_number,
     refuse_if_list_is_blocked,
 )
+from agent.http.api.ready import why_not_ready
 from agent.http.api.unknown_parameters import unknown_headers
 from agent.http.endpoint import Call, Methods, Reply, Route, Rows
 from agent.http.error_responses import HttpError
@@ -54,13 +55,16 @@ def routes() -> tuple[Route, ...]:
 async def targets(call: Call) -> Reply:
     """List the members that have not left as [targets for Prometheus](metrics.md#find-the-members).
 
-    ``?port=`` is required. ``?where=`` and ``?member=`` select.
+    ``?port=`` is required. ``?where=`` and ``?member=`` select. An agent that is not ready
+    answers 503, so that Prometheus keeps its last targets.
     """
     if not call.has("port"):
         raise HttpError(400, "Missing port: name the one to scrape, as in ?port=9100")
     port = positive_number(call, "port", most=MAX_PORT)
     selection = MemberSelection(call)
     headers = unknown_headers(call, {"port", *EXACT_SELECTORS})
+    if reason := why_not_ready(call):
+        return Reply(status=503, text=reason)
     if (pool := selection.pool) is None:
         return Reply([], headers)
     datacenter, pretty = call.agent.config.datacenter, call.pretty

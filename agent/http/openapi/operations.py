@@ -219,6 +219,7 @@ OPERATIONS: dict[str, list[Operation]] = {
                 _WAN,
             ),
             {JSON: array(ref("TargetGroup"))},
+            errors={"503": "The agent has not met another member."},
         )
     ],
     "/v1/agent/members/": [

@@ -11,6 +11,7 @@ SETTINGS = {
     "address", "ca-file", "cert-file", "explain", "flags", "key-file", "label", "limit", "log-level",
     "monitor-retry", "n", "password-file", "payload-file", "port", "reason", "relay-factor", "rules",
     "timeout", "ttl", "until", "user", "wait", "batch", "max-failures", "healthy", "for", "dir",
+    "at-least",
 }  # fmt: skip
 """Flags with a value that select nothing."""
 

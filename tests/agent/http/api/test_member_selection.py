@@ -6,7 +6,9 @@ import socket
 
 import pytest
 
+from agent.config.blocks import HttpConfig
 from agent.config.http_tokens import HttpToken
+from agent.daemon.reload import take_over
 from agent.delivery.selectors import Selector
 from tests.agent.acl.test_own_tokens import reload, remote
 from tests.support.agents import eventually, running
@@ -141,6 +143,30 @@ async def test_an_agent_that_has_not_joined_is_not_ready_by_counting_itself():
     async with running(retry_join=("127.0.0.1:1",)) as pod:
         answer = await pod.get(READY + "at-least=1")
     assert (answer.status, "has not met another member" in answer.text) == (503, True)
+
+
+@pytest.mark.virtual_time
+async def test_a_lone_agent_ends_the_wait_when_it_becomes_ready(monkeypatch):
+    clock = asyncio.get_running_loop().time
+    async with running() as one:
+        ready_at = clock() + 3
+        reason = lambda: "its seed has no address" * (clock() < ready_at)  # noqa: E731
+        monkeypatch.setattr(one.agent.seeds, "why_not_ready", reason)
+        assert (await one.get(TARGETS)).status == 503
+
+        answer = await one.ask("GET", f"{READY}at-least=1&wait=30s", seconds=60)
+
+        assert (answer.status, clock() - ready_at < 1) == (200, True)
+        assert list(await targets(one)) == [one.agent.config.node_name]
+
+
+async def test_a_list_that_is_blocked_during_the_wait_reveals_nothing(pool):
+    one, others = pool
+    answer = await waiting(one, one.get(f"{READY}at-least=5&wait=30s"))
+    blocked = HttpConfig(block_endpoints=("/v1/agent/members",))
+    await take_over(one.agent, one.agent.config.replace(http_config=blocked))
+    change(one, others.join, "new")
+    assert (await answer).status == 403
 
 
 async def test_ready_waits_for_a_real_member_and_its_tags(one):

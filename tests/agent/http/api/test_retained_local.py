@@ -44,6 +44,12 @@ async def reading(one, target, *, count=1, at=None):
         await asyncio.gather(readers, return_exceptions=True)
 
 
+async def test_a_misspelled_local_gets_a_warning():
+    async with running() as one:
+        assert '"locl"' in (await one.get(f"{ALL}locl")).headers["x-gossip-warning"]
+        assert "x-gossip-warning" not in (await one.get(f"{LOCAL}&name=a&wait=1s")).headers
+
+
 @pytest.mark.slow
 async def test_the_last_local_event_is_the_one_that_a_handler_runs(tmp_path, monkeypatch):
     monkeypatch.setattr(keeper, "SETTLE", 0)

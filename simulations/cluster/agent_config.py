@@ -100,7 +100,8 @@ def _mistakes_in_values(content: bytes, suffix: str) -> list[str]:
                 ["-node=node", "-bind=127.0.0.1", f"-data-dir={folder}", f"-config-file={file}"]
             )
         except ConfigError as error:
-            return str(error).replace(f"file {file}: ", "").splitlines()
+            text = str(error).replace(f"file {file}: ", "")
+            return text.replace("'enable_script_checks' or ", "").splitlines()  # it is refused
     return [
         f"{what} could reach production: its address must be localhost or a loopback address"
         for what, url in _targets(config)

@@ -59,6 +59,10 @@ def test_every_other_key_of_the_agent_is_refused_by_name(tmp_path):
             {"service": {"name": "a", "check": {"http": "http://secret.invalid", "interval": "1s"}}},
             "could reach production",
         ),
+        (
+            {"check": {"name": "db", "args": ["true"], "interval": "1s"}},
+            "configure 'enable_local_script_checks' to true",
+        ),
         ([], "cannot be read: not a JSON object"),
     ],
 )  # fmt: skip
@@ -137,8 +141,32 @@ def test_handlers_run_beside_the_plan_and_their_failures_are_reported(tmp_path):
     assert "missing.sh" in problem
     assert any("A handler failed on node-000" in w and "no room" in w for w in report["warnings"])
     assert "no room" in done.stdout
+    assert any("A handler was still running on node-000" in w for w in report["warnings"])
     assert (home / "address").read_text().endswith("/node-000/http\n")
     assert status_of(int((home / "pid").read_text()))[0] in b"XZ"
+
+
+@pytest.mark.slow
+def test_only_a_check_that_cannot_be_started_is_reported(tmp_path):
+    scripts = {
+        "fails": ["sh", "-c", "echo cannot run a query: no leader; exit 2"],
+        "hangs": ["sh", "-c", "touch began; exec sleep 600"],
+        "missing": ["./missing.sh"],
+    }
+    checks = [{"name": name, "args": args, "interval": "1s"} for name, args in scripts.items()]
+    all_ran = "test -e began && test $(grep -c 'check is critical' out/node-000.log) -ge 2"
+    step = {"at": 0, "do": "expect", "nodes": "all", "command": ["sh", "-c", all_ran], "within": 60}
+    config = {"enable_local_script_checks": True, "checks": checks}
+    plan_with(tmp_path, config, nodes=1, seconds=0.1, steps=[step])
+
+    done = simulate(tmp_path, "cluster", "plan.json")
+
+    report = json.loads((tmp_path / "out/report.json").read_text())
+    assert done.returncode == 1
+    (problem,) = report["problems"]
+    assert "a check could not be started on node-000" in problem
+    assert "missing.sh" in problem
+    assert [warning for warning in report["warnings"] if "handler" in warning] == []
 
 
 @pytest.mark.slow

@@ -1,9 +1,12 @@
 """Selecting by tag in a plan: ``tag:`` and the ``where`` of a fire, in both engines of virtual time."""
 
+from math import inf
+
 import pytest
 
 from simulations.cluster.results.cases import judge
-from simulations.cluster.results.reach import event_reaches
+from simulations.cluster.results.completions import completions
+from simulations.cluster.results.reach import event_reaches, events_text
 from simulations.cluster.results.record import Record
 from simulations.cluster.virtual import run_virtual
 from simulations.cluster.virtual_limits import check_virtual
@@ -145,6 +148,28 @@ def test_node_that_loses_the_tag_before_the_event_arrives_misses_nothing():
 
     assert failures(plan, record) == []
     assert [list(event.arrived) for event in record.events.values()] == [["node-002"]]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("returns", [False, True])
+def test_event_for_nodes_that_are_all_down_is_timed_until_they_have_it(returns):
+    steps = [step(2, "kill", "tag:zone=c"), step(3, "fire", "first:1", where=C, retain=True)]
+    if returns:
+        steps.append(step(5, "restart", "tag:zone=c", with_memory=True))
+    record = run_virtual(zoned(*steps), 1)
+
+    text = events_text(list(event_reaches(record).values()))
+    warnings = [
+        line for line in record.warnings if "node-002, node-003" in line.replace(" and", ",")
+    ]
+    if returns:
+        assert text.startswith("reached all 2 nodes")
+        assert 2 <= completions(record)[2] < inf
+        assert warnings == []
+    else:
+        assert text.startswith("reached 0 of 2 nodes")
+        assert completions(record)[2] == inf
+        assert len(warnings) == 1
 
 
 @pytest.mark.slow

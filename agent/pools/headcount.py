@@ -1,8 +1,9 @@
 """Counts the live members that meet a condition, for many waiting requests at once.
 
 A pass over the pool for each request and each change would stop the loop. So a request starts
-with the members that have one of its names or tags. After a change, the first request to wake finds the
-members that differ, and the others only look at those.
+with the count of an equal request, or else with the members that have one of its names or tags.
+After a change, the first request to wake finds the members that differ, and the others only look at
+those.
 
 The differences form a linked list. Each `Headcount` holds the last link that it has applied, so a
 link is freed once all have passed it.
@@ -16,7 +17,7 @@ from typing import TYPE_CHECKING
 from gossip.events import MemberStatus
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Mapping
+    from collections.abc import Callable, Collection, Hashable, Iterable, Mapping
 
     from gossip.aio import Cluster
     from gossip.events import Member
@@ -25,6 +26,8 @@ __all__ = ["Headcount", "LiveMembers"]
 
 MAX_KEYS = 16
 """Tags by whose values the members are grouped at one time. Clients choose the keys."""
+MAX_COUNTS = 256
+"""Conditions whose count is kept until the next change. Clients choose those too."""
 
 
 @dataclass(slots=True)
@@ -43,6 +46,7 @@ class LiveMembers:
         self._cluster = cluster
         self._version = -1
         self._by_tag: dict[str, dict[str | None, list[Member]]] = {}
+        self._counts: dict[Hashable, int] = {}
         self.by_name: dict[str, Member] = {}
         self.latest = _Difference()
 
@@ -62,6 +66,15 @@ class LiveMembers:
         self.latest = difference
         self.by_name = new
         self._by_tag.clear()
+        self._counts.clear()
+
+    def shared_count(self, key: Hashable, count: Callable[[], int]) -> int:
+        """Return `count()`, which is called only once for each key until the next change."""
+        if key not in self._counts:
+            if len(self._counts) >= MAX_COUNTS:
+                self._counts.clear()
+            self._counts[key] = count()
+        return self._counts[key]
 
     def candidates(self, names: Collection[str], tags: Mapping[str, str]) -> Iterable[Member]:
         """Return live members that include all those with one of the names, and with the tags."""
@@ -83,7 +96,7 @@ class Headcount:
     """The number of live members for which `counts` is true.
 
     `counts` must depend on the member alone. It must be false for a member that lacks one of `tags`,
-    or whose name is not among `names`, if there are any.
+    or whose name is not among `names`, if there are any. Headcounts with one `key` must count alike.
     """
 
     def __init__(
@@ -92,12 +105,16 @@ class Headcount:
         counts: Callable[[Member], bool],
         names: Collection[str],
         tags: Mapping[str, str],
+        *,
+        key: Hashable,
     ) -> None:
         live.refresh()
         self._live = live
         self._counts = counts
         self._applied = live.latest
-        self._number = sum(map(counts, live.candidates(names, tags)))
+        self._number = live.shared_count(
+            key, lambda: sum(map(counts, live.candidates(names, tags)))
+        )
 
     def current(self) -> int:
         """Return the number as of now."""

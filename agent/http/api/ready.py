@@ -84,7 +84,8 @@ async def _wait_for_members(
     def counts(member: Member) -> bool:
         return selection.selects(member) and (shows is None or shows(member))
 
-    headcount = Headcount(pool.live_members, counts, selection.names, selection.tags)
+    key = selection.key, call.rights
+    headcount = Headcount(pool.live_members, counts, selection.names, selection.tags, key=key)
     is_waiting = True
     while True:
         index, seen = pool.members_index, headcount.current()

@@ -180,6 +180,19 @@ async def test_ready_waits_for_a_real_member_and_its_tags(one):
 
 
 @pytest.mark.slow
+async def test_requests_with_one_selection_share_a_count(pool, monkeypatch):
+    one, others = pool
+    probe = f"{READY}at-least=3&where=app=web"
+    assert (await one.get(probe)).text == "Not ready: 2 of at least 3 live members"
+    monkeypatch.setattr(Selector, "selects", lambda *_: pytest.fail("it counts again"))
+    assert (await one.get(probe)).text == "Not ready: 2 of at least 3 live members"
+    monkeypatch.undo()
+
+    others.join("web-2", tags={"app": "web"})
+
+    assert (await one.get(probe)).text == "Ready"
+
+
 async def test_a_change_costs_each_waiter_only_the_changed_members(pool, monkeypatch):
     one, others = pool
     others.join(*(f"m{number}" for number in range(100)))

@@ -14,11 +14,11 @@ from pathlib import Path
 __all__ = ["EXTRAS", "install_hint"]
 
 EXTRAS = {
-    "dask": ("distributed>=2024.8",),
-    "grpc": ("grpclib>=0.4.9,<0.5", "protobuf>=5.29.6"),
+    "dask": ("distributed>=2027.1",),
+    "grpc": ("grpclib>=0.4.9,<0.5", "protobuf>=7.37"),
     "mdns": ("zeroconf>=0.154,<1",),
-    "notify": ("apprise>=2.4",),
-    "sim": ("matplotlib>=3.8", "numpy>=1.26"),
+    "notify": ("apprise>=2.5",),
+    "sim": ("matplotlib>=3.11", "numpy>=2.6"),
 }
 """As in pyproject.toml. A checkout that is not installed has no metadata to read them from."""
 

@@ -70,8 +70,9 @@ def test_systemd_accepts_the_service(tmp_path: Path) -> None:
     assert done.returncode == 0, done.stderr
 
 
-def test_the_readme_names_the_pythons_of_the_classifiers():
+def test_the_readme_names_the_python_of_the_classifiers():
     project = (ROOT / "pyproject.toml").read_text()
-    oldest, *_, newest = re.findall(r'Python :: (3\.\d+)"', project)
+    oldest, *_ = re.findall(r'Python :: (3\.\d+)"', project)
 
-    assert f"Python {oldest} to {newest}" in (ROOT / "README.md").read_text()
+    assert f'requires-python = ">={oldest}"' in project
+    assert f"Python {oldest} or later" in (ROOT / "README.md").read_text()

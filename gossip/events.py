@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping  # noqa: TC003 - `typing.get_type_hints` needs it
 from dataclasses import dataclass, field
 from enum import IntEnum
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from gossip.swim.evidence import Change  # noqa: TC001 - `typing.get_type_hints` needs it
 from gossip.wire.serf import UserEvent
@@ -205,7 +205,7 @@ class QueryAnswer:
     payload: bytes
 
 
-QueryReply: TypeAlias = QueryAck | QueryAnswer
+QueryReply = QueryAck | QueryAnswer
 
 
 @dataclass(slots=True, frozen=True)
@@ -220,17 +220,17 @@ class NameConflictLost:
     voters: int
 
 
-Admit: TypeAlias = "Callable[[Sequence[Member]], str | None]"
+type Admit = Callable[[Sequence[Member]], str | None]
 """Returns a reason to reject the given members, or None to admit them.
 
 It is called with a single member learned by gossip, or with all new members of another pool before
 a merge (memberlist: merge_delegate.go). Each status is the one that the peer claims.
 """
 
-MemberEvent: TypeAlias = MemberJoined | MemberLeft | MemberFailed | MemberUpdated | MemberReaped
-Event: TypeAlias = MemberEvent | UserEvent | QueryReceived | NameConflictLost
+MemberEvent = MemberJoined | MemberLeft | MemberFailed | MemberUpdated | MemberReaped
+Event = MemberEvent | UserEvent | QueryReceived | NameConflictLost
 """A member event, a user event, a query or a lost name. A subscription may also yield a `Gap`."""
-OptInEvent: TypeAlias = MemberSuspected | DeclaredFailed | EventsMissed | OldFailure
+OptInEvent = MemberSuspected | DeclaredFailed | EventsMissed | OldFailure
 """The events that a subscription receives only if it names them."""
-Emitted: TypeAlias = Event | EventsMissed | OldFailure
+Emitted = Event | EventsMissed | OldFailure
 """The events that come from the protocol's core."""

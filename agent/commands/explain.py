@@ -45,7 +45,7 @@ def run(context: Context) -> int:
             raise
     try:
         text = "\n".join(_lines(found))
-    except (KeyError, TypeError):
+    except KeyError, TypeError:
         raise CommandError("Error explaining: the agent's answer is not an explanation") from None
     if context.json:
         context.print_json(found)

@@ -114,7 +114,7 @@ def _stored_keys(config: AgentConfig) -> list[str]:
     """
     try:
         return json.loads(path.read_bytes()) if (path := config.keyring_path("local")) else []
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return []
 
 

@@ -97,7 +97,7 @@ def _read(entry: Any, response: Response) -> tuple[str, Coordinate]:
             *(float(coord[key]) for key in ("Error", "Adjustment", "Height")),
         )
         name = str(entry["Node"]).lower()
-    except (TypeError, KeyError, ValueError):
+    except TypeError, KeyError, ValueError:
         raise ApiError(f"the answer of {response.address} is not a list of coordinates") from None
     if not is_usable(coordinate):
         raise ApiError(f"the answer of {response.address} has an impossible coordinate of {name}")

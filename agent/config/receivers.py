@@ -82,7 +82,7 @@ def _check_with_apprise(url: str) -> None:
         error = json.loads(done.stdout)["error"]
     except subprocess.TimeoutExpired:
         return  # a slow machine must still start, and sending reports a wrong URL too
-    except (OSError, ValueError):
+    except OSError, ValueError:
         error = "Apprise failed while it read the URL"
     if error == NOT_INSTALLED:
         error += f"; {install_hint('notify')}"

@@ -52,7 +52,7 @@ def parse_query(data: bytes) -> Query | None:
     """Parse a query that has a whole header. Return None if it is damaged or has not one question."""
     try:
         return _parse_plain(data) or _parse_any(data)
-    except (DNSException, ValueError):
+    except DNSException, ValueError:
         return None
 
 

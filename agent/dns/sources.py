@@ -20,7 +20,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Generic, NamedTuple, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import quote
 
 from agent.dns.hosts import Host, instances_in, node_in
@@ -51,9 +51,8 @@ __all__ = [
 ]
 
 log = logging.getLogger(__name__)
-T = TypeVar("T")
 
-Ask: TypeAlias = Callable[[str, str], Awaitable[Answer]]
+type Ask = Callable[[str, str], Awaitable[Answer]]
 """Answers a GET of the HTTP API, given its target and a token."""
 
 PATIENCE = 1.0
@@ -91,7 +90,7 @@ class NoDatacenterError(Exception):
     """The servers do not know the datacenter."""
 
 
-class Found(NamedTuple, Generic[T]):
+class Found[T](NamedTuple):
     """The result of a lookup. `doubt` says why it may be out of date, if it may."""
 
     value: T
@@ -199,7 +198,7 @@ class Sources:
         config = self._agent.config
         return not (config.server or any(s.ours for s in self._agent.servers.of(config.datacenter)))
 
-    async def _catalog(
+    async def _catalog[T](
         self,
         target: str,
         datacenter: str,
@@ -362,7 +361,7 @@ class Sources:
             return None
         return await self._checked(self._agent.acl.rights(config.dns_token, patience=PATIENCE))
 
-    async def _checked(self, check: Awaitable[T]) -> T:
+    async def _checked[T](self, check: Awaitable[T]) -> T:
         try:
             async with asyncio.timeout(TIMEOUT):
                 result = await check

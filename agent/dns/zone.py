@@ -218,7 +218,7 @@ class Zone:
         config = self._agent.config
         try:
             ip = to_address(question.name)
-        except (DNSException, ValueError):
+        except DNSException, ValueError:
             return _missing("not an IP address")
         owner, doubt = await self._sources.owner_of(ip)
         target = records.name_of(f"{owner}.{config.datacenter}.{config.domain.strip('.')}")

@@ -25,7 +25,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from math import inf
-from typing import Any, NamedTuple, TypeAlias, TypeVar, cast
+from typing import Any, NamedTuple, cast
 
 from agent.forward.messages import Answer
 from gossip.system.tasks import Tasks
@@ -34,7 +34,6 @@ from gossip.system.waiters import Waiters
 __all__ = ["Cache", "Fetch", "Freshness", "Result"]
 
 log = logging.getLogger(__name__)
-T = TypeVar("T")
 
 MAX_ENTRIES = 4096
 MAX_BYTES = 32 * 1024 * 1024
@@ -52,7 +51,7 @@ MIN_WAIT, MAX_WAIT = 1.0, 60.0
 PAUSE = 0.05
 """Seconds between a change and a follower's next query, which merges a burst of changes."""
 
-Fetch: TypeAlias = Callable[[int, float], Awaitable[Answer]]
+type Fetch = Callable[[int, float], Awaitable[Answer]]
 """Asks a server, given the index and wait of a blocking query. Failures are returned as answers."""
 
 
@@ -151,7 +150,7 @@ class Cache:
         self._unfollow(key)  # its connection may be dead, and would miss changes until it times out
         return Result(entry.answer, self._age(entry), is_stale=True)
 
-    def parsed(self, key: str, answer: Answer, parse: Callable[[bytes], T]) -> T:
+    def parsed[T](self, key: str, answer: Answer, parse: Callable[[bytes], T]) -> T:
         """Return the parsed body of an answer. It is kept while that is the body of the entry."""
         entry = self._entries.get(key)
         if entry is None or entry.answer.body != answer.body:

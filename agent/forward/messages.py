@@ -18,7 +18,7 @@ from __future__ import annotations
 import json
 import struct
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from agent.config.blocks import MAX_BODY
 from gossip.errors import WireError
@@ -107,7 +107,7 @@ class Challenge(NamedTuple):
     value: str
 
 
-Received: TypeAlias = Answer | Challenge
+type Received = Answer | Challenge
 
 
 def encode_request(request: Request) -> bytes:
@@ -217,7 +217,7 @@ def _split(data: bytes) -> tuple[dict[str, Any], bytes]:
         raise WireError(f"a head of {length} bytes is too long", layer=_LAYER)
     try:
         head = json.loads(data[_LENGTH.size : end])
-    except (ValueError, RecursionError):  # UnicodeDecodeError is a ValueError
+    except ValueError, RecursionError:  # UnicodeDecodeError is a ValueError
         raise WireError("the head is not JSON", layer=_LAYER) from None
     if not isinstance(head, dict):
         raise WireError("the head is not an object", layer=_LAYER)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 import re
 from math import inf
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 from urllib.parse import quote
 
 from agent.http.error_responses import HttpError
@@ -39,7 +39,6 @@ __all__ = [
     "with_own_name",
 ]
 
-T = TypeVar("T")
 
 CACHED_PATHS = frozenset(
     {
@@ -177,7 +176,7 @@ def instance_filter(
     return select
 
 
-def nearness(call: Call) -> Callable[[Sequence[T], Callable[[T], str]], Sequence[T]]:
+def nearness[T](call: Call) -> Callable[[Sequence[T], Callable[[T], str]], Sequence[T]]:
     """Return a function that sorts by round-trip time from ``?near=``, unknown nodes last."""
     near = folded(call.get("near"))
     if near == OURSELVES:

@@ -8,7 +8,7 @@ subscribes to pool events instead of querying an endpoint.
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 from urllib.parse import quote, urlsplit
 
 from agent.decode import DecodeError
@@ -77,7 +77,7 @@ class HttpHandler:
     skip_verify: bool = False
 
 
-Handler: TypeAlias = ScriptHandler | HttpHandler
+type Handler = ScriptHandler | HttpHandler
 
 
 @dataclass(slots=True, frozen=True, kw_only=True)

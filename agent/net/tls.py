@@ -91,7 +91,7 @@ def ca_expiry(certificate: str) -> float | None:
     try:
         context.load_verify_locations(cadata=certificate)
         return ssl.cert_time_to_seconds(str(context.get_ca_certs()[0]["notAfter"]))
-    except (ssl.SSLError, ValueError, IndexError):
+    except ssl.SSLError, ValueError, IndexError:
         return None
 
 

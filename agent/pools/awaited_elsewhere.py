@@ -118,7 +118,7 @@ class AwaitedElsewhere:
         try:
             answer = await self._cluster.internals.reports.call(witness, AWAITED_CALL, b"")
             self._told[witness] = _decode(answer)
-        except (AskUnsupportedError, NoHandlerError, WireError):
+        except AskUnsupportedError, NoHandlerError, WireError:
             self._told[witness] = []
         except GossipError:
             pass  # it is silent, or this agent stops

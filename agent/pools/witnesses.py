@@ -83,5 +83,5 @@ def _decode(payload: bytes) -> Testimony | None:
     try:
         tcp, unreached, stalled_ms = _ANSWER.unpack(payload)
         return Testimony(_TCP[tcp], unreached, stalled_ms / 1000)
-    except (struct.error, IndexError):
+    except struct.error, IndexError:
         return None

@@ -31,7 +31,7 @@ class KnownProcess(NamedTuple):
         try:
             process = Process(pid)
             known = cls(pid, process.started, boot_id(), os.getpid())
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return None
         # A /proc of another PID namespace shows some other process.
         return known if process.parent == known.starter else None
@@ -41,7 +41,7 @@ class KnownProcess(NamedTuple):
         try:
             process = Process(self.pid)
             is_same = (process.started, boot_id()) == (self.started, self.boot)
-        except (FileNotFoundError, ProcessLookupError, ValueError):
+        except FileNotFoundError, ProcessLookupError, ValueError:
             return False
         except OSError:
             return None
@@ -52,7 +52,7 @@ class KnownProcess(NamedTuple):
         while self.is_orphan() is not False:
             try:
                 descriptor = os.pidfd_open(self.pid)
-            except (AttributeError, OSError):  # before Linux 5.3, or out of descriptors
+            except AttributeError, OSError:  # before Linux 5.3, or out of descriptors
                 await asyncio.sleep(POLL_INTERVAL)
                 continue
             try:

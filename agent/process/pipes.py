@@ -28,7 +28,7 @@ class Input:
     """A pipe that supplies `data`, and then the end of file."""
 
     def __init__(self, data: bytes) -> None:
-        self.theirs, self._ours = map(os.fdopen, os.pipe(), ("rb", "wb"), (0, 0))
+        self.theirs, self._ours = map(os.fdopen, os.pipe(), ("rb", "wb"), (0, 0), strict=True)
         self._rest = memoryview(data)
         self._loop = asyncio.get_running_loop()
         os.set_blocking(self._ours.fileno(), False)
@@ -53,7 +53,7 @@ class Output:
     """A pipe whose data goes to `tails`. `ended` resolves when no process has it open."""
 
     def __init__(self, *tails: Tail) -> None:
-        self._ours, self.theirs = map(os.fdopen, os.pipe(), ("rb", "wb"), (0, 0))
+        self._ours, self.theirs = map(os.fdopen, os.pipe(), ("rb", "wb"), (0, 0), strict=True)
         self._tails = tails
         self._loop = asyncio.get_running_loop()
         self.ended: asyncio.Future[None] = self._loop.create_future()
@@ -81,7 +81,7 @@ class Output:
         try:
             copy = os.dup(self._ours.fileno())
             threading.Thread(target=_discard, args=(copy, _drain_places), daemon=True).start()
-        except (OSError, RuntimeError):  # out of descriptors or threads
+        except OSError, RuntimeError:  # out of descriptors or threads
             if copy is not None:
                 os.close(copy)
             _drain_places.release()

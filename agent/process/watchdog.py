@@ -24,7 +24,7 @@ def signal_group(group: int, number: int) -> bool:
     """Signal a process group. Return False if no process received the signal."""
     try:
         os.killpg(group, number)
-    except (ProcessLookupError, PermissionError):
+    except ProcessLookupError, PermissionError:
         return False
     return True
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any
 
 from agent.rpc.command_error import RpcError
 from gossip.errors import GossipError
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from gossip.api.keys import KeyOperation, KeyResult
     from gossip.wire.rpc import Request
 
-    _Command: TypeAlias = Callable[[Session, Request], Awaitable[Mapping[str, Any]]]
+    type _Command = Callable[[Session, Request], Awaitable[Mapping[str, Any]]]
 
 __all__ = ["COMMANDS"]
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from agent.model.entries import Entry, KeyEntry, SessionEntry, TokenEntry
 
@@ -87,7 +86,7 @@ class TokenRemoved:
     id: str
 
 
-Change: TypeAlias = (
+type Change = (
     Entry
     | Removed
     | KeyEntry

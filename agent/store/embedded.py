@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from agent.store.copies import Copies
 from agent.store.engine import Committed, Pending
@@ -21,7 +21,6 @@ if TYPE_CHECKING:
 __all__ = ["EmbeddedEngine"]
 
 log = logging.getLogger(__name__)
-T = TypeVar("T")
 
 CLOSE_TIMEOUT = 10.0
 """Seconds that closing the file may take."""
@@ -95,5 +94,5 @@ class EmbeddedEngine:
             if self.copies is not None:
                 await self.copies.close(is_whole=is_whole)
 
-    async def _on_thread(self, work: Callable[[], T]) -> T:
+    async def _on_thread[T](self, work: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._thread, work)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Protocol
 
 from agent.model.entries import DiskError, StoreError
 from gossip.errors import GossipError
@@ -49,7 +49,7 @@ class Committed:
     results: Sequence[Result]
 
 
-Outcome: TypeAlias = Committed | StoreError
+type Outcome = Committed | StoreError
 
 
 @dataclass(slots=True)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from contextlib import suppress
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from agent.durations import parse_duration
 from agent.model.entries import SessionEntry
@@ -30,7 +30,7 @@ TTL_GRACE = 2
 RETRY_INTERVAL = 1.0
 """Seconds between attempts while the store refuses a write, for example on a full disk."""
 
-Expiry: TypeAlias = EndSessions | EndLockDelay
+type Expiry = EndSessions | EndLockDelay
 
 
 class ExpiryTimers:

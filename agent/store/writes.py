@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from agent.model.entries import CatalogWrite, Entry, KeyEntry, SessionEntry, StoreError, TokenEntry
 
@@ -87,8 +86,8 @@ class CatalogOperation:
         return self.verb != "get"
 
 
-Operation: TypeAlias = KeyOperation | CatalogOperation
-Result: TypeAlias = KeyEntry | Entry
+type Operation = KeyOperation | CatalogOperation
+type Result = KeyEntry | Entry
 
 
 @dataclass(slots=True, frozen=True)
@@ -141,7 +140,7 @@ class DeleteToken:
     id: str
 
 
-Write: TypeAlias = (
+type Write = (
     CatalogWrite
     | KeyOperation
     | Txn

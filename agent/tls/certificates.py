@@ -69,7 +69,7 @@ class Authority:
             raise GossipError(f"{ca} is not a certificate in PEM form") from None
         try:
             loaded = load_pem_private_key(_read(key), None)
-        except (ValueError, TypeError, UnsupportedAlgorithm):
+        except ValueError, TypeError, UnsupportedAlgorithm:
             raise GossipError(f"{key} is not a private key in PEM form without password") from None
         if not isinstance(loaded, ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey):
             raise GossipError(f"{key} is neither an ECDSA nor an RSA key")

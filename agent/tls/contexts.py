@@ -225,7 +225,7 @@ def new_context(
     for path, text in authorities:
         try:
             context.load_verify_locations(cadata=text)
-        except (ssl.SSLError, ValueError):
+        except ssl.SSLError, ValueError:
             raise ConfigError(f"{path} has no certificate in PEM form") from None
     if settings.cert_file:
         _load_pair(context, settings.cert_file, settings.key_file)

@@ -6,7 +6,7 @@ import asyncio
 import json
 import math
 from functools import lru_cache, partial
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from agent.encode import to_utf8
 from agent.events.recent import RING_SIZE, event_index
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from gossip.system.tasks import Tasks
     from gossip.wire.receipt import Receipt
 
-    Shows: TypeAlias = Callable[[str], bool]
+    type Shows = Callable[[str], bool]
     """Tells whether a token may read the events with a name."""
 
 __all__ = ["watch_events"]

@@ -62,7 +62,7 @@ class FeedProgress(Progress):
             page = parse(body)
             events = self._take(page["Entries"], str(page["Cursor"]))
             index = id_index(events[-1]["ID"]) if events else 0
-        except (KeyError, TypeError, ValueError, AttributeError):
+        except KeyError, TypeError, ValueError, AttributeError:
             raise AnswerError("the answer is not a page of events") from None
         self._failures = 0
         is_idle = self._listed is not None and not page["Entries"] and elapsed < NO_PROGRESS

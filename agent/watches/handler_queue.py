@@ -135,7 +135,7 @@ class HandlerQueue:
                 await runner.pause(left)
                 return
             self._warn(1, "a member event expired while the handler could not be started")
-        except (Exception, asyncio.CancelledError):
+        except Exception, asyncio.CancelledError:
             if not is_cancelled():  # the handler may have run, so a restart must skip it
                 self._remove(change)
                 self._warn(1, "an internal error interrupted a member event")

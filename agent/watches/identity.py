@@ -10,7 +10,7 @@ from __future__ import annotations
 import json
 import re
 from hashlib import blake2b
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from agent.model.event_filters import USER
@@ -33,7 +33,6 @@ __all__ = [
     "predecessors",
 ]
 
-_Old = TypeVar("_Old")
 _FINGERPRINTS = 4
 _OF_FILTER = 2
 """The position of the fingerprint of the filter alone."""
@@ -75,14 +74,14 @@ def has_same_filter(one: Sequence[str], other: Sequence[str]) -> bool:
     return len(one) >= _FINGERPRINTS and one[_OF_FILTER] == other[_OF_FILTER]
 
 
-def predecessors(
-    new: Mapping[int, Sequence[str]], old: Mapping[_Old, Sequence[str]]
-) -> dict[int, _Old]:
+def predecessors[Old](
+    new: Mapping[int, Sequence[str]], old: Mapping[Old, Sequence[str]]
+) -> dict[int, Old]:
     """Pair new plans with the old ones that they were edited from, given the fingerprints of each.
 
     Plans with the same first fingerprint pair in order. A later fingerprint must single out one on each side.
     """
-    pairs: dict[int, _Old] = {}
+    pairs: dict[int, Old] = {}
     left = {
         one: fingerprints for one, fingerprints in old.items() if len(fingerprints) >= _FINGERPRINTS
     }

@@ -168,7 +168,7 @@ def parse(body: bytes) -> Any:
     """Parse a response, or raise `AnswerError`."""
     try:
         return json.loads(body)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise AnswerError("the answer is not JSON") from None
 
 

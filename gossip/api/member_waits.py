@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 from functools import lru_cache
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from gossip.errors import GossipError, MembersTimeoutError
 from gossip.events import MemberStatus
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 __all__ = ["MemberWaits"]
 
-_Tags: TypeAlias = frozenset[tuple[str, str]]
+type _Tags = frozenset[tuple[str, str]]
 
 MAX_COUNTS = 64
 """Sets of tags whose latest count is kept. Waiters beyond them count for themselves."""

@@ -115,11 +115,11 @@ class Reports:
         try:
             answer = await self.call(member, REPORT_QUERY, _encode(question))
             report = from_data(Report, json.loads(answer))
-        except (AskUnsupportedError, NoHandlerError):
+        except AskUnsupportedError, NoHandlerError:
             return Reply(NoReport.UNSUPPORTED)
         except AskError as error:
             return Reply(NoReport.SILENT, (error.observed or str(error))[:MAX_SILENCE])
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return Reply(NoReport.SILENT, "its answer cannot be read")
         if not report.is_ready:
             return Reply(NoReport.SILENT, "it answered that it is not ready yet")
@@ -147,7 +147,7 @@ class Reports:
     async def _answer(self, query: QueryReceived) -> bytes | None:
         try:
             question = from_data(Question, json.loads(query.payload[:MAX_QUESTION]))
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return None
         report = Report(
             now=float(self._machine.wall()),

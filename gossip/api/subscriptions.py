@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import deque
-from typing import TYPE_CHECKING, Generic, Self, TypeVar
+from typing import TYPE_CHECKING, Self
 
 from gossip.errors import LimitError
 from gossip.events import Gap, OptInEvent
@@ -18,10 +18,8 @@ __all__ = ["Subscription"]
 
 logger = logging.getLogger(__name__)
 
-_Item = TypeVar("_Item")
 
-
-class Subscription(Generic[_Item]):
+class Subscription[Item]:
     """An async iterator of events in order, with a `Gap` where events were dropped.
 
     It ends when the publisher closes, on `close`, or with its ``async with`` block. An open
@@ -41,9 +39,9 @@ class Subscription(Generic[_Item]):
     def __init__(
         self,
         limit: int,
-        on_close: Callable[[Subscription[_Item]], None],
+        on_close: Callable[[Subscription[Item]], None],
         on_missed: Callable[[], None] | None = None,
-        kinds: tuple[type[_Item], ...] | None = None,
+        kinds: tuple[type[Item], ...] | None = None,
     ) -> None:
         if not isinstance(limit, int):
             raise TypeError(f"limit is {type(limit).__name__}, not int")
@@ -60,15 +58,15 @@ class Subscription(Generic[_Item]):
         self._on_close = on_close
         self._on_missed = on_missed
         self._kinds = kinds
-        self._items: deque[_Item | Gap] = deque()
+        self._items: deque[Item | Gap] = deque()
         self._missed = 0
         self._ready = asyncio.Event()
         self._closed = False
 
-    def __aiter__(self) -> AsyncIterator[_Item | Gap]:
+    def __aiter__(self) -> AsyncIterator[Item | Gap]:
         return self
 
-    async def __anext__(self) -> _Item | Gap:
+    async def __anext__(self) -> Item | Gap:
         while not self._items and not self._missed:
             if self._closed:
                 raise StopAsyncIteration
@@ -100,7 +98,7 @@ class Subscription(Generic[_Item]):
         """Whether the next event would be dropped."""
         return len(self._items) >= self._limit
 
-    def take_queued(self, most: int) -> list[_Item | Gap]:
+    def take_queued(self, most: int) -> list[Item | Gap]:
         """Return up to `most` events that are queued now, without waiting."""
         return [self._items.popleft() for _ in range(min(most, len(self._items)))]
 
@@ -117,7 +115,7 @@ class Subscription(Generic[_Item]):
             return not issubclass(kind, OptInEvent)
         return issubclass(kind, self._kinds)
 
-    def publish(self, event: _Item) -> None:
+    def publish(self, event: Item) -> None:
         """Queue an event that matches `kinds`, or count it as missed if the queue is full."""
         if not self.takes(type(event)):
             return

@@ -7,7 +7,7 @@ they are not in its flight record. `gossip.wire.ask` describes the messages.
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from gossip.errors import WireError
 from gossip.system.sockets import write_if_open
@@ -28,8 +28,6 @@ IDLE_TIMEOUT = 30.0
 """A caller closes a channel that it has not used for one to two such periods, in seconds."""
 BATCH = 16
 """Messages read before yielding to the event loop."""
-
-_M = TypeVar("_M", AskRequest, AskAnswer)
 
 
 class Channel:
@@ -84,7 +82,7 @@ class Channel:
         """Send a message without waiting."""
         write_if_open(self._writer, encode_frame(self._codec, message.encode()))
 
-    async def read(self, kind: type[_M]) -> _M:
+    async def read[M: (AskRequest, AskAnswer)](self, kind: type[M]) -> M:
         """Return the next message.
 
         Raises:

@@ -49,7 +49,7 @@ def read_keyring(path: Path) -> tuple[bytes, ...] | None:
         raise ConfigError(f"keyring file {path} is larger than {MAX_SIZE} bytes")
     try:
         listed = json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         listed = None
     if not isinstance(listed, list) or not all(isinstance(key, str) for key in listed):
         raise ConfigError(f"keyring file {path} is not a JSON list of base64 keys")

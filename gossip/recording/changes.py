@@ -58,7 +58,7 @@ def read_change(stored: Any) -> Change | None:
     """Return a stored change, or None if it is malformed or has a state that this release lacks."""
     try:
         change = Change(**_converted(stored, _CHANGE_FIELDS))
-    except (TypeError, ValueError, OverflowError):
+    except TypeError, ValueError, OverflowError:
         return None
     return change if bool(change.announced) == bool(change.sent_from) else None
 

@@ -24,7 +24,7 @@ from __future__ import annotations
 
 import zlib
 from io import BytesIO
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any
 
 import msgpack
 
@@ -50,8 +50,8 @@ MAX_ITEMS = 1 << 18
 ADDRESS_INPUTS = ("move", "replace_address")
 """The steps whose bytes are an address instead of a payload."""
 
-Effect: TypeAlias = tuple[Any, ...]
-Step: TypeAlias = tuple[str, int, tuple[Any, ...], tuple[Effect, ...]]
+type Effect = tuple[Any, ...]
+type Step = tuple[str, int, tuple[Any, ...], tuple[Effect, ...]]
 
 
 def packer() -> Callable[[object], bytes]:
@@ -74,7 +74,7 @@ def unpack_all(data: bytes) -> Iterator[Any]:
     try:
         while unpacker.tell() < len(data):
             yield unpacker.unpack()
-    except (ValueError, msgpack.UnpackException):
+    except ValueError, msgpack.UnpackException:
         raise RecordError("the record is damaged: a value is malformed or too large") from None
 
 

@@ -66,6 +66,6 @@ class Meter:
             sample = self.samples.get(name) or self.samples.setdefault(name, Sample())
             sample.count += len(values)
             sample.total += sum(values)
-            sample.squares += sum(map(mul, values, values))
+            sample.squares += sum(map(mul, values, values, strict=True))
             sample.recent += values
             del sample.recent[:-RECENT_VALUES]

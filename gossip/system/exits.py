@@ -212,7 +212,7 @@ def wait_for(holds: list[Hold], advice: str = "") -> None:
                     if advice:
                         logger.warning(advice)
                         advice = ""
-    except (KeyboardInterrupt, SystemExit):  # the latter from a signal handler, such as gunicorn's
+    except KeyboardInterrupt, SystemExit:  # the latter from a signal handler, such as gunicorn's
         _interrupt()
 
 

@@ -8,12 +8,11 @@ from enum import Enum
 from functools import cache
 from math import isfinite
 from types import UnionType
-from typing import Any, TypeVar, get_args, get_origin, get_type_hints
+from typing import Any, get_args, get_origin, get_type_hints
 from zlib import crc32
 
 __all__ = ["checked_line", "from_data", "read_line", "to_data"]
 
-T = TypeVar("T")
 _types_of = cache(get_type_hints)
 
 
@@ -45,7 +44,7 @@ def to_data(value: Any) -> Any:
     return [to_data(item) for item in value] if isinstance(value, tuple) else value
 
 
-def from_data(kind: type[T], data: object) -> T:
+def from_data[T](kind: type[T], data: object) -> T:
     """Undo `to_data`. Unknown fields are skipped, so that a later release can add some.
 
     Raises:

@@ -11,15 +11,12 @@ import queue
 import threading
 from concurrent.futures import Future, ThreadPoolExecutor
 from functools import partial
-from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
 __all__ = ["DaemonThreads"]
-
-_P = ParamSpec("_P")
-_T = TypeVar("_T")
 
 
 class DaemonThreads(ThreadPoolExecutor):
@@ -38,13 +35,13 @@ class DaemonThreads(ThreadPoolExecutor):
         self._unfinished = 0
         self._is_open = True
 
-    def submit(self, fn: Callable[_P, _T], /, *args: _P.args, **kwargs: _P.kwargs) -> Future[_T]:
+    def submit[**P, T](self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
         """Queue a call.
 
         Raises:
             RuntimeError: the executor is shut down, or its first thread cannot start.
         """
-        future: Future[_T] = Future()
+        future: Future[T] = Future()
         with self._counting:
             if not self._is_open:
                 raise RuntimeError("the executor is shut down")

@@ -37,7 +37,7 @@ def outer_route(route: netlink.Route) -> netlink.Route | None:
         if _OTHER_NAMESPACE in entry:  # our routes say nothing about the outer packet
             return None
         return netlink.route_to(ip_address(entry[_IP]))
-    except (OSError, KeyError):  # most devices have no such table
+    except OSError, KeyError:  # most devices have no such table
         return None
 
 

@@ -9,7 +9,6 @@ from __future__ import annotations
 import re
 from functools import lru_cache
 from ipaddress import IPv4Address, IPv6Address, ip_address
-from typing import TypeAlias
 
 from gossip.errors import ConfigError, WireError
 from gossip.wire.invitation import refuse_invitation
@@ -25,7 +24,7 @@ __all__ = [
     "plain_ip",
 ]
 
-Address: TypeAlias = tuple[str, int]
+type Address = tuple[str, int]
 """IP address as text and port, as sockets take them."""
 
 _V4_MAPPED = bytes(10) + b"\xff\xff"

@@ -12,7 +12,7 @@ checks (`bool` is not an integer here) and the shared `Packer`.
 from __future__ import annotations
 
 import re
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import msgpack
 
@@ -56,7 +56,7 @@ __all__ = [
     "unpack",
 ]
 
-Fields: TypeAlias = dict[bytes, Any]
+type Fields = dict[bytes, Any]
 """A decoded map with bytes keys and unvalidated values."""
 
 # What msgpack's C and Python readers raise on hostile input: FormatError, StackError and ExtraData

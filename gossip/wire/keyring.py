@@ -74,7 +74,7 @@ def decode_key(text: str) -> bytes:
     """
     try:
         key = b64decode(text, validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         raise KeyringError("key is not base64") from None
     return _checked(key)
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from enum import IntEnum
-from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from gossip.errors import WireError
 from gossip.wire.codec import (
@@ -265,7 +265,7 @@ class ErrorReply:
         return b"\x0d" + pack({"Error": self.error})
 
 
-Message: TypeAlias = (
+type Message = (
     Ping | IndirectPing | Ack | Nack | Suspect | Dead | Alive | UserMessage | ErrorReply | PushPull
 )
 
@@ -346,8 +346,6 @@ _READERS: Final[dict[int, tuple[str, Callable[[Fields], Message]]]] = {
     MessageType.NACK.value: ("nackResp", _nack_from),
 }
 
-_T = TypeVar("_T")
-
 
 def decode_message(data: bytes) -> Message:
     """Decode one message as `PacketCodec.decode` gives it: type byte, then the body.
@@ -368,7 +366,7 @@ def decode_message(data: bytes) -> Message:
     raise WireError(f"message type {data[0]} is not valid in a packet")
 
 
-def read_fields(reader: Callable[[Fields], _T], body: bytes, layer: str) -> _T:
+def read_fields[T](reader: Callable[[Fields], T], body: bytes, layer: str) -> T:
     """Decode a map and read it into a message; offsets in errors count a type byte in front.
 
     Raises:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import NamedTuple, Self, TypeAlias
+from typing import NamedTuple, Self
 
 from gossip.wire.codec import FieldError, Fields, boolean, int64, name, pack, raw, text, uint
 from gossip.wire.user_event import RUN_SIZE, SEQ_MAX
@@ -131,7 +131,7 @@ def _printable_end(output: str) -> str:
     return output.encode()[-MAX_STDERR:].decode(errors="ignore").lstrip("\n")
 
 
-Subject: TypeAlias = tuple[bytes, int, bool]
+type Subject = tuple[bytes, int, bool]
 """An event's series and number, and whether the outcome of its handlers is wanted."""
 
 

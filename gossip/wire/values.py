@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from functools import lru_cache
 from math import isfinite
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from gossip.errors import WireError
 from gossip.wire.codec import (
@@ -55,7 +55,7 @@ def decode_tags(meta: bytes) -> dict[str, str]:
     fields: dict[Any, Any] = decode_fields(meta[1:], "tags")
     try:
         return {_shared_text(key): _shared_text(value) for key, value in fields.items()}
-    except (TypeError, AttributeError):  # one is nil or no text
+    except TypeError, AttributeError:  # one is nil or no text
         return text_map(fields, "tags")
 
 
@@ -101,7 +101,7 @@ class TagFilter:
         return b"\x01" + pack({"Expr": self.expr, "Tag": self.tag})
 
 
-Filter: TypeAlias = NodeFilter | TagFilter
+type Filter = NodeFilter | TagFilter
 
 
 def decode_filter(data: bytes) -> Filter:

@@ -44,7 +44,7 @@ async def printing_receiver(
     async def receive(request: web.BaseRequest) -> web.Response:
         try:
             text = (await request.json())["text"]
-        except (ValueError, LookupError, TypeError):
+        except ValueError, LookupError, TypeError:
             text = None
         # An agent sends one printable line. Anything else could control the terminal.
         if not isinstance(text, str) or not text.isprintable():

@@ -10,7 +10,7 @@ from dataclasses import replace
 from email.message import Message
 from http import HTTPStatus
 from itertools import count
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from simulations.cluster.logs import LOSS_REPORT
 from simulations.local.agent import LocalAgent
@@ -29,8 +29,6 @@ __all__ = ["VirtualNode"]
 
 START_TAKES = (0.1, 0.5)
 """The least and the most seconds until an agent runs. Otherwise all timers would be in step."""
-
-_T = TypeVar("_T")
 
 
 class VirtualNode(LocalAgent):
@@ -203,6 +201,6 @@ class _VirtualProcess(Process):
                 log.write(LOSS_REPORT + b"\n")
         return status
 
-    def _on_machine(self, work: Coroutine[Any, Any, _T]) -> asyncio.Task[_T]:
+    def _on_machine[T](self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         with self._loop.on_machine(self._machine):
             return asyncio.create_task(work)

@@ -10,7 +10,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from statistics import median
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from simulations.campaign.calm import PROMISES
 from simulations.campaign.campaign import (
@@ -53,8 +53,6 @@ if TYPE_CHECKING:
     from simulations.commands.terminal import Subparsers
 
 __all__ = ["add_to", "on_all_cores", "results_json", "say_failure"]
-
-Outcome = TypeVar("Outcome")
 
 
 def add_to(commands: Subparsers) -> None:
@@ -112,7 +110,7 @@ long enough for all of them, which the default one is. A shorter one says what i
     command.set_defaults(do=show_plan)
 
 
-def on_all_cores(
+def on_all_cores[Outcome](
     work: Callable[[int], Outcome],
     seeds: Sequence[int],
     jobs: int | None,

@@ -13,7 +13,7 @@ import sys
 from collections import Counter
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol
 
 from simulations.commands.run_files import FIRST, discard_first
 from simulations.plans.chaos import suspects
@@ -44,9 +44,6 @@ class _Run(Protocol):
     def cases(self) -> Sequence[Case]: ...
 
 
-Run = TypeVar("Run", bound=_Run)
-
-
 def repeat_command(command: str, path: Path, seed: int) -> str:
     """Return the command that runs a written plan."""
     return f"gossip simulate {command} {shlex.quote(str(path))} --seed {seed}"
@@ -58,7 +55,7 @@ def shortening_progress(search: Shortening[Any], what: str) -> None:
     sys.stderr.write(f"... shrinking, run {search.runs}: {left}\n")
 
 
-class Search(Generic[Run]):
+class Search[Run: _Run]:
     """The seeds of one plan. Call `draw` and `add` for each, and `shrink` if it `has_finding`.
 
     Attributes:

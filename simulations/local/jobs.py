@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from itertools import count, islice
 from multiprocessing import get_context
 from multiprocessing.connection import wait
-from typing import TYPE_CHECKING, Generic, Self, TypeVar
+from typing import TYPE_CHECKING, Self
 
 from simulations.local.child import prepare_child
 
@@ -31,12 +31,10 @@ TICK = 10.0
 STOP_WITHIN = 10.0
 """Seconds that a job has to clean up after SIGTERM, before it is killed."""
 _STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
-Task = TypeVar("Task")
-Result = TypeVar("Result")
 
 
 @dataclass(frozen=True)
-class _Job(Generic[Task]):
+class _Job[Task]:
     task: Task
     process: BaseProcess
     folder: Path
@@ -50,7 +48,7 @@ class Died:
     """The exit status, or the negative number of the signal."""
 
 
-class Jobs(Generic[Task, Result]):
+class Jobs[Task, Result]:
     """A context manager for the main thread. No job outlives it, or this process.
 
     Args:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import signal
 from concurrent.futures import FIRST_COMPLETED, ProcessPoolExecutor, wait
 from multiprocessing import active_children, get_context
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
@@ -17,11 +17,9 @@ TICK = 1.0
 """Seconds between progress callbacks."""
 PATIENCE = 5.0
 """Seconds to wait for a terminated worker to exit."""
-Task = TypeVar("Task")
-Result = TypeVar("Result")
 
 
-def in_processes(
+def in_processes[Task, Result](
     work: Callable[[Task], Result],
     tasks: Sequence[Task],
     jobs: int,

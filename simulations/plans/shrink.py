@@ -20,7 +20,7 @@ The candidates come in this order:
 from __future__ import annotations
 
 from collections import Counter
-from typing import TYPE_CHECKING, Generic, TypeAlias, TypeVar
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -30,11 +30,10 @@ __all__ = ["MAX_RUNS", "Shortening"]
 MAX_RUNS = 60
 FEW = 8
 """With more items than this, halving finds a single one sooner than trying each does."""
-Item = TypeVar("Item")
-_Indexes: TypeAlias = tuple[int, ...]
+type _Indexes = tuple[int, ...]
 
 
-class Shortening(Generic[Item]):
+class Shortening[Item]:
     """One search. Iterate over it once, and call `report` after each candidate.
 
     Args:

@@ -13,7 +13,7 @@ from enum import Enum
 from itertools import product
 from statistics import fmean
 from time import perf_counter
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any
 
 from simulations.local.workers import in_processes
 from simulations.world.world import NotReachedError
@@ -26,9 +26,9 @@ __all__ = [
     "Plot", "Run", "Scenario", "Size", "Table", "Timed", "grid", "mean", "perform", "select",
 ]  # fmt: skip
 
-Case: TypeAlias = "dict[str, Any]"
+type Case = dict[str, Any]
 """The parameters of one case, as JSON values."""
-Measured: TypeAlias = "dict[str, float]"
+type Measured = dict[str, float]
 
 
 class Size(Enum):
@@ -154,7 +154,7 @@ class Lanes:
     plan: Sequence[Timed] = ()
 
 
-Plot: TypeAlias = Lines | Dots | Lanes
+type Plot = Lines | Dots | Lanes
 
 
 @dataclass(frozen=True)

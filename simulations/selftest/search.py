@@ -10,7 +10,7 @@ import sys
 from abc import ABC, abstractmethod
 from collections import Counter
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import TYPE_CHECKING
 
 from simulations.local.workers import in_processes
 from simulations.plans.shrink import Shortening
@@ -20,13 +20,9 @@ if TYPE_CHECKING:
 
 __all__ = ["Outcome", "Search", "add_features", "new_parser", "parse", "print_situations"]
 
-Story = TypeVar("Story")
-Step = TypeVar("Step")
-Facts = TypeVar("Facts")
-
 
 @dataclass(frozen=True)
-class Outcome(Generic[Facts]):
+class Outcome[Facts]:
     """What one story gave. It can be pickled, to leave a worker process.
 
     Attributes:
@@ -88,7 +84,7 @@ def print_situations(situations: Sequence[str], counts: Iterable[Counter[str]]) 
         print(f"{situation:{width}}{total[situation] or 'never':>7}")
 
 
-class Search(ABC, Generic[Story, Step, Facts]):
+class Search[Story, Step, Facts](ABC):
     """One run of a search's command. A subclass says how to draw, play and sum up its stories."""
 
     def __init__(self, options: argparse.Namespace) -> None:

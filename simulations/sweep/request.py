@@ -20,7 +20,7 @@ def ask(mark: str, request: str) -> dict[str, Any]:
         from gossip.system.simulator import simulator_command  # noqa: PLC0415 - the worker's
 
         command = [*simulator_command("simulations.sweep.worker"), mark]
-    except (ImportError, OSError):
+    except ImportError, OSError:
         return {**host, "refusal": "it has no gossip-agent that can sweep"}
     done = subprocess.run(command, input=request, capture_output=True, text=True, check=False)
     if done.returncode:

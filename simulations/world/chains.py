@@ -7,7 +7,7 @@ reply, refutation or accusation, extends that packet's longest chain.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from gossip.errors import WireError
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 __all__ = ["NOTHING", "Depths", "depths_of"]
 
-Depths: TypeAlias = "Mapping[bytes, int]"
+type Depths = Mapping[bytes, int]
 """The chain depth of each message."""
 NOTHING: Depths = {}
 

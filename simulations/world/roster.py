@@ -18,7 +18,7 @@ from collections.abc import Iterator, MutableMapping, MutableSequence
 from itertools import count
 from math import gcd
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar, cast
+from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from gossip.events import MemberStatus
 from gossip.serf.status.members import SerfMember
@@ -36,8 +36,6 @@ JOIN_LTIME = 1
 """The Lamport time of every initial member's join intent."""
 COMPACT_ABOVE = 64
 """The number of copies above which a node drops the unchanged ones."""
-
-_Row = TypeVar("_Row", Record, SerfMember)
 
 
 class Roster:
@@ -65,19 +63,17 @@ def _member(info: NodeInfo) -> SerfMember:
     return member
 
 
-class SharedRows(MutableMapping[str, _Row], Generic[_Row]):
+class SharedRows[Row: (Record, SerfMember)](MutableMapping[str, Row]):
     """A mapping of names to rows that overlays one node's changes on the roster."""
 
-    def __init__(
-        self, index: dict[str, int], rows: list[_Row], copy: Callable[[_Row], _Row]
-    ) -> None:
+    def __init__(self, index: dict[str, int], rows: list[Row], copy: Callable[[Row], Row]) -> None:
         self._index = index
-        self._rows: list[_Row] = rows
+        self._rows: list[Row] = rows
         self._values_of = attrgetter(*type(rows[0]).__slots__)
-        self._copy: Callable[[_Row], _Row] = copy
-        self._own: dict[str, _Row] = {}
+        self._copy: Callable[[Row], Row] = copy
+        self._own: dict[str, Row] = {}
         self._gone: set[str] = set()
-        self.removed: dict[str, _Row] = {}
+        self.removed: dict[str, Row] = {}
         """The rows of roster members at the time this node removed them. They may rejoin."""
         self._limit = COMPACT_ABOVE
         self._length = len(rows)
@@ -85,8 +81,8 @@ class SharedRows(MutableMapping[str, _Row], Generic[_Row]):
     def __len__(self) -> int:
         return self._length
 
-    def __getitem__(self, name: str) -> _Row:
-        row: _Row | None = self.get(name)
+    def __getitem__(self, name: str) -> Row:
+        row: Row | None = self.get(name)
         if row is None:
             raise KeyError(name)
         return row
@@ -107,7 +103,7 @@ class SharedRows(MutableMapping[str, _Row], Generic[_Row]):
     def __contains__(self, name: object) -> bool:
         return name in self._own or (name in self._index and name not in self._gone)
 
-    def __setitem__(self, name: str, row: _Row) -> None:
+    def __setitem__(self, name: str, row: Row) -> None:
         self._length += name not in self
         self._own[name] = row
         self._gone.discard(name)
@@ -115,7 +111,7 @@ class SharedRows(MutableMapping[str, _Row], Generic[_Row]):
     def __delitem__(self, name: str) -> None:
         if name not in self:
             raise KeyError(name)
-        row: _Row = self.get(name)
+        row: Row = self.get(name)
         self._own.pop(name, None)
         self._length -= 1
         if name in self._index:
@@ -133,10 +129,10 @@ class SharedRows(MutableMapping[str, _Row], Generic[_Row]):
     def values(self) -> Any:
         """Iterate over the rows without copying. Do not modify them."""
         if not self._gone and self._length == len(self._rows):  # exactly the roster's members
-            return map(self._own.get, self._index, self._rows)
+            return map(self._own.get, self._index, self._rows, strict=True)
         return self._values()
 
-    def _values(self) -> Iterator[_Row]:
+    def _values(self) -> Iterator[Row]:
         own, gone = self._own, self._gone
         for row in self._rows:
             name = row.info.name
@@ -161,14 +157,14 @@ class SharedRows(MutableMapping[str, _Row], Generic[_Row]):
         """How many rows this node holds itself."""
         return len(self._own)
 
-    def changes(self, fields: Callable[[_Row], object]) -> dict[int, _Row | None]:
+    def changes(self, fields: Callable[[Row], object]) -> dict[int, Row | None]:
         """Return the rows that differ from the roster in `fields`, in the order of `values`.
 
         The keys are positions in the roster, and added rows count on from its end. A removed row is
         None. Do not modify the rows.
         """
         index, rows = self._index, self._rows
-        found: dict[int, _Row | None] = {index[name]: None for name in self._gone}
+        found: dict[int, Row | None] = {index[name]: None for name in self._gone}
         added = count(len(rows))
         for name, row in self._own.items():
             position = index.get(name)
@@ -178,13 +174,13 @@ class SharedRows(MutableMapping[str, _Row], Generic[_Row]):
                 found[position] = row
         return {position: found[position] for position in sorted(found)}
 
-    def _equal(self, one: _Row, other: _Row) -> bool:
+    def _equal(self, one: Row, other: Row) -> bool:
         return self._values_of(one) == self._values_of(other)
 
     def compact(self) -> None:
         """Drop unreferenced copies that equal the roster's row."""
         index, rows = self._index, self._rows
-        kept: dict[str, _Row] = {}
+        kept: dict[str, Row] = {}
         names = list(self._own)
         probe = object()
         unused = sys.getrefcount(probe)  # the count of a mere local depends on Python's version

@@ -135,7 +135,7 @@ def _terminal_table(key, figures, names):
         cells = [_as_printed(name, figures[name][value]) for name in names]
         rows.append([value, str(one["runs"]), *cells])
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    return "\n".join("  ".join(map(str.ljust, row, widths)).rstrip() for row in rows)
+    return "\n".join("  ".join(map(str.ljust, row, widths, strict=True)).rstrip() for row in rows)
 
 
 def _as_printed(name, figures):

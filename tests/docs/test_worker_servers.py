@@ -9,6 +9,7 @@ import socket
 import sys
 import sysconfig
 from contextlib import asynccontextmanager
+from pathlib import Path
 
 import aiohttp
 import pytest
@@ -192,7 +193,9 @@ def uwsgi(project, *options, without=None):
     (command,) = commands("uwsgi", guide)
     (project.folder / "wsgi.py").write_text(module)
     arguments = [argument for argument in command[1:] if argument != without]
-    return project.process("uwsgi", [require("uwsgi_python3"), *arguments, *options])
+    require_modules("pyuwsgi")
+    program = Path(sysconfig.get_path("scripts"), "uwsgi")
+    return project.process("uwsgi", [program, *arguments, *options])
 
 
 @pytest.mark.parametrize("options", [[], ["--lazy-apps"]], ids=["plain", "lazy"])

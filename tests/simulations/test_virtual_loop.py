@@ -9,7 +9,7 @@ import time
 import weakref
 from contextvars import Context, ContextVar
 from random import Random
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import asyncio_dgram
 import pytest
@@ -22,10 +22,8 @@ from simulations.virtual.wires import MAX_BACKLOG
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
 
-T = TypeVar("T")
 
-
-def run(work: Callable[[VirtualLoop], Coroutine[Any, Any, T]], **settings: Any) -> T:
+def run[T](work: Callable[[VirtualLoop], Coroutine[Any, Any, T]], **settings: Any) -> T:
     """Run a coroutine under a loop of its own."""
     loop = VirtualLoop(**settings)
     with asyncio.Runner(loop_factory=lambda: loop) as runner:

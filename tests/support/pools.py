@@ -12,9 +12,8 @@ from simulations.world.world import MAX_BACKLOG, Asked, World
 
 if TYPE_CHECKING:
     from collections.abc import Callable
-    from typing import TypeAlias
 
-    Cut: TypeAlias = Callable[[Host, Host], bool]
+    type Cut = Callable[[Host, Host], bool]
 
 __all__ = ["Asked", "Host", "Pool"]
 

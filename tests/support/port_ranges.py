@@ -2,7 +2,7 @@
 
 import contextlib
 
-from simulations.local.ports import Ports
+lazy from simulations.local.ports import Ports
 
 _TRIES = 200
 

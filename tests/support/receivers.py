@@ -49,7 +49,7 @@ class Hook:
             if status == 200:
                 self.bodies.append(body)
             writer.write(f"HTTP/1.1 {status} {SECRET}\r\n{self.headers}\r\n{self.answer}".encode())
-        except (OSError, EOFError):
+        except OSError, EOFError:
             pass  # the sender was killed
         finally:
             writer.close()

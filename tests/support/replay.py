@@ -47,14 +47,14 @@ import time
 import urllib.parse
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from collections.abc import Collection
 
-Json: TypeAlias = Any
-Names: TypeAlias = dict[str, str | int]
-Step: TypeAlias = dict[str, Json]
+type Json = Any
+type Names = dict[str, str | int]
+type Step = dict[str, Json]
 
 KNOWN: Names = {
     "master": "5c0ffee0-0000-4000-8000-000000000001",
@@ -252,7 +252,7 @@ def _compare_number(chain: str, found: Json, names: Names, where: str) -> list[s
     """Compare with `a`, `a<b`, `a<=b<c`, in which at most one name is new: that of `found`."""
     try:
         number = int(found)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return [f"{where}: wanted a number, got {_short(found)}"]
     parts = _CHAIN.split(chain)
     new = [name for name in parts[::2] if f"index:{name}" not in names]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from simulations.virtual import VirtualLoop
 
@@ -12,10 +12,8 @@ if TYPE_CHECKING:
 
 __all__ = ["in_virtual_time"]
 
-T = TypeVar("T")
 
-
-def in_virtual_time(work: Coroutine[Any, Any, T]) -> T:
+def in_virtual_time[T](work: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine to its end."""
     with asyncio.Runner(loop_factory=VirtualLoop) as runner:
         return runner.run(work)

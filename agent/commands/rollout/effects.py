@@ -4,11 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Generator, Mapping, Sequence
 from enum import Enum, auto
-from typing import Any, NamedTuple, TypeAlias, TypeVar
+from typing import Any, NamedTuple
 
 __all__ = ["Clock", "Line", "LineKind", "Pause", "Request", "Waiting"]
-
-T = TypeVar("T")
 
 
 class Request(NamedTuple):
@@ -26,7 +24,7 @@ class Pause(NamedTuple):
     until: float
 
 
-Waiting: TypeAlias = Generator[list[Request] | Pause, Sequence[Any], T]
+type Waiting[T] = Generator[list[Request] | Pause, Sequence[Any], T]
 """A part of the rollout that has to wait. It yields requests, and resumes with their answers."""
 
 

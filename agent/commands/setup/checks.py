@@ -31,7 +31,7 @@ def check_same_pool(config: AgentConfig) -> None:
     try:
         last_line = Path(config.data_dir, "owner").read_bytes().splitlines()[-1]
         owner = from_data(Owner, read_line(last_line))
-    except (FileNotFoundError, IndexError, ValueError):
+    except FileNotFoundError, IndexError, ValueError:
         return
     if owner.datacenter != config.datacenter:
         pool = f'the datacenter "{owner.datacenter}"'

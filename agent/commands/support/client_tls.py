@@ -63,7 +63,7 @@ def _trust(context: ssl.SSLContext, path: str) -> None:
         try:
             data = Path(path).read_bytes() if Path(path).is_file() else b""  # a pipe is used up
             context.load_verify_locations(cadata="\n".join(split_pem(decode_text(data))))
-        except (ValueError, TypeError):  # no certificate, or one that is not ASCII
+        except ValueError, TypeError:  # no certificate, or one that is not ASCII
             raise error from None
 
 

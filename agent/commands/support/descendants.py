@@ -58,7 +58,7 @@ def _signal_all(roots: set[int], number: int) -> set[int]:
 def _send(pid: int, number: int) -> bool:
     try:
         os.kill(pid, number)
-    except (ProcessLookupError, PermissionError):
+    except ProcessLookupError, PermissionError:
         return False
     return True
 

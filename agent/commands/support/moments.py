@@ -19,7 +19,7 @@ def local_moment(stamp: object) -> str:
 
     try:
         moment = datetime.fromisoformat(str(stamp)).astimezone()
-    except (ValueError, OverflowError, OSError):
+    except ValueError, OverflowError, OSError:
         return "-"
     is_today = moment.date() == datetime.now().astimezone().date()
     return f"{moment:%H:%M:%S}" if is_today else f"{moment:%Y-%m-%dT%H:%M:%S}"
@@ -54,7 +54,7 @@ def length_of(entry: Mapping[str, object]) -> str:
         start, end = (
             datetime.fromisoformat(str(entry[key])).timestamp() for key in ("Start", "End")
         )
-    except (ValueError, OverflowError, OSError):
+    except ValueError, OverflowError, OSError:
         return "-"
     minutes, seconds = divmod(round(end - start), 60)
     hours, minutes = divmod(minutes, 60)

@@ -42,7 +42,7 @@ def default_address(*, has_token: bool) -> tuple[str, str]:
             return "", remark
         own = Client(address).get("/v1/agent/self", timeout=TIMEOUT).json()
         listeners = own["DebugConfig"]["HTTPAddrs"] or []
-    except (OSError, ApiError, KeyError, TypeError):  # such as the socket of a killed agent
+    except OSError, ApiError, KeyError, TypeError:  # such as the socket of a killed agent
         return "", ""
     if not _has_default_address(listeners):
         return "", ""

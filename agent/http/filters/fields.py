@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from enum import Enum
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -53,7 +53,7 @@ class MapOf:
     value: Kind
 
 
-Kind: TypeAlias = Leaf | Fields | ListOf | MapOf
+type Kind = Leaf | Fields | ListOf | MapOf
 
 _TEXTS = ListOf(Leaf.TEXT)
 _BY_NAME = MapOf(Leaf.TEXT)

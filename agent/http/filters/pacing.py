@@ -13,7 +13,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import contextmanager, suppress
 from time import thread_time
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from agent.http.error_responses import HttpError
 from agent.http.filters.matching import ItemFilter, TimeUpError
@@ -28,7 +28,6 @@ if TYPE_CHECKING:
 
 __all__ = ["Pacer"]
 
-T = TypeVar("T")
 
 ON_LOOP = 0.005
 QUICK = 0.25
@@ -68,7 +67,9 @@ class Pacer:
             raise HttpError(400, str(error)) from None
         return made
 
-    async def apply(self, matches: ItemFilter, work: Callable[[], T], *, long: bool = False) -> T:
+    async def apply[T](
+        self, matches: ItemFilter, work: Callable[[], T], *, long: bool = False
+    ) -> T:
         """Run `work`, which calls `matches` on immutable items. It may be run several times.
 
         `long` says that the list is too long for the loop.

@@ -14,7 +14,6 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 from enum import Enum
-from typing import TypeAlias
 
 from gossip.errors import GossipError
 
@@ -72,7 +71,7 @@ class Any:
     terms: tuple[Expression, ...]
 
 
-Expression: TypeAlias = Match | Not | All | Any
+type Expression = Match | Not | All | Any
 
 _TOKEN = re.compile(
     r"""\s*(?:
@@ -257,7 +256,7 @@ def _unescaped(match: re.Match[bytes]) -> bytes:
     if code := short or long:
         try:
             return chr(int(code, 16)).encode()
-        except (ValueError, OverflowError):
+        except ValueError, OverflowError:
             raise FilterError(f"no character has the number {code.decode()}") from None
     if not (byte or octal):
         raise FilterError("a backslash in a string has no meaning: write two, or use `...`")

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from gossip.swim.meter import Sample
 
 __all__ = ["Key", "Labels", "Series", "counter", "gauge"]
 
-Labels: TypeAlias = tuple[tuple[str, str], ...]
-Key: TypeAlias = tuple[str, Labels]
+type Labels = tuple[tuple[str, str], ...]
+type Key = tuple[str, Labels]
 
 
 @dataclass(slots=True)

@@ -72,5 +72,5 @@ async def annotations_at(receiver: Receiver, incident_id: str) -> dict[str, str]
         alerts = json.loads((await fetch(receiver, filter=f'id="{incident_id}"')).body)
         texts = next(a["annotations"] for a in alerts if a["labels"]["kind"] == "failed")
         return {name: str(texts[name]) for name in ("summary", "description")}
-    except (PostError, ValueError, LookupError, TypeError, StopIteration, RecursionError):
+    except PostError, ValueError, LookupError, TypeError, StopIteration, RecursionError:
         return {}

@@ -17,7 +17,7 @@ import socket
 from contextlib import suppress
 from email.utils import parsedate_to_datetime
 from functools import cache
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import urlencode, urlsplit
 
 import aiohttp
@@ -56,7 +56,7 @@ MAX_RETRY_AFTER = 3600.0
 """Seconds that a receiver can make us wait."""
 _SUCCESS = re.compile(rb"HTTP/1\.\d 2\d\d")
 
-Connected: TypeAlias = "Callable[[], Awaitable[None]] | None"
+type Connected = Callable[[], Awaitable[None]] | None
 """Awaited once the connection stands. If it raises, nothing is sent."""
 
 
@@ -246,7 +246,7 @@ def _retry_after(text: str, now: float) -> float:
 def _moment(text: str) -> float | None:
     try:
         moment = parsedate_to_datetime(text)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
     return moment.timestamp() if 2000 <= moment.year < 3000 else None
 

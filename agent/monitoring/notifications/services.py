@@ -78,7 +78,7 @@ async def _run(receiver: Receiver, note: Note, variables: dict[str, str]) -> Non
         result: dict[str, Any] = json.loads(output.text())
     except TimeoutError:
         raise PostError(f"no answer within {TIMEOUT:g}s") from None
-    except (OSError, GossipError, ValueError):
+    except OSError, GossipError, ValueError:
         raise PostError("Apprise did not run to its end") from None
     if result["error"]:
         raise PostError(

@@ -143,7 +143,7 @@ class Head:
             if (found := fields.pop("format")) != FORMAT:
                 raise DeniedError(f"the store has format {found}, not {FORMAT}: upgrade this agent")
             return cls(**fields)
-        except (ValueError, KeyError, TypeError, AttributeError):
+        except ValueError, KeyError, TypeError, AttributeError:
             raise DeniedError(
                 "the record `last` is damaged or belongs to another program"
             ) from None

@@ -75,7 +75,7 @@ class Snapshot:
         """Decode the records, parents first. Raises `DeniedError` if one is damaged."""
         try:
             records = decode_records(self.values)
-        except (ValueError, LookupError, TypeError, AttributeError, struct.error):
+        except ValueError, LookupError, TypeError, AttributeError, struct.error:
             raise DeniedError("a record is damaged or belongs to another program") from None
         for record in records:
             if isinstance(record, KeyEntry) and self.head:

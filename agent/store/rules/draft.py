@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from agent.model.entries import CheckEntry, NodeEntry, ServiceEntry, TokenEntry
 from agent.store.tables import execute
@@ -16,9 +16,6 @@ if TYPE_CHECKING:
     from agent.store.changes import Change
 
 __all__ = ["Draft"]
-
-T = TypeVar("T")
-E = TypeVar("E", NodeEntry, ServiceEntry, CheckEntry, TokenEntry)
 
 
 @dataclass(slots=True)
@@ -38,7 +35,7 @@ class Draft:
     changes: list[Change] = field(default_factory=list)
     room: int = sys.maxsize
 
-    def find(self, decode: Callable[[Any], T], query: str, *values: str) -> T | None:
+    def find[T](self, decode: Callable[[Any], T], query: str, *values: str) -> T | None:
         """Return the first row of a query, decoded, or None."""
         row = self.db.execute(query, values).fetchone()
         return None if row is None else decode(row)
@@ -48,7 +45,9 @@ class Draft:
         if execute(self.db, change):
             self.changes.append(change)
 
-    def record(self, entry: E, old: E | None) -> E | None:
+    def record[E: (NodeEntry, ServiceEntry, CheckEntry, TokenEntry)](
+        self, entry: E, old: E | None
+    ) -> E | None:
         """Store an entry and return it with its indexes; None if it equals `old`."""
         if old is not None:
             entry = replace(entry, create_index=old.create_index, modify_index=old.modify_index)

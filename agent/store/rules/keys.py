@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from contextlib import closing
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from agent.model.entries import PREFIX_END, KeyEntry, SessionEntry, StoreError, key_problem
 from agent.store.changes import KeysRemoved, LockDelay
@@ -32,7 +32,7 @@ _ONE = f"{KEYS} WHERE key = ?"
 _TREE = f"{KEYS} WHERE key >= ? AND key < ? ORDER BY key"
 _HELD = f"{KEYS} WHERE session = ? AND session != '' ORDER BY key"
 
-_Entries: TypeAlias = Sequence[KeyEntry]
+type _Entries = Sequence[KeyEntry]
 
 
 def apply(draft: Draft, op: KeyOperation) -> _Entries:

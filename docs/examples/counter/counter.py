@@ -1,8 +1,8 @@
 """A replicated counter. Each replica gossips its own share in a tag, and adds up all shares."""
 
-from pathlib import Path
+lazy from pathlib import Path
 
-from gossip import Cluster
+lazy from gossip import Cluster
 
 
 class Counter:

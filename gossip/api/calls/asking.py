@@ -204,7 +204,7 @@ class Asking:
                     return isinstance(await self._first_answer(reader), Ack)
                 finally:
                     writer.transport.abort()
-        except (OSError, WireError):
+        except OSError, WireError:
             return False
 
     def member_failed(self, name: str) -> None:

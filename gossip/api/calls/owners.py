@@ -121,7 +121,7 @@ class Owners:
         """Return the first `count` owners of a key among the live members with these tags."""
         try:
             selection = self._selections[() if tags is None else tuple(tags.items())]
-        except (KeyError, AttributeError, TypeError):  # new tags, or tags of a wrong type
+        except KeyError, AttributeError, TypeError:  # new tags, or tags of a wrong type
             selection = None
         selection = selection or self._select(checked_tags("tags", {} if tags is None else tags))
         if selection.version != self._members.version:

@@ -8,7 +8,7 @@ series: the highest sequence number that the handler got. An event without a sta
 from __future__ import annotations
 
 from hashlib import blake2b
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -20,7 +20,7 @@ __all__ = ["HighWaterMarks", "count_above", "is_covered", "raised"]
 MAX_MARKS = 80
 """The oldest marks are dropped beyond this, so that a progress file fits one block of the disk."""
 
-HighWaterMarks: TypeAlias = tuple[tuple[str, int], ...]
+type HighWaterMarks = tuple[tuple[str, int], ...]
 
 
 def raised(marks: HighWaterMarks, events: Iterable[UserEvent]) -> HighWaterMarks:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from typing import TYPE_CHECKING, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, NamedTuple
 
 from gossip.consul_events import fired_event
 from gossip.events import UserEvent
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from gossip.consul_events import FiredEvent
     from gossip.wire.retained import EventSelector
 
-    Accepts: TypeAlias = Callable[[UserEvent], bool]
+    type Accepts = Callable[[UserEvent], bool]
 
 __all__ = ["Selection", "Taken", "count_unfinished"]
 

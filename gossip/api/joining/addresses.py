@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import TypeAlias, TypeGuard
+from typing import TypeGuard
 
 from gossip.arguments import checked_names
 from gossip.wire.address import join_host_port, parse_seed
@@ -11,7 +11,7 @@ from gossip.wire.invitation import refuse_invitation
 
 __all__ = ["Addresses", "checked_addresses"]
 
-Addresses: TypeAlias = Sequence[str | tuple[str, int]] | tuple[str, int]
+type Addresses = Sequence[str | tuple[str, int]] | tuple[str, int]
 """Several addresses, each a text or a pair of host and port; or one such pair."""
 
 

@@ -116,7 +116,7 @@ class Spreading:
                 ours = self._respond(theirs)
                 if theirs.known is None:
                     break
-        except (AskUnsupportedError, NoHandlerError):
+        except AskUnsupportedError, NoHandlerError:
             return None
         except GossipError:
             return False

@@ -8,7 +8,7 @@ that was retained meanwhile on the other side of a partition.
 from __future__ import annotations
 
 from hashlib import blake2b
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from gossip.consul_events import (
     SERF_ID,
@@ -37,7 +37,7 @@ MAX_RETAINED = 256
 MAX_TOMBSTONES = 256
 """Beyond this, the one that was forgotten first is dropped. No clock decides, since it may be wrong."""
 
-Key: TypeAlias = tuple[str, EventSelector]
+type Key = tuple[str, EventSelector]
 
 
 class Table:

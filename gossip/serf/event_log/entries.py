@@ -13,7 +13,7 @@ import re
 from collections import deque
 from itertools import chain, islice
 from operator import itemgetter
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from gossip.errors import CursorError
 from gossip.events import EventsMissed, Gap, UserEvent
@@ -34,9 +34,9 @@ MAX_STARTS = 1024
 _ENTRY = itemgetter(1)
 _CURSOR = re.compile("([0-9a-f]{16})-(0|[1-9][0-9]{0,18})")
 
-Entry: TypeAlias = UserEvent | EventsMissed | Gap
+type Entry = UserEvent | EventsMissed | Gap
 """A `Gap` in the log marks where a damaged file ended."""
-Extent: TypeAlias = tuple[int, int]
+type Extent = tuple[int, int]
 """How far the log had grown at one moment: `Entries.appended` and `Entries.end`."""
 
 

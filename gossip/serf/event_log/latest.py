@@ -19,7 +19,7 @@ Members can still disagree in two cases:
 from __future__ import annotations
 
 from hashlib import blake2b
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -28,8 +28,8 @@ if TYPE_CHECKING:
 
 __all__ = ["Latest", "Rank", "StoredLatest", "key_of", "rank_of"]
 
-Rank: TypeAlias = tuple[int, str]
-StoredLatest: TypeAlias = tuple[tuple[str, int, str], ...]
+type Rank = tuple[int, str]
+type StoredLatest = tuple[tuple[str, int, str], ...]
 """For each name: its hash, and the Lamport time and ID of its latest event. This is a stored format."""
 
 

@@ -17,7 +17,7 @@ An event is delivered twice if its twin arrives after it has expired and the mem
 from __future__ import annotations
 
 from hashlib import blake2b
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from gossip.events import UserEvent
 from gossip.serf.user_events.ring import MAX_BUFFERED_EVENTS
@@ -34,7 +34,7 @@ WAIT = 5.0
 MAX_TWINS = 16384
 """Delivered events without a stamp that are remembered, by digest to save memory."""
 
-_Key: TypeAlias = tuple[int, str, bytes]
+type _Key = tuple[int, str, bytes]
 """An event's Lamport time and name, and its payload or the digest of that."""
 _SIZE_BYTES = 4
 

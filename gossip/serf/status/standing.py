@@ -13,7 +13,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from math import inf
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from gossip.events import MemberStatus
 from gossip.swim.members import Status
@@ -37,8 +37,8 @@ __all__ = [
     "Then",
 ]
 
-Intent: TypeAlias = JoinIntent | LeaveIntent
-StatusEvent: TypeAlias = "Callable[..., Emitted]"
+type Intent = JoinIntent | LeaveIntent
+type StatusEvent = Callable[..., Emitted]
 """The class of an event about a member."""
 
 NO_FAREWELL: Final = 0, -inf

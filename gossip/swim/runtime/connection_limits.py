@@ -17,14 +17,13 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from ipaddress import IPv6Address
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
 __all__ = ["Bounds", "Places", "network_of"]
 
-T = TypeVar("T")
 MIN_PER_STRANGER = 4
 REPORT_INTERVAL = 60.0
 """Seconds between reports of refused or evicted connections."""
@@ -60,14 +59,14 @@ class Bounds:
 
 
 @dataclass(slots=True)
-class _Peer(Generic[T]):
+class _Peer[T]:
     """The connections of one address. `silent` holds their start times, oldest first."""
 
     count: int = 0
     silent: dict[T, float] = field(default_factory=dict)
 
 
-class Places(Generic[T]):
+class Places[T]:
     """Tracks and limits the connections of one listener.
 
     Args:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from gossip.system.machine import SimulatesMachines
 from gossip.system.threads import DaemonThreads
@@ -14,7 +14,6 @@ if TYPE_CHECKING:
 
 __all__ = ["POLL_INTERVAL", "in_own_thread"]
 
-_T = TypeVar("_T")
 
 POLL_INTERVAL = 0.05
 """Seconds between a thread's checks whether to stop."""
@@ -22,7 +21,7 @@ STOP_WAIT = 1.0
 """Seconds that a cancellation waits for the thread, so that no command outlives the process."""
 
 
-async def in_own_thread(work: Callable[[threading.Event], _T]) -> _T:
+async def in_own_thread[T](work: Callable[[threading.Event], T]) -> T:
     """Call `work` with an event that is set on cancellation.
 
     The loop's executor is not used, because a source that hangs must not delay other work.

@@ -4,7 +4,7 @@ A figure must not know how its samples are reported.
 """
 
 from simulations.bench.delivery import confirmed, cost, speed
-from simulations.bench.figure import Figure
+lazy from simulations.bench.figure import Figure
 
 __all__ = ["LOG_SIZE", "MISSED", "figures"]
 

@@ -3,7 +3,6 @@
 A figure must not know how its samples are reported.
 """
 
-from simulations.bench.figure import Figure
 from simulations.bench.figures import (
     burst,
     detect,
@@ -22,6 +21,7 @@ from simulations.bench.figures import (
     start,
     watch,
 )
+lazy from simulations.bench.figure import Figure
 
 __all__ = ["FIGURES"]
 

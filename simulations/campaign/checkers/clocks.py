@@ -4,7 +4,7 @@
 from __future__ import annotations
 
 from collections import defaultdict, deque
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from gossip.driver.snapshot_file import FLUSH_INTERVAL
 from gossip.events import UserEvent
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 __all__ = ["LTimes"]
 
-Times: TypeAlias = tuple[int, ...]
+type Times = tuple[int, ...]
 """The member, event and query times."""
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections import deque
 from contextvars import copy_context
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from gossip.system.worker import Worker
 
@@ -23,7 +23,7 @@ WRITE_BACK = 30.0
 LUCK = 0.25
 """The chance that the kernel has saved a file just before a power cut."""
 
-Contents: TypeAlias = "dict[Path, bytes]"
+type Contents = dict[Path, bytes]
 
 
 class Disk:

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from random import Random
 from tempfile import TemporaryDirectory
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 from unittest.mock import patch
 
 from gossip import Cluster, Config, JoinError
@@ -37,7 +37,6 @@ CATCH_UP = 75.0
 """Seconds from then until the verdict: two push/pulls, and the pulls that they cause."""
 LOOK_EVERY = 2.5
 """Seconds between two looks at the members' lists. An undone leave shows for much longer."""
-_T = TypeVar("_T")
 
 
 @dataclass
@@ -253,7 +252,7 @@ class _Site:
     def _statuses(self, name: str) -> dict[str, str]:
         return {one.name: one.status.name.lower() for one in self._running[name].members()}
 
-    def _on(self, name: str, work: Coroutine[Any, Any, _T]) -> asyncio.Task[_T]:
+    def _on[T](self, name: str, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         with self._loop.on_machine(self._loop.machine_called(name)):
             return self._loop.create_task(work)
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from random import Random
-from typing import Literal, TypeAlias
+from typing import Literal
 
 __all__ = ["Act", "Story", "story_of"]
 
-Verb: TypeAlias = Literal[
+type Verb = Literal[
     "start", "join", "fire", "fire_large", "kill", "power_cut", "leave", "cut", "mend",
     "set_clock", "force_leave", "prune",
 ]  # fmt: skip

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from dataclasses import asdict, dataclass
 from statistics import median
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final
 
 from simulations.cluster.results.alarms import accused
 from simulations.cluster.results.cases import cases_of
@@ -41,7 +41,7 @@ COMPARED: Final = {
 
 The other figures are only reported.
 """
-Row: TypeAlias = tuple[str, float | None, float | None, float | None]
+type Row = tuple[str, float | None, float | None, float | None]
 """A figure's name, real value, simulated value and relative difference."""
 
 

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
 __all__ = ["Listing", "Move", "Moves", "View"]
 
-View: TypeAlias = tuple[str, bool]
+type View = tuple[str, bool]
 """A member list: the node that has it, and whether it is that of the WAN pool."""
 
 

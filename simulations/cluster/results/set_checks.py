@@ -10,7 +10,7 @@ from bisect import bisect_left
 from dataclasses import dataclass, field
 from enum import Enum
 from itertools import filterfalse, islice, pairwise
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 if TYPE_CHECKING:
     from collections.abc import Container, Iterable, Iterator, Sequence
@@ -19,15 +19,13 @@ if TYPE_CHECKING:
 
 __all__ = ["FinalReads", "Findings", "Gap", "Recovery", "check", "lost_values", "unwritten_values"]
 
-_Value = TypeVar("_Value")
 
-
-def lost_values(acknowledged: Iterable[_Value], present: Container[_Value]) -> list[_Value]:
+def lost_values[Value](acknowledged: Iterable[Value], present: Container[Value]) -> list[Value]:
     """Return the acknowledged values that are absent. An unknown write may be absent."""
     return [value for value in acknowledged if value not in present]
 
 
-def unwritten_values(possible: Container[_Value], present: Iterable[_Value]) -> list[_Value]:
+def unwritten_values[Value](possible: Container[Value], present: Iterable[Value]) -> list[Value]:
     """Return the values that no write explains. Acknowledged and unknown ones are `possible`."""
     return [value for value in present if value not in possible]
 

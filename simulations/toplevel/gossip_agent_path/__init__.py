@@ -31,7 +31,7 @@ class _PrivateFolder:
         self._folder = entry
         self._asking: set[str] = set()
 
-    def find_spec(self, name: str, _target: object = None) -> "ModuleSpec | None":
+    def find_spec(self, name: str, _target: object = None) -> ModuleSpec | None:
         """Return our package of this name, unless another project uses the name."""
         if name not in {"agent", "simulations"} or name in self._asking:
             return None
@@ -53,7 +53,7 @@ def _is_private(entry: object) -> bool:
     return str(entry).endswith(PRIVATE)
 
 
-def _others(name: str) -> "list[ModuleSpec]":
+def _others(name: str) -> list[ModuleSpec]:
     """Return what Python would find under this name if we were not installed."""
     from importlib.machinery import PathFinder  # noqa: PLC0415 - see above
 
@@ -65,7 +65,7 @@ def _others(name: str) -> "list[ModuleSpec]":
     return [spec for spec in found if spec is not None]
 
 
-def _runs_ours(name: str, folders: "list[str]") -> bool:
+def _runs_ours(name: str, folders: list[str]) -> bool:
     """Return whether Python runs a program of ours, rather than one in the project's `folders`."""
     if sys.argv[:1] != ["-m"]:  # it is "-m" only while Python looks for the module
         return PRIVATE in "".join(sys.argv[:1])  # workers of multiprocessing inherit this path

@@ -37,7 +37,7 @@ async def status_of(reader):
         async with asyncio.timeout(10):
             head = await reader.readuntil(b"\r\n\r\n")
             await reader.readexactly(int(head.partition(b"Content-Length: ")[2].split()[0]))
-    except (asyncio.IncompleteReadError, ConnectionError):
+    except asyncio.IncompleteReadError, ConnectionError:
         return None
     return int(head.split()[1])
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from functools import partial
 from operator import methodcaller
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import pytest
 from hypothesis import given, settings
@@ -39,7 +39,6 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.slow
 
-T = TypeVar("T")
 
 NAMES = ("a", "b", "A")
 IDS = ("", *(f"aaaaaaaa-0000-0000-0000-00000000000{number}" for number in (1, 2, 3)))
@@ -251,10 +250,10 @@ KEYS = (
 )  # fmt: skip
 
 
-def unless_refused(read: Callable[[], T]) -> T | None:
+def unless_refused[T](read: Callable[[], T]) -> T | None:
     try:
         return read()
-    except (DecodeError, DefinitionError):
+    except DecodeError, DefinitionError:
         return None
 
 

@@ -54,7 +54,7 @@ async def serving(answer: Callable[[], bytes]) -> AsyncIterator[tuple[str, int]]
         try:
             while await reader.readuntil(b"\r\n\r\n") and (data := answer()):
                 writer.write(data)
-        except (asyncio.IncompleteReadError, ConnectionError):
+        except asyncio.IncompleteReadError, ConnectionError:
             pass
         finally:
             writer.close()

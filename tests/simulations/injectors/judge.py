@@ -4,7 +4,7 @@ import json
 from dataclasses import dataclass, field
 from itertools import chain, permutations
 
-from tests.simulations.injectors.cases import Case
+lazy from tests.simulations.injectors.cases import Case
 
 LATE = 0.25
 """Seconds. The table's delays are always longer, and some other datagram is always faster."""

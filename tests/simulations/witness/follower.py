@@ -25,7 +25,7 @@ def answers(path):
             response = connection.getresponse()
             index = response.headers["X-Consul-Index"]
             yield json.load(response)
-        except (OSError, HTTPException):  # the agent is being killed with this program
+        except OSError, HTTPException:  # the agent is being killed with this program
             time.sleep(RETRY)
         finally:
             connection.close()

@@ -194,7 +194,7 @@ class Fleet:
                 break
         try:
             members = json.loads(process.log.read_text())["Members"]
-        except (ValueError, KeyError):
+        except ValueError, KeyError:
             members = {}  # the judge reports it
         return Survey(agent, at, status, members)
 

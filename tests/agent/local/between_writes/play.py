@@ -1,10 +1,10 @@
 """Plays a story in virtual time, and counts what really happened in it."""
 
 import asyncio
-from collections import Counter
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import NamedTuple
+lazy from collections import Counter
 
 from agent.local.anti_entropy.order import MAX_TOGETHER
 from agent.local.anti_entropy.schedule import FULL_INTERVAL

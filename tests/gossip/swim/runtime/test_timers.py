@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from gossip.swim.runtime.timers import COMPACT_ABOVE, Timers
 from tests.support import internals
@@ -10,10 +10,8 @@ from tests.support import internals
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-_T = TypeVar("_T")
 
-
-def noting(called: list[_T], value: _T) -> Callable[[float], None]:
+def noting[T](called: list[T], value: T) -> Callable[[float], None]:
     return lambda _now: called.append(value)
 
 

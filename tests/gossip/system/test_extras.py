@@ -8,8 +8,8 @@ import pytest
 
 from gossip.system.extras import EXTRAS, install_hint
 
-PACKAGES = "'matplotlib>=3.8' 'numpy>=1.26'"
-OPTIONS = "--with 'matplotlib>=3.8' --with 'numpy>=1.26'"
+PACKAGES = "'matplotlib>=3.11' 'numpy>=2.6'"
+OPTIONS = "--with 'matplotlib>=3.11' --with 'numpy>=2.6'"
 
 
 def test_the_packages_are_those_of_pyproject():

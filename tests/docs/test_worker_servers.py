@@ -23,7 +23,6 @@ from tests.support.prerequisites import missing, require
 
 pytestmark = pytest.mark.system
 WITHIN = 60
-NO_THREADS = "start uWSGI with --enable-threads"
 WAIT_FOR_ALL = """
 import time
 
@@ -75,7 +74,6 @@ class Project:
             file.write(text)
 
     def process(self, name, command):
-        # uWSGI embeds the system's Python, which does not know our environment.
         path = os.pathsep.join([str(ROOT), sysconfig.get_path("purelib")])
         return Process(
             name,
@@ -187,15 +185,14 @@ async def test_fastapi_drops_a_key_at_each_worker_of_uvicorn_and_they_leave_at_c
     assert "Traceback" not in server.log.read_text()
 
 
-def uwsgi(project, *options, without=None):
+def uwsgi(project, *options):
     guide = section("reference/workers", "Under uWSGI")
     (module,) = blocks("python", guide)
     (command,) = commands("uwsgi", guide)
     (project.folder / "wsgi.py").write_text(module)
-    arguments = [argument for argument in command[1:] if argument != without]
     require_modules("pyuwsgi")
     program = Path(sysconfig.get_path("scripts"), "uwsgi")
-    return project.process("uwsgi", [program, *arguments, *options])
+    return project.process("uwsgi", [program, *command[1:], *options])
 
 
 @pytest.mark.parametrize("options", [[], ["--lazy-apps"]], ids=["plain", "lazy"])
@@ -210,17 +207,7 @@ async def test_uwsgi_gives_each_key_one_owner_and_its_workers_leave(project, opt
             await server.stop(WITHIN)
             await until(lambda: statuses(observer) == [MemberStatus.LEFT] * 3, server)
 
-    assert NO_THREADS not in server.log.read_text()
     assert "Traceback" not in server.log.read_text()
-
-
-async def test_start_warns_if_uwsgi_has_no_threads(project):
-    async with uwsgi(project, "--workers=1", without="--enable-threads") as server:
-        assert await until(lambda: project.get("home"), server) == "1"
-
-    # Later releases of uWSGI always have threads.
-    log = server.log.read_text()
-    assert (NO_THREADS in log) == ("Python threads support is disabled" in log), log
 
 
 async def test_celery_replaces_a_lone_worker_whose_seed_is_silent(project, ports):

@@ -9,6 +9,8 @@ from __future__ import annotations
 import re
 from typing import Protocol
 
+lazy import re2
+
 from gossip.errors import GossipError
 
 __all__ = ["Budget", "Pattern", "PatternError", "compile_pattern", "cost_of", "searches"]
@@ -94,8 +96,6 @@ def compile_pattern(
 ) -> Pattern:
     """Compile an expression. Raise `PatternError` if it is invalid, too long or over budget."""
     (budget or Budget()).spend(pattern, longest=longest)
-    import re2  # noqa: PLC0415 - 3 MiB that most agents never need
-
     data = pattern.encode("utf-8", "surrogateescape")
     options = re2.Options()
     options.max_mem = _MEMORY

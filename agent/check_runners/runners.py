@@ -17,12 +17,12 @@ from agent.model.definitions import NOT_RUN
 from agent.model.entries import Status
 from agent.net.names import Names
 from gossip.system.tasks import Tasks
+lazy from agent.check_runners.probes import Probes
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from agent.check_runners.periodic import Probe
-    from agent.check_runners.probes import Probes
     from agent.forward.messages import Answer
     from agent.model.definitions import CheckDefinition
 
@@ -70,8 +70,6 @@ class Runners:
 
     @cached_property
     def _probes(self) -> Probes:
-        from agent.check_runners.probes import Probes  # noqa: PLC0415 - at first use
-
         return Probes(self._names, self.stats)
 
     async def close(self) -> None:

@@ -7,6 +7,8 @@ from agent.commands.support.client import ApiError, segment
 from agent.commands.support.requests import heading, with_next_step
 from agent.flags import Flag, UsageError
 from agent.join_advice import join_advice
+lazy from gossip.errors import ConfigError
+lazy from gossip.wire.invitation import refuse_invitation
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -54,9 +56,6 @@ def _check_addresses(addresses: Sequence[str]) -> None:
     line = "".join(addresses)  # a shell splits a wrapped invitation into several arguments
     if "invitation" not in line:
         return
-    from gossip.errors import ConfigError  # noqa: PLC0415 - the library slows the start
-    from gossip.wire.invitation import refuse_invitation  # noqa: PLC0415 - the same
-
     try:
         refuse_invitation(line)  # before any request, whose URL a proxy would log
     except ConfigError as error:

@@ -6,11 +6,16 @@ command. Another release's record is not run: the command lists what it stores, 
 
 from __future__ import annotations
 
+lazy from pathlib import Path
+
 from agent.commands.simulate import run_simulation
 from agent.commands.support.arguments import subcommand
 from agent.commands.support.base import HTTP_FLAGS, Command, CommandError
 from agent.commands.support.requests import heading
 from agent.flags import Flag, UsageError, as_argument
+lazy from gossip.errors import RecordError
+lazy from gossip.recording.record import Record
+lazy from gossip.system.files import write_private
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -45,10 +50,6 @@ def _replay(context: Context, file: str) -> int:
 
 def _save(context: Context, file: str) -> int:
     """Fetch the record and write it, readable only by its owner."""
-    from pathlib import Path  # noqa: PLC0415 - help and completion load this module too
-
-    from gossip.system.files import write_private  # noqa: PLC0415
-
     path = Path(file)
     query = {name: 1 for name in _OPTIONS if context.flags.on(name)}
     with heading("Error fetching the record"):
@@ -70,9 +71,6 @@ def _save(context: Context, file: str) -> int:
 
 def _shortcoming(data: bytes) -> str:
     """Return a warning if the record does not reach the present. Only the file tells."""
-    from gossip.errors import RecordError  # noqa: PLC0415 - help and completion load this module
-    from gossip.recording.record import Record  # noqa: PLC0415
-
     try:
         record = Record(data)
         if not record.paused:

@@ -7,6 +7,7 @@ from agent.commands.support.client import ApiError
 from agent.commands.support.requests import heading, own_name
 from agent.commands.support.servers import NOT_IN_WAN, is_client
 from agent.flags import Flag, UsageError
+lazy from gossip.serf.coordinates import Coordinate, distance, is_usable
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -14,7 +15,6 @@ if TYPE_CHECKING:
 
     from agent.commands.support.base import Context
     from agent.commands.support.client import Client, Response
-    from gossip.serf.coordinates import Coordinate
 
 __all__ = ["COMMAND"]
 
@@ -36,7 +36,7 @@ def run(context: Context) -> int:
         pools = _wan_pools(client) if wan else _lan_pools(client)
     first, second = (name.lower() for name in names)
     seconds = next(
-        (_distance(pool[first], pool[second]) for pool in pools if {first, second} <= pool.keys()),
+        (distance(pool[first], pool[second]) for pool in pools if {first, second} <= pool.keys()),
         None,
     )
     if seconds is None:
@@ -87,9 +87,6 @@ def _wan_pools(client: Client) -> list[dict[str, Coordinate]]:
 
 def _read(entry: Any, response: Response) -> tuple[str, Coordinate]:
     """Name and coordinate of one entry."""
-    # Imported late because it loads `dataclasses`, which earlier failures do not need.
-    from gossip.serf.coordinates import Coordinate, is_usable  # noqa: PLC0415
-
     try:
         coord = entry["Coord"]
         coordinate = Coordinate(
@@ -102,12 +99,6 @@ def _read(entry: Any, response: Response) -> tuple[str, Coordinate]:
     if not is_usable(coordinate):
         raise ApiError(f"the answer of {response.address} has an impossible coordinate of {name}")
     return name, coordinate
-
-
-def _distance(one: Coordinate, two: Coordinate) -> float:
-    from gossip.serf.coordinates import distance  # noqa: PLC0415 - see above
-
-    return distance(one, two)
 
 
 def _missing(names: list[str], pools: list[dict[str, Coordinate]], *, wan: bool) -> str:

@@ -9,6 +9,7 @@ from agent.commands.support.client import ApiError, segment
 from agent.commands.support.reading import host_port, worst_state
 from agent.commands.support.requests import heading, known, unknown
 from agent.flags import Flag, UsageError
+lazy from agent.config.files import DocumentError, read_document
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -173,8 +174,6 @@ def _from_file(path: str) -> list[dict[str, Any]]:
         raise CommandError(f"cannot read {path}: {error.strerror}") from None
     if len(data) > _MAX_FILE:
         raise CommandError(f"{path} exceeds the limit of {_MAX_FILE} bytes")
-    from agent.config.files import DocumentError, read_document  # noqa: PLC0415 - few commands need it
-
     try:
         document, _ = read_document(data, "json" if path.lower().endswith(".json") else "")
     except DocumentError as error:

@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+lazy import datetime as dt
+lazy from pathlib import Path
+
 from agent.commands.support.base import FORMAT, Command, CommandError
 from agent.flags import Flag, UsageError
+lazy from agent.tls.certificates import Authority, make_authority, make_certificate, save_new
+lazy from gossip.errors import GossipError
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
-    from pathlib import Path
 
     from agent.commands.support.base import Context
-    from agent.tls.certificates import Authority, Pair
+    from agent.tls.certificates import Pair
 
 __all__ = ["COMMAND"]
 
@@ -30,8 +34,6 @@ SERVER_WARNING = (
 
 def run(context: Context) -> int:
     """Run ``ca create`` or ``cert create``."""
-    from gossip.errors import GossipError  # noqa: PLC0415 - as slow as `cryptography`
-
     makers = {"ca create": _create_authority, "cert create": _create_certificate}
     make = makers.get(" ".join(context.args))
     if make is None:
@@ -51,10 +53,6 @@ def run(context: Context) -> int:
 
 
 def _create_authority(context: Context) -> tuple[Path, Path]:
-    from pathlib import Path  # noqa: PLC0415 - see `run`
-
-    from agent.tls.certificates import make_authority, save_new  # noqa: PLC0415
-
     if wrong := sorted(_FOR_CERTIFICATES & context.flags.values.keys()):
         raise UsageError([f"flag -{name}: is for `tls cert create`" for name in wrong])
     domain = _domain(context)
@@ -67,10 +65,6 @@ def _create_authority(context: Context) -> tuple[Path, Path]:
 
 
 def _create_certificate(context: Context) -> tuple[Path, Path]:
-    from pathlib import Path  # noqa: PLC0415 - see `run`
-
-    from agent.tls.certificates import Authority, make_certificate  # noqa: PLC0415
-
     flags = context.flags
     if flags.on("server") == flags.on("client"):
         raise UsageError(["give either -server or -client"])
@@ -103,8 +97,6 @@ def _create_certificate(context: Context) -> tuple[Path, Path]:
 
 def _save(pair: Pair, prefix: str) -> tuple[Path, Path]:
     """Write both files under the first number that is free."""
-    from agent.tls.certificates import save_new  # noqa: PLC0415 - see `run`
-
     for certificate, key in _names(prefix):
         if certificate.exists() or key.exists():
             continue
@@ -117,15 +109,11 @@ def _save(pair: Pair, prefix: str) -> tuple[Path, Path]:
 
 
 def _names(prefix: str) -> Iterator[tuple[Path, Path]]:
-    from pathlib import Path  # noqa: PLC0415 - see `run`
-
     for number in range(MAX_NUMBER):
         yield Path(f"{prefix}-{number}.pem"), Path(f"{prefix}-{number}-key.pem")
 
 
 def _note_end(context: Context, authority: Authority, days: int) -> None:
-    import datetime as dt  # noqa: PLC0415 - see `run`
-
     end = authority.certificate.not_valid_after_utc
     own_end = dt.datetime.now(dt.UTC) + dt.timedelta(days=days)
     if end < own_end:

@@ -14,6 +14,7 @@ from agent.config.dns import is_domain
 from agent.config.settings import DECLARED, AgentSettings
 from agent.model.secrets import secrets_in
 from gossip.wire.keyring import decode_key
+lazy from agent.model.watches import event_handler_plans
 
 if TYPE_CHECKING:
     from agent.model.watches import Plan
@@ -110,8 +111,6 @@ class UncheckedConfig(AgentSettings):
         """`watches`, plus the watches that implement `event_handlers`."""
         if not self.event_handlers:
             return self.watches
-        from agent.model.watches import event_handler_plans  # noqa: PLC0415 - often off
-
         timeout = self.event_handler_timeout
         plans = (event_handler_plans(entry, timeout) for entry in self.event_handlers)
         return (*self.watches, *chain.from_iterable(plans))

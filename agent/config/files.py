@@ -6,6 +6,7 @@ import json
 from typing import TYPE_CHECKING, Any
 
 from gossip.system.texts import decode_text
+lazy from agent.config.hcl import HclError, parse_hcl
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -99,8 +100,6 @@ def _parse_json(text: str) -> tuple[dict[str, Any], list[str]]:
 
 
 def _parse_hcl(text: str) -> tuple[dict[str, Any], list[str]]:
-    from agent.config.hcl import HclError, parse_hcl  # noqa: PLC0415 - only where a file needs it
-
     try:
         return parse_hcl(text, exponents=True)
     except HclError as error:

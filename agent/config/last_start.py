@@ -11,11 +11,14 @@ import os
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+lazy from gossip.api.directory.owner import Owner
+lazy from gossip.serf.snapshot import mentioned_members
+lazy from gossip.system.record_file import intact_records
+
 if TYPE_CHECKING:
     from pathlib import Path
 
     from agent.config.schema import AgentConfig
-    from gossip.api.directory.owner import Owner
 
 __all__ = ["former_peers", "has_wan_files", "last_owner"]
 
@@ -24,9 +27,6 @@ def last_owner(config: AgentConfig, pool: str) -> Owner | None:
     """Return the record of the last start of pool ``local`` (LAN) or ``remote`` (WAN)."""
     if not (content := _content(config.owner_path(pool))):
         return None
-    from gossip.api.directory.owner import Owner  # noqa: PLC0415
-    from gossip.system.record_file import intact_records  # noqa: PLC0415
-
     with suppress(OSError, IndexError):
         return intact_records(content, Owner)[-1]
     return None
@@ -47,8 +47,6 @@ def former_peers(config: AgentConfig) -> list[str]:
     for pool, suffix in (("local", ""), ("remote", f".{config.datacenter}")):
         if not (content := _content(config.snapshot_path(pool))):
             continue
-        from gossip.serf.snapshot import mentioned_members  # noqa: PLC0415
-
         peers = mentioned_members(content)
         own = peers.pop(config.node_name + suffix, None)
         if owner := last_owner(config, pool):  # a container has a new name after each replacement

@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from gossip.errors import ConfigError
+lazy from agent.config.etcd import EtcdSettings, parse_members
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from agent.config.derived import UncheckedConfig
-    from agent.config.etcd import EtcdSettings
 
 __all__ = ["STORE_FILES", "etcd_settings", "store_problems"]
 
@@ -20,8 +20,6 @@ STORE_FILES = ("store_ca_file", "store_cert_file", "store_key_file")
 
 def etcd_settings(config: UncheckedConfig) -> EtcdSettings:
     """Return the settings for the etcd engine."""
-    from agent.config.etcd import EtcdSettings  # noqa: PLC0415 - only with etcd
-
     return EtcdSettings(
         config.store,
         config.datacenter,
@@ -50,8 +48,6 @@ def store_problems(config: UncheckedConfig) -> Iterator[tuple[str, str]]:
             yield key, f"needs {needed}"
     if not config.store:
         return
-    from agent.config.etcd import parse_members  # noqa: PLC0415 - only with etcd
-
     try:
         parse_members(config.store)
     except ConfigError as error:

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from agent.secrets.credentials import credentials
 from agent.secrets.in_urls import url_secrets
+lazy from agent.model.watches import HttpHandler
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -32,8 +33,6 @@ def secrets_in(
         yield from credentials((k, v) for k, values in check.headers.items() for v in values)
         yield from url_secrets(check.url)
     for plan in watches:
-        from agent.model.watches import HttpHandler  # noqa: PLC0415 - loaded if there is a plan
-
         yield plan.token
         if isinstance(plan.handler, HttpHandler):
             yield from credentials(plan.handler.headers)

@@ -12,18 +12,19 @@ from agent.monitoring.metrics.measurements import Measurements
 from agent.monitoring.server_maintenance import ServerMaintenance
 from gossip.system.stops import run_steps
 from gossip.system.tasks import Tasks
+lazy from agent.monitoring.feed import Feed
+lazy from agent.monitoring.inquiries import Inquiries
+lazy from agent.monitoring.notifications.notifier import Notifier
+lazy from agent.monitoring.survey import Survey
+lazy from agent.tls.contexts import expiry_remarks
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from agent.agent import Agent
-    from agent.monitoring.feed import Feed
     from agent.monitoring.incidents.incident import Incident
-    from agent.monitoring.inquiries import Inquiries
     from agent.monitoring.member_texts import MemberTexts
     from agent.monitoring.metrics.reporter import Reporter
-    from agent.monitoring.notifications.notifier import Notifier
-    from agent.monitoring.survey import Survey
     from agent.tls.etcd import EtcdCertificates
     from agent.watches.watcher import Watches
     from gossip.api.handlers.holdup import Holdup
@@ -83,8 +84,6 @@ class Monitor:
             ends |= self._etcd_certificates.current.ends
         if not ends:
             return []
-        from agent.tls.contexts import expiry_remarks  # noqa: PLC0415 - only with certificates
-
         return expiry_remarks(ends)
 
     @property
@@ -139,8 +138,6 @@ class Monitor:
     async def follow_receivers(self) -> None:
         """Notify the configured receivers. Call it after a reload."""
         if self._notifier is None and self.agent.config.notify:
-            from agent.monitoring.notifications.notifier import Notifier  # noqa: PLC0415 - often off
-
             self._notifier = Notifier(self.agent, self.incidents, self.metrics.notifications)
         if self._notifier is not None:
             await self._notifier.follow()
@@ -148,8 +145,6 @@ class Monitor:
     @cached_property
     def survey(self) -> Survey:
         """The reports for the overview."""
-        from agent.monitoring.survey import Survey  # noqa: PLC0415 - at first use
-
         return Survey(
             self.agent,
             self._tasks,
@@ -160,15 +155,11 @@ class Monitor:
     @cached_property
     def inquiries(self) -> Inquiries:
         """The questions to single members for their explanations."""
-        from agent.monitoring.inquiries import Inquiries  # noqa: PLC0415 - at first use
-
         return Inquiries(self._tasks)
 
     @cached_property
     def feeds(self) -> dict[str, Feed]:
         """What the streams of a pool share, by the pool's name."""
-        from agent.monitoring.feed import Feed  # noqa: PLC0415 - at first use
-
         return {pool.name: Feed(self.agent, pool, self, self._tasks) for pool in self.agent.pools}
 
     async def close(self) -> None:

@@ -16,6 +16,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+lazy from cryptography import x509
+
 from agent.net.tls import ca_expiry, make_context, order_problem, split_pem
 from agent.tls.verification import server_name
 from gossip.errors import ConfigError
@@ -252,8 +254,6 @@ def _end(path: Path, text: str) -> dt.datetime:
     # OpenSSL reads CAs, because cryptography objects to the serial number 0 of some public ones.
     if (certificates := split_pem(text)) and (end := ca_expiry(certificates[0])):
         return dt.datetime.fromtimestamp(end, dt.UTC)
-    from cryptography import x509  # noqa: PLC0415 - large and slow to import
-
     try:
         return x509.load_pem_x509_certificate(text.encode()).not_valid_after_utc
     except ValueError:

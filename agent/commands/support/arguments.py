@@ -8,6 +8,7 @@ import sys
 from agent.commands.support.base import CommandError
 from agent.flags import UsageError
 from agent.secrets.in_flags import STDIN
+lazy from gossip.system.texts import decode_text
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -70,8 +71,6 @@ def read_data(context: Context, argument: str, limit: int | None = MAX_INPUT) ->
 
 def read_text(context: Context, argument: str, limit: int | None = MAX_INPUT) -> str:
     """Like `read_data`, for text in UTF-8 or UTF-16 with any line endings."""
-    from gossip.system.texts import decode_text  # noqa: PLC0415 - keeps `gossip` out of short commands
-
     try:
         return decode_text(read_data(context, argument, limit))
     except ValueError as error:

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from agent.net.tls import make_context, order_problem, split_pem
+lazy from gossip.system.texts import decode_text
 
 if TYPE_CHECKING:
     import socket
@@ -58,8 +59,6 @@ def _trust(context: ssl.SSLContext, path: str) -> None:
     try:
         context.load_verify_locations(path)
     except ssl.SSLError as error:
-        from gossip.system.texts import decode_text  # noqa: PLC0415 - seldom needed
-
         try:
             data = Path(path).read_bytes() if Path(path).is_file() else b""  # a pipe is used up
             context.load_verify_locations(cadata="\n".join(split_pem(decode_text(data))))

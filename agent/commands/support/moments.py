@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+lazy from datetime import datetime, timedelta
+
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -15,8 +17,6 @@ def local_moment(stamp: object) -> str:
 
     A missing or malformed timestamp gives ``-``.
     """
-    from datetime import datetime  # noqa: PLC0415 - it slows the start of a command
-
     try:
         moment = datetime.fromisoformat(str(stamp)).astimezone()
     except ValueError, OverflowError, OSError:
@@ -27,8 +27,6 @@ def local_moment(stamp: object) -> str:
 
 def spoken_moment(stamp: object) -> str:
     """Like `local_moment`, to the minute and for people: ``12:04`` or ``yesterday 17:30``."""
-    from datetime import datetime, timedelta  # noqa: PLC0415 - it slows the start of a command
-
     day, _, time = local_moment(stamp).rpartition("T")
     if day == f"{datetime.now().astimezone() - timedelta(days=1):%Y-%m-%d}":
         day = "yesterday"
@@ -46,8 +44,6 @@ def absence_notes(overview: Mapping[str, Any]) -> dict[str, str]:
 
 def length_of(entry: Mapping[str, object]) -> str:
     """Return how long an entry of the history lasted, in two units at most; ``-`` if malformed."""
-    from datetime import datetime  # noqa: PLC0415 - it slows the start of a command
-
     if entry["End"] is None:
         return "ongoing"
     try:

@@ -8,6 +8,7 @@ import time
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
+lazy import platform
 
 from agent.http.access import reads
 from agent.http.endpoint import Call, Methods, Reply, Route
@@ -84,8 +85,6 @@ def _blocks(text: str) -> Iterator[dict[str, str]]:
 
 
 def _system() -> dict[str, Any]:
-    import platform  # noqa: PLC0415 - few agents are ever asked
-
     uptime = int(float(Path("/proc/uptime").read_text(encoding="ascii").split()[0]))
     release: dict[str, str] = {}
     with suppress(OSError):

@@ -7,6 +7,7 @@ from functools import partial
 from agent.http.access import own_node, reads
 from agent.http.api.autopilot import check_servers
 from agent.http.endpoint import Call, Methods, Reply, Route
+lazy from agent.monitoring.metrics.reporter import Reporter
 
 __all__ = ["routes"]
 
@@ -22,8 +23,6 @@ async def metrics(call: Call) -> Reply:
     """Report the metrics as JSON, or with ``?format=prometheus`` in Prometheus's text format."""
     monitor = call.monitor
     if monitor.reporter is None:
-        from agent.monitoring.metrics.reporter import Reporter  # noqa: PLC0415 - only if scraped
-
         monitor.reporter = Reporter(call.agent, monitor.metrics, partial(check_servers, monitor))
     if call.get("format") == "prometheus":
         text = await monitor.reporter.text(call.rights)

@@ -20,6 +20,7 @@ from agent.monitoring.incidents.entry import LONE_START, MAX_MEMBERS
 from agent.monitoring.incidents.incident import Ending, Kind
 from gossip.events import MemberStatus
 from gossip.swim.evidence import State
+lazy from agent.monitoring import reach
 
 if TYPE_CHECKING:
     from agent.monitoring.incidents.entry import Entry
@@ -89,8 +90,6 @@ class LoneStart:
 
     def _explanation(self) -> tuple[str, str] | None:
         """Return the reason and the next step of the overview."""
-        from agent.monitoring import reach  # noqa: PLC0415 - few agents are ever locked out
-
         pool = self._pool
         if (finding := reach.Reach(pool, pool.history.census()).finding) is None:
             return None

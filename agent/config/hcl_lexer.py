@@ -2,9 +2,6 @@
 
 ACL rules arrive over HTTP, so time and memory must stay linear for any text. They are also stored
 as text and parsed again after an upgrade, so reading a text differently changes a token's rights.
-
-The patterns have no possessive quantifiers (``*+``). Those are faulty in Python 3.11.2, where an
-unclosed comment could then hide the rest of the text.
 """
 
 from __future__ import annotations

@@ -40,7 +40,6 @@ TCP_TIMEOUT = 10.0
 """Seconds for a TCP client to send its next query, and to get and read an answer."""
 
 _FREE_PORT_ATTEMPTS = 16
-_IP_PKTINFO = 8  # Linux's number, which `socket` has only from Python 3.12
 _Ancillary = list[tuple[int, int, bytes]]
 
 
@@ -202,7 +201,7 @@ def _bind(ip: str, port: int, *, v6_only: bool) -> tuple[socket.socket, socket.s
         if ip == "::":
             udp.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_RECVPKTINFO, 1)
         elif ip == "0.0.0.0":  # noqa: S104 - compared with, not bound to
-            udp.setsockopt(socket.IPPROTO_IP, _IP_PKTINFO, 1)
+            udp.setsockopt(socket.IPPROTO_IP, socket.IP_PKTINFO, 1)
         return udp, tcp
 
 

@@ -61,7 +61,7 @@ def make_context(
     """Return a context without certificates. Without `verify`, a client accepts any server."""
     context = _Context(protocol)
     # As in Go and curl, a chain may end at any trusted certificate, such as an intermediate CA.
-    # Python's defaults vary: since 3.13 they add VERIFY_X509_STRICT, which rejects a CA made by a
+    # Python's default context adds VERIFY_X509_STRICT, which rejects a CA made by a
     # plain `openssl req -x509`. `apprise_child` repeats these flags.
     context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
     if not verify:

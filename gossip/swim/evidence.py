@@ -120,16 +120,11 @@ class Change:
         """Whether this process learned of a failure that it did not witness."""
         return self.before is State.NONE and self.after is State.FAILED
 
-
-def _restore_change(change: Change, state: list[object]) -> None:
-    """Set the fields of an unpickled change. Earlier releases lack the last ones."""
-    for index, field in enumerate(fields(change)):
-        value = state[index] if index < len(state) else field.default
-        object.__setattr__(change, field.name, value)
-
-
-# Not in the class, where `dataclass` would replace it before Python 3.11.4.
-Change.__setstate__ = _restore_change  # type: ignore[attr-defined]
+    def __setstate__(self, state: list[object]) -> None:
+        """Set the fields of an unpickled change. Earlier releases lack the last ones."""
+        for index, field in enumerate(fields(self)):
+            value = state[index] if index < len(state) else field.default
+            object.__setattr__(self, field.name, value)
 
 
 @dataclass(slots=True, frozen=True)

@@ -15,9 +15,6 @@ from typing import Any
 
 __all__ = ["FilteredError", "PortClosedError", "connect"]
 
-_RECVERR = {socket.AF_INET: (socket.IPPROTO_IP, 11), socket.AF_INET6: (socket.IPPROTO_IPV6, 25)}
-"""Linux's IP_RECVERR and IPV6_RECVERR, which Python 3.11 does not name."""
-
 
 class PortClosedError(ConnectionRefusedError):
     """The connection was refused by a reset."""
@@ -68,8 +65,9 @@ async def _connect(sock: socket.socket, address: tuple[Any, ...]) -> int:
 def _queue_errors(sock: socket.socket, *, enabled: bool) -> bool:
     """Switch the error queue, and return whether the system has one."""
     try:
-        for family in {socket.AF_INET, sock.family}:  # an IPv6 socket may carry IPv4
-            sock.setsockopt(*_RECVERR[family], enabled)
+        sock.setsockopt(socket.IPPROTO_IP, socket.IP_RECVERR, enabled)  # IPv6 may carry IPv4 too
+        if sock.family == socket.AF_INET6:
+            sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_RECVERR, enabled)
     except OSError:
         return False
     return True

@@ -21,8 +21,7 @@ There is no last wait if the first has reached the limit. Step 3 happens even wi
 ``exit_timeout`` of 0 or after Ctrl-C, and adds 5 s if the handler of an event or call hangs. At
 Ctrl-C, Python prints a harmless traceback from ``threading._shutdown``.
 
-A `ThreadPoolExecutor` takes no more work during the waits. Python 3.12 starts no thread during the
-last wait, and before 3.12.3 none during the first.
+A `ThreadPoolExecutor` takes no more work during the waits.
 """
 
 from __future__ import annotations
@@ -144,7 +143,7 @@ def _main_has_returned() -> None:
     # In a thread, because others may serve for days yet, or wait for the main thread's end.
     try:
         threading.Thread(target=_after_other_threads, name="gossip-exit", daemon=False).start()
-    except RuntimeError:  # Python 3.12.0 to 3.12.2 start no thread from here on
+    except RuntimeError:  # the system's limit of threads
         _first_wait()
 
 

@@ -63,7 +63,7 @@ class DaemonThreads(ThreadPoolExecutor):
         name = f"{self._name}_{self._started}"
         try:
             threading.Thread(target=self._work, name=name, daemon=True).start()
-        except RuntimeError:  # the system's limit, or Python 3.12 during its exit
+        except RuntimeError:  # the system's limit of threads
             if not self._started:
                 raise
         else:

@@ -6,14 +6,12 @@ import pytest
 
 
 def pytest_addoption(parser):
-    parser.addoption("--eager-tasks", action="store_true", help="needs Python 3.12 or later")
+    parser.addoption("--eager-tasks", action="store_true", help="start tasks eagerly")
 
 
 def pytest_configure(config):
     if not config.getoption("eager_tasks"):
         return
-    if not hasattr(asyncio, "eager_task_factory"):
-        raise pytest.UsageError("--eager-tasks needs Python 3.12 or later")
     plain_init = asyncio.BaseEventLoop.__init__
 
     def eager_init(loop):

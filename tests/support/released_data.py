@@ -67,14 +67,7 @@ def versions_with(archive):
 def unpack(version, archive, folder):
     """Put the content of an archive into `folder`, with its modes, and return `folder`."""
     with tarfile.open(DATA / f"agent-{version}" / archive) as files:
-        # `extractall` warns without a filter on Python 3.12, and accepts none before 3.11.4.
-        for member in files:
-            path = folder / member.name
-            if member.isdir():
-                path.mkdir()
-            else:
-                path.write_bytes(files.extractfile(member).read())
-            path.chmod(member.mode)
+        files.extractall(folder, filter="fully_trusted")  # noqa: S202 - ours; other filters change modes
     return folder
 
 

@@ -19,12 +19,5 @@ ARCHIVES = ROOT / "tests/data/folders-0.9.3"
 def unpack(name, folder):
     """Put the content of a stored folder into `folder`, and return `folder`."""
     with tarfile.open(ARCHIVES / f"{name}.tar.gz") as archive:
-        # `extractall` warns without a filter on Python 3.12, and accepts none before 3.11.4.
-        for member in archive:
-            path = folder / member.name
-            if member.isdir():
-                path.mkdir(exist_ok=True)
-            else:
-                path.write_bytes(archive.extractfile(member).read())
-            path.chmod(member.mode)
+        archive.extractall(folder, filter="fully_trusted")  # noqa: S202 - ours; other filters change modes
     return folder

@@ -1,4 +1,4 @@
-"""Float arithmetic that gives the same bits on every version of Python."""
+"""Float arithmetic with a fixed order of operations, on which seeds and flight records depend."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ __all__ = ["plain_sum"]
 
 
 def plain_sum(numbers: Iterable[float]) -> float:
-    """Add from left to right, as `sum` does in Python 3.11.
+    """Add from left to right, and round after each addition.
 
-    Later versions compensate for rounding, which would change a seed's history and a replay.
+    The built-in `sum` compensates for rounding, which would change a seed's history and a replay.
     """
     return reduce(add, numbers, 0.0)

@@ -9,7 +9,6 @@ from gossip import Cluster, Config, JoinError, MemberUnavailableError
 from gossip.system import dialing
 from gossip.system.machine import Machine
 from gossip.system.sockets import bound_socket
-from tests.support import internals
 from tests.support.own_network import run_in_own_network
 from tests.support.prerequisites import require_tun
 from tests.support.resets import ResettingServer
@@ -24,9 +23,7 @@ async def test_a_closed_port_is_recognised(host):
 
 
 async def test_without_an_error_queue_the_cause_stays_unknown(monkeypatch):
-    monkeypatch.setitem(
-        internals.recverr_options(dialing), socket.AF_INET, (socket.IPPROTO_IP, 9999)
-    )
+    monkeypatch.setattr(socket, "IP_RECVERR", 9999)
 
     with (
         bound_socket(socket.SOCK_STREAM, "127.0.0.1", 0) as closed,

@@ -82,8 +82,7 @@ def test_an_open_cluster_serves_its_handler_before_the_atexit_functions():
     text = """
         def job(_):
             work()
-            if not (3, 12) <= sys.version_info < (3, 12, 3):
-                threading.Thread(target=int).start()
+            threading.Thread(target=int).start()
             print(cluster.fire("done") > 0)
 
         cluster = busy(job)
@@ -188,9 +187,7 @@ def test_the_exit_waits_for_a_handler_that_began_after_the_main_thread():
     text = """
         cluster = SyncCluster(CONFIG)
         cluster.on_query("job", work)
-        cluster.on_query("warm", lambda _: None)
         cluster.start()
-        cluster.ask("a", "warm")  # Python 3.12 could start no thread later
 
         @atexit.register
         def late():

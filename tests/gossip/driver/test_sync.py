@@ -200,7 +200,7 @@ def test_use_after_fork_raises_with_advice() -> None:
         START
         + """
 import warnings
-warnings.filterwarnings("ignore", "This process .* is multi-threaded")  # since Python 3.12
+warnings.filterwarnings("ignore", "This process .* is multi-threaded")
 cluster.start()
 if (child := os.fork()) == 0:
     try:

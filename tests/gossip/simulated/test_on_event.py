@@ -187,7 +187,7 @@ async def test_a_failed_task_group_does_not_end_the_handler(web):
         raise ValueError
 
     async def handle(_event):
-        async with asyncio.TaskGroup() as group:  # before Python 3.13, its task stays `cancelling`
+        async with asyncio.TaskGroup() as group:
             group.create_task(fail())
 
     web.new().on_event("deploy", handle)

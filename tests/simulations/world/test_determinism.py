@@ -96,5 +96,5 @@ print(digest(3))
 
 @pytest.mark.slow
 def test_g05_a_seed_has_one_history_on_every_version_of_python() -> None:
-    """`make newest` runs this too. A change of the protocol needs a new hash, from Python 3.11."""
+    """Only a change of the protocol may need a new hash."""
     assert run_seed(0, 0.5).digest == "c255a552decb00af910a8385c35c32d5"

@@ -22,7 +22,8 @@ LINUX_NAMES = {
     " posix_fadvise eventfd memfd_create unshare setns O_PATH O_TMPFILE getresuid setresuid"
     " getxattr waitid getrandom splice",
     socket: "AF_NETLINK AF_PACKET SOCK_NONBLOCK SOCK_CLOEXEC MSG_ERRQUEUE MSG_MORE TCP_KEEPIDLE"
-    " TCP_USER_TIMEOUT TCP_INFO TCP_QUICKACK TCP_CORK SO_PEERCRED SO_DOMAIN SO_PROTOCOL IP_RECVERR",
+    " TCP_USER_TIMEOUT TCP_INFO TCP_QUICKACK TCP_CORK SO_PEERCRED SO_DOMAIN SO_PROTOCOL IP_RECVERR"
+    " IPV6_RECVERR",
     time: "CLOCK_BOOTTIME CLOCK_TAI pthread_getcpuclockid",
     signal: "SIGRTMIN SIGRTMAX SIGPWR pidfd_send_signal sigtimedwait sigwaitinfo",
     resource: "prlimit RUSAGE_THREAD",
@@ -103,7 +104,7 @@ for module, names in LINUX_NAMES.items():
         vars(module).pop(name, None)
         if name in getattr(module, "__all__", ()):
             module.__all__.remove(name)
-os.process_cpu_count = os.cpu_count  # since Python 3.13, it would call sched_getaffinity
+os.process_cpu_count = os.cpu_count  # it would call sched_getaffinity
 selectors.DefaultSelector = selectors.PollSelector
 sys.addaudithook(audit)
 guard(os, "stat", hide_linux_files)

@@ -1,14 +1,19 @@
 #!/bin/sh
-# Makes the files of a stand-in for python:3.11-slim, because the tests use no container registry.
+# Makes the files of a stand-in for python:3.15-slim, because the tests use no container registry.
 # Usage: base.sh FOLDER
 #
-# The stand-in is Debian 12 with Debian's Python. Like the real image, it lacks iproute2, apt's lists
-# and bytecode, so the Dockerfile must provide them. Its only source for apt is the folder /packages.
+# The stand-in is Debian 12 with conda-forge's Python in /usr/local. Like the real image, it lacks
+# iproute2, apt's lists and bytecode, so the Dockerfile must provide them. Its only source for apt is
+# the folder /packages.
 set -eu
 base=$1
 
-debootstrap --variant=minbase --include=python3-venv bookworm "$base" ${MIRROR:+"$MIRROR"}
-ln -s /usr/bin/python3 "$base/usr/local/bin/python"
+debootstrap --variant=minbase bookworm "$base" ${MIRROR:+"$MIRROR"}
+# With hard links, a change to the stand-in would also change micromamba's cache.
+micromamba create --yes --quiet --always-copy --prefix "$base/python" --relocate-prefix /usr/local \
+    --channel conda-forge python=3.15
+cp --archive "$base/python/." "$base/usr/local"
+rm -r "$base/python"
 find "$base/usr" -name '*.pyc' -delete
 
 # debootstrap leaves the mirror's list, so the host's apt can choose what the stand-in lacks.

@@ -4,7 +4,6 @@ import json
 import re
 import shlex
 import shutil
-import subprocess
 import sys
 from contextlib import AsyncExitStack
 
@@ -13,9 +12,9 @@ import pytest
 from simulations.local.http_requests import request
 from simulations.local.process import Process
 from simulations.local.wait import eventually
-from simulations.peers.release import LAST_RELEASE
 from tests import ROOT
 from tests.docs.docker.engine import (
+    BASE_IMAGE,
     BUILD,
     address_of,
     copy_checkout,
@@ -23,6 +22,7 @@ from tests.docs.docker.engine import (
     log_of,
     remove_containers,
     shell,
+    unpack_previous_release,
 )
 from tests.support.pages import blocks, section
 
@@ -79,7 +79,7 @@ def test_a_process_in_the_image_compiles_nothing():
         log = shell(f"docker run --rm --entrypoint=python {image} -vc 'import {module}' 2>&1")
         return re.findall(r"code object from (\S+\.py)$", log, re.MULTILINE)
 
-    assert compiled("python:3.11-slim", "http.client")
+    assert compiled(BASE_IMAGE, "http.client")
     assert compiled("gossip-agent", "agent.daemon.run") == []
 
 
@@ -155,7 +155,7 @@ def test_the_builder_gets_no_key_and_no_environment(tmp_path):
     for name in private:
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).touch()
-    (tmp_path / "Dockerfile").write_text("FROM python:3.11-slim\nCOPY . /context\n")
+    (tmp_path / "Dockerfile").write_text(f"FROM {BASE_IMAGE}\nCOPY . /context\n")
 
     shell("docker build -t context .", tmp_path)
 
@@ -260,10 +260,7 @@ async def test_a_compose_pool_survives_a_kill_a_stop_and_exchanged_addresses(che
 @pytest.fixture
 def old_checkout(tmp_path, checkout):
     """The previous release's files. Its image has the same name, so today's is restored afterwards."""
-    archive = subprocess.check_output(["git", "archive", LAST_RELEASE], cwd=ROOT)
-    subprocess.run(["tar", "-x", "-C", tmp_path], input=archive, check=True)
-    shutil.copy(checkout / "constraints.txt", tmp_path)  # the stand-in has only these versions
-    yield tmp_path
+    yield unpack_previous_release(tmp_path)
     shell(BUILD, checkout)
 
 

@@ -3,17 +3,21 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import subprocess
 from pathlib import Path
 
 import pytest
 
+from simulations.peers.release import LAST_RELEASE
 from tests import ROOT
 from tests.support.pages import blocks, page
 
 CLIENT = Path("/run/gossip-docker")
 """The engine's socket and the client's configuration. It exists only in the engine's namespaces."""
+BASE_IMAGE = "python:3.15-slim"
+"""The name under which `engine.sh` imports the stand-in."""
 BUILD = blocks("sh", page("guide/containers"))[0]
 
 
@@ -54,6 +58,16 @@ def copy_checkout(folder: Path) -> Path:
         if (ROOT / name).is_file():
             (folder / name).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(ROOT / name, folder / name)
+    return folder
+
+
+def unpack_previous_release(folder: Path) -> Path:
+    """Unpack it with today's base image and dependencies, because the engine has no others."""
+    archive = subprocess.check_output(["git", "archive", LAST_RELEASE], cwd=ROOT)
+    subprocess.run(["tar", "-x", "-C", folder], input=archive, check=True)
+    shutil.copy(ROOT / "constraints.txt", folder)
+    dockerfile = folder / "docs/examples/Dockerfile"
+    dockerfile.write_text(re.sub(r"FROM python:\S+", f"FROM {BASE_IMAGE}", dockerfile.read_text()))
     return folder
 
 

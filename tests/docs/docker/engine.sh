@@ -44,7 +44,7 @@ done
 
 tar -C "$cache/base" -c . | isolated docker import \
     -c "ENV PATH=/usr/local/bin:/usr/local/sbin:/usr/sbin:/usr/bin:/sbin:/bin" \
-    -c "ENV PIP_NO_INDEX=1 PIP_FIND_LINKS=/wheels" - python:3.11-slim >/dev/null
+    -c "ENV PIP_NO_INDEX=1 PIP_FIND_LINKS=/wheels" - python:3.15-slim >/dev/null
 
 # Not exec: process 1 must collect the orphans of the engine.
 GOSSIP_TESTS_OWN_NETWORK=1 "$@" || exit $?

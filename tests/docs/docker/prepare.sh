@@ -18,6 +18,6 @@ fi
 
 # The wheels must suit the image's Python and C library, not the host's.
 "$python" -m pip download --quiet --disable-pip-version-check --dest "$cache/base/wheels" \
-    --only-binary=:all: --python-version=3.11 \
+    --only-binary=:all: --python-version=3.15 \
     --platform="manylinux_2_28_$(uname -m)" --platform="manylinux2014_$(uname -m)" \
     -c constraints.txt '.[speed]' setuptools

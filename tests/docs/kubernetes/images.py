@@ -4,22 +4,25 @@ The saved files stand in for a registry, so the manifests apply with the names t
 """
 
 import re
-import shutil
-import subprocess
 import sys
 import tempfile
 from pathlib import Path
 
 from agent.version import VERSION
 from simulations.peers.release import LAST_RELEASE
-from tests import ROOT
-from tests.docs.docker.engine import BUILD, copy_checkout, shell
+from tests.docs.docker.engine import (
+    BASE_IMAGE,
+    BUILD,
+    copy_checkout,
+    shell,
+    unpack_previous_release,
+)
 
 IMAGE = f"registry.example.com/gossip-agent:{VERSION}"
 PAUSE_IMAGE = "registry.example.com/pause:1"
 """It holds the namespaces of each pod. `config/containerd.toml` names it."""
-PAUSE_DOCKERFILE = """
-FROM python:3.11-slim
+PAUSE_DOCKERFILE = f"""
+FROM {BASE_IMAGE}
 USER 65535:65535
 ENTRYPOINT ["sh", "-c", "trap exit TERM; sleep infinity & wait"]
 """
@@ -37,9 +40,7 @@ def build_current(folder: Path, file: Path) -> None:
 
 
 def build_old(folder: Path, file: Path) -> None:
-    archive = subprocess.check_output(["git", "archive", LAST_RELEASE], cwd=ROOT)
-    subprocess.run(["tar", "-x", "-C", folder], input=archive, check=True)
-    shutil.copy(ROOT / "constraints.txt", folder)  # the stand-in has only these versions
+    unpack_previous_release(folder)
     manifest = (folder / "docs/examples/kubernetes.yaml").read_text()
     (image,) = re.findall(r"image: (\S+)", manifest)
     shell(f"{BUILD}docker tag gossip-agent {image}", folder)

@@ -35,15 +35,22 @@ jobs:
         run: |
           apt-get update
           apt-get install -y --no-install-recommends \
-            bzip2 ca-certificates curl git iproute2 make nodejs npm openssl procps python3-venv systemd
-      - uses: actions/checkout@v4
+            bzip2 ca-certificates curl git iproute2 make openssl procps systemd
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
           fetch-depth: 0 # tests unpack an earlier release
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: mamba-org/setup-micromamba@v2 # for the newest Python in quick, and Nomad in the others
+      - uses: mamba-org/setup-micromamba@v3 # for the next step, and for Nomad
         with:
           init-shell: none
+      - name: Install Python and Node.js, which are too old in Debian
+        # Outside root's home, because the quick tier runs as nobody.
+        run: |
+          micromamba create --yes --quiet --prefix /opt/languages --channel conda-forge python=3.15 nodejs=26
+          for program in python3 python3.15 node npm; do
+            ln -s "/opt/languages/bin/$program" /usr/local/bin/
+          done
       - name: Give the night its own seeds
         if: github.event_name == 'schedule'
         run: echo "SEED_SHIFT=$(date -u +%Y%m%d)" >>"$GITHUB_ENV"

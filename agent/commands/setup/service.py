@@ -307,7 +307,8 @@ def _check_program() -> None:
             f"{_log(unit, now) or job.stdout}"
             "Install gossip-agent and its Python outside home directories and /tmp, "
             "readable by all (umask 022). For example:\n"
-            "  sudo PIPX_HOME=/opt/pipx PIPX_BIN_DIR=/usr/local/bin pipx install gossip_agent-*.whl"
+            "  sudo PIPX_HOME=/opt/pipx PIPX_BIN_DIR=/usr/local/bin "
+            "pipx install --python python3.15 gossip_agent-*.whl"
         )
 
 

@@ -7,7 +7,7 @@ cache=$(realpath -m "$2")
 shift 2
 
 [ "$(id -u)" = 0 ] || { echo "make test-systemd needs root" >&2; exit 1; }
-for program in debootstrap systemd-nspawn git ip nsenter pgrep unshare; do
+for program in debootstrap systemd-nspawn git ip micromamba nsenter pgrep unshare; do
     command -v $program >/dev/null || { echo "make test-systemd needs $program" >&2; exit 1; }
 done
 
@@ -24,11 +24,29 @@ if ! grep -qsxF "$packages" "$cache/debian/packages"; then
     mv "$cache/partial" "$cache/debian"
 fi
 
+# As on a reader's machine, python3.15 is an addition. python3 and pipx keep Debian's Python.
+if [ ! -L "$cache/debian/usr/local/bin/python3.15" ]; then
+    rm -rf "$cache/debian/opt/python"
+    micromamba create --yes --quiet --always-copy --prefix "$cache/debian/opt/python" \
+        --relocate-prefix /opt/python --channel conda-forge python=3.15
+    ln -s /opt/python/bin/python3.15 "$cache/debian/usr/local/bin/"
+fi
+
 # The wheels must suit the container's Python and C library, not the host's.
-"$python" -m pip download --quiet --disable-pip-version-check --dest "$cache/wheels" \
-    --only-binary=:all: --python-version=3.11 \
-    --platform="manylinux_2_28_$(uname -m)" --platform="manylinux2014_$(uname -m)" \
-    -c constraints.txt . pip setuptools wheel
+download() {
+    "$python" -m pip download --quiet --disable-pip-version-check --dest "$cache/wheels" \
+        --only-binary=:all: \
+        --platform="manylinux_2_28_$(uname -m)" --platform="manylinux2014_$(uname -m)" "$@"
+}
+download --python-version=3.15 -c constraints.txt . setuptools
+
+# The previous release is installed on Debian's Python, where pipx also keeps its own pip.
+release=$("$python" -c 'from simulations.peers.release import LAST_RELEASE; print(LAST_RELEASE)')
+rm -rf "$cache/previous"
+git archive --prefix=previous/ "$release" | tar -x -C "$cache"
+# pip evaluates markers for its own Python, so it would leave out typing_extensions.
+download --python-version=3.11 -c "$cache/previous/constraints.txt" "$cache/previous" \
+    typing_extensions pip setuptools wheel
 
 # A private /run keeps the names of the network namespaces, and nspawn's locks, off the host.
 GOSSIP_SYSTEMD_CACHE=$cache exec unshare --mount --net sh -ec 'mount -t tmpfs run /run; exec "$@"' sh \

@@ -1,4 +1,4 @@
-python3 -m venv /opt/gossip-agent
+python3.15 -m venv /opt/gossip-agent
 /opt/gossip-agent/bin/pip install -c constraints.txt .
 ln -s /opt/gossip-agent/bin/gossip /usr/local/bin/gossip
 useradd --system --user-group --home-dir /var/lib/gossip-agent-home --shell /usr/sbin/nologin gossip-agent

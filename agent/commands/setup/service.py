@@ -308,7 +308,7 @@ def _check_program() -> None:
             "Install gossip-agent and its Python outside home directories and /tmp, "
             "readable by all (umask 022). For example:\n"
             "  sudo PIPX_HOME=/opt/pipx PIPX_BIN_DIR=/usr/local/bin "
-            "pipx install --python python3.15 gossip_agent-*.whl"
+            "pipx install --python python3.15 ./gossip_agent-*.whl"
         )
 
 

@@ -80,3 +80,6 @@ def _runs_ours(name: str, folders: list[str]) -> bool:
 
 
 sys.path_hooks.insert(0, _PrivateFolder)
+# Python extends the path before it runs any .pth line. So an earlier line may have searched our folder.
+for _entry in filter(_is_private, sys.path):
+    sys.path_importer_cache.pop(_entry, None)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import signal
+import sys
 from concurrent.futures import FIRST_COMPLETED, ProcessPoolExecutor, wait
 from multiprocessing import active_children, get_context
 from typing import TYPE_CHECKING, Any
@@ -13,6 +14,8 @@ if TYPE_CHECKING:
 __all__ = ["in_processes"]
 
 SIGNALS = (signal.SIGINT, signal.SIGTERM)
+START_METHOD = "fork" if sys.platform == "linux" else "spawn"
+"""Python's default on Linux adds a server process, which would outlast an interrupted command."""
 TICK = 1.0
 """Seconds between progress callbacks."""
 PATIENCE = 5.0
@@ -45,7 +48,7 @@ def in_processes[Task, Result](
         return
     executor = ProcessPoolExecutor(
         max(1, min(jobs, len(tasks))),
-        mp_context=get_context("spawn") if fresh else None,
+        mp_context=get_context("spawn" if fresh else START_METHOD),
         max_tasks_per_child=1 if fresh else None,
         initializer=_end_at_signals,
     )

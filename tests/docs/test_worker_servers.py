@@ -268,7 +268,7 @@ async def test_only_the_serving_process_of_django_joins(project):
         project.edit("service.py", 'b"%d', 'b"new %d')
         await until(reloads, server)
         await until(
-            lambda: server.log.read_text().count("Starting development server") == 2, server
+            lambda: server.log.read_text().count("Starting WSGI development server") == 2, server
         )
         assert await until(lambda: project.get("members"), server) == "ALIVE"
         assert {await project.get(key) for key in range(8)} == {"new 1"}

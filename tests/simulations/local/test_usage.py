@@ -49,7 +49,7 @@ def test_processes_measured_compile_their_modules_once_and_not_into_the_sources(
     monkeypatch.setenv("PYTHONDONTWRITEBYTECODE", "1")
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))
     (tmp_path / "measured.py").write_text("")
-    code = "import os, measured; print(os.path.exists(measured.__cached__))"
+    code = "import os, measured; print(os.path.exists(measured.__spec__.cached))"
 
     with python_compiled():
         kept = subprocess.run([sys.executable, "-c", code], capture_output=True, check=True)

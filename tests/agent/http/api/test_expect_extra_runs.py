@@ -26,6 +26,12 @@ async def status_of_web(fleet):
     return (await fleet.agents["w1"].get("/v1/agent/checks")).json["service:web"]["Status"]
 
 
+def lacks_only_a_run(answer):
+    """Whether no check is critical, and only one that the reader may not have run is in the way."""
+    problem = answer["Members"]["w1"]["Problem"]
+    return not answer["HasCritical"] and "this client may not have it run" in problem
+
+
 async def broken_deployment(fleet, lasting=9999.0, **check):
     """Return the answer of the job's ``?expect=``, for an application that its handler stops."""
     await fleet.register("w1", Interval=RARELY, **check)
@@ -135,7 +141,8 @@ async def test_a_result_that_cannot_come_is_not_awaited(fleet, status):
 
     answer, seconds = await confirm(fleet, f"&token={READER.secret}")
 
-    assert (answer["Complete"], seconds < 0.5) == (status == "passing", True)
+    assert (answer["Complete"], seconds < 0.5) == (False, True)
+    assert lacks_only_a_run(answer) == (status == "passing")
 
 
 @pytest.mark.slow
@@ -147,7 +154,7 @@ async def test_beside_such_a_check_a_regular_run_that_is_due_in_time_is_awaited(
 
     answer, seconds = await confirm(fleet, f"&token={READER.secret}")
 
-    assert answer["Complete"]
+    assert lacks_only_a_run(answer)
     assert 4 < seconds < 10
 
 
@@ -164,7 +171,7 @@ async def test_beside_such_a_check_a_heartbeat_still_has_time_to_return(fleet):
 
     (answer, seconds), _ = await asyncio.gather(confirm(fleet, f"&token={READER.secret}"), beat())
 
-    assert (answer["Complete"], seconds < 6) == (True, True)
+    assert (lacks_only_a_run(answer), seconds < 6) == (True, True)
 
 
 async def maintain(fleet, what):

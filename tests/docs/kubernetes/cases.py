@@ -322,24 +322,26 @@ def test_the_stateful_set_applies_over_the_previous_release_and_restarts_in_sile
     identities = node_ids(space)
     until(lambda: succeeds(space, "kubectl exec gossip-1 -- gossip kv put kept 42"))
 
-    space.shell(apply)
+    space.shell(apply)  # The new image starts a rolling update, which ends with the server.
+    space.shell("kubectl rollout status sts/gossip")
 
     assert node_ids(space) == identities
+    until(lambda: server_restarts(space) == 1, within=30)
     kept = until(lambda: space.shell("kubectl exec gossip-1 -- gossip kv get kept || true"))
     assert kept == "42\n"
 
-    # The manifest names no chat. Adding one is a rolling update, which ends with the server.
+    # The manifest names no chat. Adding one is another rolling update.
     flag = "-notify=" + (space.folder / "chat-url").read_text().strip()
     patch = [{"op": "add", "path": "/spec/template/spec/containers/0/args/-", "value": flag}]
     space.shell(f"kubectl patch sts/gossip --type=json --patch='{json.dumps(patch)}'")
     space.shell("kubectl rollout status sts/gossip")
 
     assert node_ids(space) == identities
-    until(lambda: server_restarts(space) == 1, within=30)
+    until(lambda: server_restarts(space) == 2, within=30)
 
     space.shell("kubectl delete pod gossip-0")
 
-    until(lambda: server_restarts(space) == 2)
+    until(lambda: server_restarts(space) == 3)
     assert node_ids(space) == identities
     assert_no_failure(space, sorted(identities))
 

@@ -5,6 +5,7 @@ import re
 import socket
 import subprocess
 from contextlib import AsyncExitStack, contextmanager, suppress
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -18,11 +19,13 @@ from tests.support.agents import eventually, running
 from tests.support.forwarding import join, join_wan, serve, server, stats
 
 NOTICED_WITHIN = 35
+RESERVED_PORTS = Path("/proc/sys/net/ipv4/ip_local_reserved_ports")
 
 
 @contextmanager
 def dropped(*ports):
-    """A firewall drops all packets to these ports."""
+    """A firewall drops all packets to these ports, and no new connection starts from one."""
+    RESERVED_PORTS.write_text(",".join(map(str, ports)) + "\n")
     replace_rules([Rule(port=port) for port in ports], local=True)
     try:
         yield

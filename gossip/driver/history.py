@@ -45,6 +45,7 @@ class JoinHistory:
         self.unsaved = False
         self._snapshot: Snapshot | None = None
         self._alone_since: int | None = None  # the event time at the last contact with the pool
+        self._was_alone = False  # the previous start ended without that contact
 
     def read(self, data: bytes, snapshot: Snapshot) -> None:
         """Load the previous start's history from a file and the snapshot replayed from it."""
@@ -67,12 +68,15 @@ class JoinHistory:
         if self._says_member:
             self._alone_since = snapshot.event_clock
             if header and header[3] and _OUR_END.search(data):
-                self._alone_since = min(int(header[3]), snapshot.event_clock)
+                self._alone_since, self._was_alone = int(header[3]), True
 
     def resume(self, node: Node) -> None:
         """Tell a node that has had no input what the header says."""
         if self._alone_since is not None and self._snapshot is not None:
-            has_fired_alone = self._alone_since < self._snapshot.event_clock
+            # After a kill, the event log has later events than the snapshot.
+            had = max(self._snapshot.event_clock, node.ring.min_time - 1)
+            self._alone_since = min(self._alone_since, had) if self._was_alone else had
+            has_fired_alone = self._alone_since < had
             node.past.resume(self._alone_since + 1, has_fired_alone=has_fired_alone)
         elif not self._may_be_member:
             node.past.confirm_new()

@@ -81,6 +81,7 @@ class EventFeed:
         self._wanted: Extent = 0, 0
         self._waiters: Waiters[None] = Waiters()
         self._followers: Waiters[None] = Waiters()
+        self._senders: Waiters[None] = Waiters()
         self._awaiting = 0  # open `awaited` blocks
         self._closed = False
         self._tags: Mapping[str, str] = {}
@@ -244,6 +245,16 @@ class EventFeed:
         while extent > self._released and not self._closed:
             await self._waiters.wait(None)
 
+    async def released(self, extent: Extent) -> None:
+        """Wait for the release of an extent as its sender, who waits for the sync too.
+
+        Unlike `stored`, this does not count for `is_awaited`, so the release may come with the sync.
+        """
+        if extent > self._released:
+            self.on_wanted()
+        while extent > self._released and not self._closed:
+            await self._senders.wait(None)
+
     async def follow(self, after: str) -> AsyncGenerator[Entry]:
         """Yield the released entries after a cursor until the cluster closes. It hurries no write."""
         while True:
@@ -353,6 +364,7 @@ class EventFeed:
         # Followers run first, so that a caller of `stored` finds the entries in their copy too.
         self._followers.wake(None)
         self._waiters.wake(None)
+        self._senders.wake(None)
         self._tag_waiters.wake(None)
         for listener in self._listeners:
             listener.set()
@@ -365,6 +377,7 @@ class EventFeed:
         """End all waits."""
         self._closed = True
         self._waiters.wake(None)
+        self._senders.wake(None)
         self._followers.wake(None)
 
 

@@ -99,9 +99,7 @@ class Publisher:
         if self.writer is None:
             self._feed.release(node.event_log.entries.extent)
         else:
-            extent = node.event_log.entries.extent
-            await self._feed.stored()
-            await self.writer.synced(extent)
+            await self.writer.synced(self._feed.released)
 
     async def close(self) -> None:
         """Write and publish the rest at once, and end the feed."""

@@ -13,6 +13,9 @@ Each append is then synced by another thread; see `gossip.system.syncs`. Only `s
 wait for that, and neither readers nor later appends do. A rewrite syncs before it replaces the file,
 in the writing thread, because a power cut could otherwise take the whole log. So a rewrite that
 only drops expired entries is postponed while syncs are slow.
+
+While no reader and no further entry waits for an append, its result is *held*: the loop collects it
+when the sync has ended. A lone fire then wakes the loop once instead of twice.
 """
 
 from __future__ import annotations
@@ -20,23 +23,26 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+from functools import partial
 from typing import TYPE_CHECKING
 
 from gossip.errors import ConfigError
 from gossip.serf.event_log.entries import size_of
 from gossip.serf.event_log.stored import NewerFormatError, StoredLog
+from gossip.system.held_result import HeldResult
 from gossip.system.locked_file import InUseError, LockedFile
 from gossip.system.syncs import Syncs, SyncThreads
 
 if TYPE_CHECKING:
     from collections import Counter
-    from collections.abc import Callable, Iterable
+    from collections.abc import Awaitable, Callable, Iterable
     from pathlib import Path
 
     from gossip.serf.event_log.entries import Extent
     from gossip.serf.event_log.log import EventLog
     from gossip.serf.node import Node
     from gossip.system.machine import Machine
+    from gossip.system.worker import Done
 
 __all__ = ["EventLogWriter"]
 
@@ -111,9 +117,11 @@ class EventLogWriter:
         self._deadlines: tuple[float, float] | None = None  # of the write in flight, and the next
         self._timer: asyncio.TimerHandle | None = None
         self._later: asyncio.TimerHandle | None = None  # while a write is put off
-        self._due_at = 0.0
+        self._held: HeldResult | None = None  # of the append in flight
+        self._appended_at = 0.0  # on the machine's clock; set by the thread
+        self._due_at = self._timer_at = 0.0
         self._hurried = 0  # entries appended
-        self._was_shared = self._is_gathering = False
+        self._was_shared = self._is_gathering = self._is_frequent = False
         self._is_late = self._is_logged = self._closing = False
         self._is_deleted = False  # set by the thread
         self._freed: asyncio.Future[OSError | None] | None = None  # after a cancelled `close`
@@ -160,6 +168,8 @@ class EventLogWriter:
     def write_changes(self, node: Node) -> None:
         """Write what has changed, unless a write is in flight or can be put off."""
         self._node = node
+        if self._held is not None and (self._stored.unsaved or self._is_awaited()):
+            self._held.want()
         if self._puts_off(node):
             return
         if self._later is not None:
@@ -207,13 +217,18 @@ class EventLogWriter:
         if self._node is not None:
             self.write_changes(self._node)
 
-    async def synced(self, extent: Extent) -> None:
-        """Wait until the released entries up to an extent would outlast a power cut.
+    async def synced(self, released: Callable[[Extent], Awaitable[None]]) -> None:
+        """Wait until the entries that the log has now would outlast a power cut.
 
-        If the disk is slow or fails, this returns without that, and there is a warning.
+        `released` must cause a turn of the driver, and wait for the release of an extent.
+        If the disk is slow or fails, this returns without the sync, and there is a warning.
         """
+        extent, began_at = self._entries.extent, self._machine.clock()
+        self._hurried = self._entries.appended
+        await released(extent)
         if extent <= self._written:
-            await self._syncs.wait()
+            # A held result comes late, and the sync has run meanwhile.
+            await self._syncs.wait(waited=self._machine.clock() - max(began_at, self._appended_at))
         else:  # their write has failed, or has used up the wait
             self._report(_LATE)
 
@@ -224,6 +239,7 @@ class EventLogWriter:
                 await asyncio.wait([self._freed], timeout=CLOSE_TIMEOUT)
             return
         self._closing = True
+        self._collect()
         try:
             async with asyncio.timeout(CLOSE_TIMEOUT):
                 await self._idle.wait()
@@ -280,7 +296,23 @@ class EventLogWriter:
         elif stored.unsaved:
             frames = stored.take(now, self._machine.wall())
             self._stats["event_log_writes"] += 1
-            self._submit(lambda: self._append(frames), self._appended)
+            self._begin_append(partial(self._append, frames))
+
+    def _begin_append(self, append: Callable[[], None]) -> None:
+        append_and_sync = self._syncs.after(append)
+        if append_and_sync is None:
+            self._submit(append, self._appended)
+            return
+        self._held = HeldResult(append_and_sync, self._appended)
+        has_deadline = self._entries.extent > self._released  # it ends the hold if the sync hangs
+        if self._closing or self._is_awaited() or not has_deadline:
+            self._held.want()
+        self._submit(self._held.run, None)
+
+    def _collect(self) -> None:
+        """Take a held result now, or as soon as its append has ended."""
+        if self._held is not None:
+            self._held.want()
 
     def _rewrite(self, frames: Iterable[bytes]) -> None:
         """Replace the file. Blocks."""
@@ -290,25 +322,29 @@ class EventLogWriter:
     def _append(self, frames: Iterable[bytes]) -> None:
         """Append to the file, which succeeds even if the next start will not find it. Blocks."""
         self._file.append(b"".join(frames), sync=False)
+        self._appended_at = self._machine.clock()
         was_deleted = self._is_deleted
         with contextlib.suppress(OSError):  # the open file works, whatever hides its folder
             self._is_deleted = not self._file.is_in_place()
         if self._is_deleted and not was_deleted:
             logger.warning("event log %s was deleted or replaced; restart to repair it", self._path)
 
-    def _submit(self, work: Callable[[], None], done: Callable[[OSError | None], None]) -> None:
+    def _submit(self, work: Callable[[], None], done: Done | None) -> None:
         self._idle.clear()
         self._was_shared = self._entries.appended > self._writing[0] + 1
-        self._writing, self._began_at = self._entries.extent, self._loop.time()
+        now = self._loop.time()
+        self._is_frequent = now - self._began_at < MAX_DELAY
+        self._writing, self._began_at = self._entries.extent, now
         self._worker.submit(work, done)
 
     def _appended(self, error: OSError | None) -> None:
-        if error is None:
+        if error is None or self._held is not None:
             self._syncs.request()
         self._done(error)
 
     def _done(self, error: OSError | None) -> None:
         self._idle.set()
+        self._held = None
         self._is_late = False
         if error is not None:
             self._failed("written", error)
@@ -323,6 +359,7 @@ class EventLogWriter:
             self.write_changes(self._node)
 
     def _sync_ended(self, error: OSError | None) -> None:
+        self._collect()
         if error is not None:
             self._failed("synced", error)
 
@@ -348,11 +385,19 @@ class EventLogWriter:
         due = self._loop.time() + MAX_DELAY
         first, second = self._deadlines or (due, 0.0)
         self._deadlines = first, second or (due if self._entries.extent > self._writing else 0.0)
-        self._timer = self._timer or self._loop.call_at(first, self._on_deadline)
+        if self._timer is None or first < self._timer_at:
+            self._cancel_timer()
+            self._timer, self._timer_at = self._loop.call_at(first, self._on_deadline), first
+
+    def _cancel_timer(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
 
     def _on_deadline(self) -> None:
         """Release what is overdue. The timer may be that of entries which were released in time."""
         self._timer = None
+        self._collect()
         if self._deadlines is None:
             return
         if self._deadlines[0] > self._loop.time():
@@ -367,7 +412,7 @@ class EventLogWriter:
         self._released = extent
         rest = self._deadlines[1] if self._deadlines and extent < self._entries.extent else 0.0
         self._deadlines = (rest, 0.0) if rest else None
-        if not rest and self._timer is not None:
-            self._timer.cancel()
-            self._timer = None
+        # The timer would wake an idle member. A busy one saves more by using it again.
+        if not (rest or self._is_frequent):
+            self._cancel_timer()
         self._release(extent)

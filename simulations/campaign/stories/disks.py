@@ -7,7 +7,7 @@ from collections import deque
 from contextvars import copy_context
 from typing import TYPE_CHECKING
 
-from gossip.system.worker import Worker
+from gossip.system.worker import Done, Worker
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -84,9 +84,9 @@ class DiskWorker(Worker):
     def __init__(self, loop: VirtualLoop, disk: Disk) -> None:
         self._virtual = loop
         self._disk = disk
-        self._jobs: deque[tuple[Callable[[], None], Callable[[OSError | None], object]]] = deque()
+        self._jobs: deque[tuple[Callable[[], None], Done | None]] = deque()
 
-    def submit(self, work: Callable[[], None], done: Callable[[OSError | None], object]) -> None:
+    def submit(self, work: Callable[[], None], done: Done | None) -> None:
         """Queue `work`. `done` then gets its OSError, or None."""
         self._jobs.append((work, done))
         if len(self._jobs) == 1:
@@ -95,7 +95,7 @@ class DiskWorker(Worker):
     def end(self, last: Callable[[], None]) -> None:
         """Run `last` after the queued jobs."""
         if self._jobs:
-            self.submit(last, lambda _error: None)
+            self.submit(last, None)
         else:
             last()
 
@@ -116,4 +116,5 @@ class DiskWorker(Worker):
         _, done = self._jobs.popleft()
         if self._jobs:
             self._virtual.call_soon(self._begin_job)
-        done(failure)
+        if done is not None:
+            done(failure)

@@ -49,7 +49,7 @@ def _takes_silence_for_an_answer(self: Upkeep, now: float) -> None:
             node.membership.delegate.notify_answered(record, now)
 
 
-async def _does_not_wait(*_syncs: Syncs) -> None:
+async def _does_not_wait(*_syncs: Syncs, **_options: float) -> None:
     pass
 
 

@@ -10,14 +10,17 @@ import sys
 import threading
 from contextlib import AsyncExitStack
 from importlib.util import find_spec
+from types import SimpleNamespace
 
 import pytest
 
 from agent.rpc.server import RpcServer
 from gossip import Cluster, Config
 from gossip.api.handlers.cursors import ProgressFiles, ReaderState
+from gossip.driver import snapshot_file
 from gossip.serf.event_log.stored import StoredLog
-from gossip.system import syncs
+from gossip.serf.snapshot import Snapshot
+from gossip.system import held_result, syncs, worker
 from gossip.system.locked_file import LockedFile
 from gossip.wire.messages import UserMessage
 from gossip.wire.serf import UserEvent
@@ -59,6 +62,16 @@ class Site:
 
     async def cut(self, name):
         await self.disk.cut(self._loop.machines[name], self.folder / name)
+
+    async def kill(self, name):
+        """Keep what the files have now. A simulated kill runs the member's close."""
+        self.disk.write_back(*(self.folder / name).rglob("*"))
+        await self.cut(name)
+
+    def isolate(self, *names):
+        self._loop.network.mend()
+        if names:
+            self._loop.network.partition("cut", [list(names)])
 
     async def send_like_serf(self, member, ltime, name, payload):
         packet = UserMessage(UserEvent(ltime, name, payload, coalesce=False).encode()).encode()
@@ -204,6 +217,65 @@ async def test_events_of_serf_that_a_failing_log_lacks_do_not_repeat(site, monke
 
 
 @virtual
+async def test_events_that_the_log_has_reach_the_snapshot_after_a_time_or_in_numbers(site):
+    def lag():
+        written = Snapshot.replay((site.folder / "b/snapshot").read_bytes()).event_clock
+        return b.node.event_clock.time - 1 - written
+
+    a = await site.start("a")
+    b = await site.start("b", a)
+    await a.fire("other")
+    await asyncio.sleep(snapshot_file.EVENTS_WAIT - 1)
+    assert lag() > 0
+    await asyncio.sleep(3)
+    assert lag() == 0
+
+    for _ in range(3 * snapshot_file.MAX_EVENT_LAG):
+        await a.fire("other")
+        assert lag() <= snapshot_file.MAX_EVENT_LAG
+
+
+@virtual
+async def test_a_kill_before_the_snapshots_write_repeats_no_event_and_no_time(site):
+    a = await site.start("a")
+    b = await site.start("b", a)
+    await site.send_like_serf(b, 5, "job", b"of-serf")
+    await asyncio.sleep(1)
+    used = await b.fire("other", b"own")
+    await site.kill("b")
+    for _ in range(2):  # the start in between meets nobody
+        site.isolate("b")
+        await site.start("b")
+        await site.kill("b")
+    site.isolate()
+    b = await site.start("b", a)
+    await asyncio.sleep(90)
+
+    assert (payloads(b), site.ran["b"]) == ([b"of-serf", b"own"], [b"of-serf"])
+    assert await b.fire("other") > used
+
+
+@virtual
+async def test_events_fired_alone_just_before_a_kill_hide_none_of_serfs(site):
+    a = await site.start("a")
+    b = await site.start("b", a)
+    await b.fire("other")
+    await b.close()
+    site.isolate("b")
+    await site.send_like_serf(a, a.node.event_clock.time + 1, "job", b"of-serf")
+    await asyncio.sleep(30)
+    b = await site.start("b")
+    for _ in range(5):
+        await b.fire("other")
+    await site.kill("b")
+    site.isolate()
+    await site.start("b", a)
+    await asyncio.sleep(90)
+
+    assert site.ran["b"] == [b"of-serf"]
+
+
+@virtual
 async def test_a_stop_syncs_the_events_that_have_just_arrived(site):
     a = await site.start("a")
     await a.firing.begin("other", b"the-last", coalesce=False, large=False)
@@ -263,7 +335,54 @@ async def test_no_append_syncs_in_the_writing_thread(site):
     assert not [name for name in site.disk.inline if name.startswith("log") or "-1" in name]
 
 
+@virtual
+async def test_a_fire_does_not_wait_for_the_sync_of_a_later_one(site):
+    a = await site.start("a")
+    first = asyncio.ensure_future(seconds_of(a.fire("other")))
+    await a.feed.wait(a.feed.end)
+    await a.fire("other")
+
+    assert await first == pytest.approx(SYNC, abs=0.002)
+
+
+@virtual
+async def test_an_agents_reader_and_its_next_write_do_not_wait_for_a_sync(tmp_path, disk):
+    async with running("one", data_dir=str(tmp_path / "data")) as agent:
+        await agent.put("/v1/event/fire/deploy", b"version-0")
+        disk.hang()
+        fires = [asyncio.ensure_future(agent.put("/v1/event/fire/deploy", b"version-1"))]
+        await asyncio.sleep(WAIT / 10)
+        listing = asyncio.ensure_future(agent.get("/v1/event/list"))
+        await asyncio.sleep(WAIT / 10)
+        assert len(listing.result().json) == 2
+
+        disk.recover()
+        await fires[0]
+        disk.hang()
+        for payload in (b"version-2", b"version-3"):
+            fires.append(asyncio.ensure_future(agent.put("/v1/event/fire/deploy", payload)))
+            await asyncio.sleep(WAIT / 10)
+        assert b"version-3" in (tmp_path / "data/events/log").read_bytes()
+        disk.recover()
+        await asyncio.gather(*fires)
+
+
 # Slow and failing disks
+
+
+@virtual
+async def test_a_hung_sync_costs_an_agents_client_one_wait_and_fails_no_write(
+    tmp_path, disk, caplog
+):
+    async with running("one", data_dir=str(tmp_path / "data")) as agent:
+        await agent.put("/v1/event/fire/deploy")
+        disk.hang()
+        waits = [await seconds_of(agent.put("/v1/event/fire/deploy")) for _ in range(2)]
+        await asyncio.sleep(40)
+
+        assert waits == pytest.approx([WAIT, 0], abs=0.01)
+        assert (caplog.text.count(LATE), caplog.text.count("a write is late")) == (1, 0)
+        disk.recover()
 
 
 @virtual
@@ -380,6 +499,29 @@ def hung(monkeypatch):
     monkeypatch.setattr(os, "fsync", hang)
     yield has_begun, may_end
     may_end.set()
+
+
+async def test_a_lone_fire_at_an_agent_wakes_the_loop_once(tmp_path, monkeypatch):
+    monkeypatch.setattr(syncs, "MAX_WAIT", 20)  # the machine may be busy
+    monkeypatch.setattr("gossip.driver.event_log_file.MAX_DELAY", 20)
+    wakers, loop = [], asyncio.get_running_loop()
+
+    class Watched:
+        def __getattr__(self, name):
+            if name == "call_soon_threadsafe":
+                wakers.append(threading.current_thread().name)
+            return getattr(loop, name)
+
+    with monkeypatch.context() as patch:
+        watched = SimpleNamespace(get_running_loop=Watched)
+        for module in (worker, held_result):
+            patch.setattr(module, "asyncio", watched)
+        async with running("one", data_dir=str(tmp_path / "data")) as agent:
+            await agent.put("/v1/event/fire/deploy")
+            wakers.clear()
+            await agent.put("/v1/event/fire/deploy")
+
+            assert [name for name in wakers if "event log" in name] == ["event log syncs"]
 
 
 @pytest.mark.parametrize("is_cancelled", [False, True])

@@ -58,8 +58,8 @@ class Table:
 
     def events(self, name: str | None = None) -> list[RetainedEvent]:
         """Return the events, or those of one name, oldest first."""
-        named = (one for one in self._entries.values() if name is None or one.name == name)
-        return sorted((one for one in named if not one.forgotten), key=_precedence)
+        named = [one for one in self._entries.values() if name is None or one.name == name]
+        return sorted([one for one in named if not one.forgotten], key=_precedence)
 
     def get(self, key: Key) -> RetainedEvent | None:
         """Return the event of a name and selector, unless it is forgotten."""

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from simulations.cluster.results.acceptances import acceptances
 from simulations.cluster.results.reach import listed
 from simulations.local.agent import ALIVE
+from simulations.reports.times import first_after
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -46,10 +47,12 @@ def recoveries(record: Record) -> list[Recovery]:
     """Return what followed each step, by time."""
     right = agreements(record)
     ends = [end for _, end in right]
+    deeds = sorted(record.deeds, key=lambda deed: deed.at)
+    changes = [deed.at for deed in deeds if deed.affects_members]
     found = []
-    for deed in sorted(record.deeds, key=lambda deed: deed.at):
+    for deed in deeds:
         since = _done_at(record, deed)
-        limit = _next_step_after(record, since)
+        limit = first_after(changes, since)
         index = bisect_right(ends, since)
         start, end = right[index] if index < len(right) else (inf, inf)
         took = max(0.0, start - since)
@@ -62,11 +65,6 @@ def recoveries(record: Record) -> list[Recovery]:
             )
         )
     return found
-
-
-def _next_step_after(record: Record, second: float) -> float:
-    later = (deed.at for deed in record.deeds if deed.at > second and deed.affects_members)
-    return min(later, default=inf)
 
 
 def _done_at(record: Record, deed: Deed) -> float:

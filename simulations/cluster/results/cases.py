@@ -132,11 +132,12 @@ def expected(step: Step) -> str:
 
 
 def _expectations(plan: Plan, record: Record) -> Iterator[Case]:
+    judged = record.verdicts_by_step()
     for number, step in enumerate(plan.steps):
         if not step.has_verdicts:
             continue
         group = f"{step.display_name(number)} ({expected(step)})"
-        verdicts = sorted((v for v in record.verdicts if v.step == number), key=lambda v: v.node)
+        verdicts = sorted(judged.get(number, ()), key=lambda v: v.node)
         if not verdicts:
             yield Case(group, group, "skipped", f"the run ended before second {step.at:g}")
         unmet = 0

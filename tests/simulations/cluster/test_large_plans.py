@@ -1,4 +1,4 @@
-"""The work of a plan that starts joined grows with its packets. Work is counted, never timed."""
+"""The work of a plan that starts joined grows with its packets and steps. Work is counted, never timed."""
 
 from __future__ import annotations
 
@@ -10,8 +10,11 @@ import pytest
 
 from gossip.swim.members import NodeInfo
 from simulations.campaign.faults import Faults
+from simulations.cluster.results.cases import cases_of
 from simulations.cluster.results.record import Record
+from simulations.cluster.results.report import step_table
 from simulations.cluster.results.story import lanes
+from simulations.cluster.results.story import steps as timed_steps
 from simulations.cluster.virtual import run_virtual
 from simulations.local.agent import FAILED
 from simulations.plans.plan import Plan
@@ -90,6 +93,36 @@ def test_a_node_finds_itself_in_the_roster_without_a_search(monkeypatch):
     start(NODES)
 
     assert len(comparisons) < 5 * NODES
+
+
+def long_plan(rounds):
+    """Return a plan in which each second has an event, its expectation, a pause and a heal."""
+    steps = []
+    for at in range(rounds):
+        steps += [
+            {**FIRE, "at": at, "name": f"deploy-{at}"},
+            {**EXPECT, "at": at, "event": f"deploy-{at}"},
+            {"at": at + 0.5, "do": "pause", "nodes": "last:1", "seconds": 0.01},
+            {"at": at + 0.7, "do": "heal"},
+        ]
+    return Plan.parse({"nodes": 2, "joined": True, "seconds": rounds + 1, "steps": steps})
+
+
+def test_a_step_costs_no_more_in_a_longer_plan():
+    files = ("agreement.py", "record.py", "report.py", "cases.py", "story.py", "virtual_claims.py")
+
+    def work_per_step(rounds):
+        plan = long_plan(rounds)
+
+        def run_and_report():
+            record = run_virtual(plan, 1)
+            step_table(record, plan)
+            cases_of(plan, record)
+            timed_steps(record)
+
+        return lines_run(run_and_report, files) / len(plan.steps)
+
+    assert work_per_step(60) < 1.03 * work_per_step(15)
 
 
 def test_the_timeline_costs_no_more_per_change_in_a_larger_pool():

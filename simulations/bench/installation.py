@@ -5,13 +5,14 @@ from __future__ import annotations
 import compileall
 import contextlib
 import os
+import shutil
 import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING
 from unittest import mock
 
 import gossip
-from simulations.bench.participant import RELEASE
+from simulations.bench.participant import LIBRARY_MEMBER, RELEASE, RELEASE_NODE
 from simulations.peers.release import LAST_RELEASE, release_command
 
 if TYPE_CHECKING:
@@ -44,7 +45,7 @@ def add_installation_options(parser: argparse.ArgumentParser) -> None:
 
 @contextlib.contextmanager
 def installed(options: argparse.Namespace) -> Iterator[Sequence[str]]:
-    """Prepare the environment of agents. Yield the release's command, if that system is selected."""
+    """Prepare the environment of agents. Yield the release's command, if a system needs it."""
     with (
         mock.patch.dict(os.environ),
         tempfile.TemporaryDirectory(prefix="gossip-release-") as release,
@@ -54,8 +55,12 @@ def installed(options: argparse.Namespace) -> Iterator[Sequence[str]]:
             Path(hidden, "uvloop.py").write_text("raise ImportError('hidden by -loop asyncio')\n")
             paths = (hidden, os.environ.get("PYTHONPATH"))
             os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, paths))
-        compared = RELEASE in options.systems
+        compared = not {RELEASE, RELEASE_NODE}.isdisjoint(options.systems)
         command = release_command(options.release, Path(release)) if compared else ()
+        if RELEASE_NODE in options.systems:
+            # The same program drives both libraries, so that only they differ.
+            program = LIBRARY_MEMBER.replace(".", "/") + ".py"
+            shutil.copy(ROOT / program, Path(release, program))
         # As pip does. An agent that compiles a module at first use takes more time and memory.
         os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
         library = Path(gossip.__file__).parent  # in a wheel, it is not beside the others

@@ -14,10 +14,13 @@ from typing import TYPE_CHECKING
 
 from simulations.bench.news import Kind
 from simulations.bench.participant import (
+    LIBRARY_MEMBER,
     OBSERVED,
     RELEASE,
+    RELEASE_NODE,
     SYSTEMS,
     AgentParticipant,
+    NodeParticipant,
     Participant,
     RpcParticipant,
     SerfParticipant,
@@ -63,6 +66,8 @@ class Lab:
     """Whether Serf agents keep a snapshot, from which they rejoin after a restart."""
     by_rpc: bool = False
     """Whether our agent and that release run as `RpcParticipant`, without `arguments`."""
+    serf_format: bool = True
+    """Whether our agent and that release fire in Serf's format, or else in Consul's."""
     router: Router | None = None
     """Connects machines. None unless a figure needs them."""
 
@@ -128,8 +133,19 @@ class Lab:
         if kind in {"agent", RELEASE}:
             command = self.release if kind == RELEASE else DEFAULT_COMMAND
             if self.by_rpc:
-                return RpcParticipant(name, ports, folder, command)
-            return AgentParticipant(name, ports, folder, command, self.arguments, machine=machine)
+                return RpcParticipant(name, ports, folder, command, serf_format=self.serf_format)
+            return AgentParticipant(
+                name,
+                ports,
+                folder,
+                command,
+                self.arguments,
+                machine=machine,
+                serf_format=self.serf_format,
+            )
+        if kind == RELEASE_NODE:
+            launcher = self.release[:-1]  # without the name of the agent's module
+            return NodeParticipant(name, ports, folder, (*launcher, LIBRARY_MEMBER))
         if kind == "serf" and (self.snapshots or machine):
             return SerfParticipant(name, ports, folder, snapshot=self.snapshots, machine=machine)
         return SYSTEMS[kind](name, ports, folder)

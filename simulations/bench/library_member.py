@@ -14,6 +14,7 @@ import json
 import os
 import sys
 import time
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from gossip import (
@@ -139,10 +140,14 @@ def new_loop(kind: str) -> asyncio.AbstractEventLoop:
     return asyncio.new_event_loop()
 
 
-async def run(name: str, port: int, *, quiet: bool) -> None:
+async def run(name: str, port: int, folder: Path | None, *, quiet: bool) -> None:
     """Run a member until it receives ``leave`` or standard input closes."""
     output = Output()
-    cluster = Cluster(Config.lan(name, bind="127.0.0.1", port=port))
+    cluster = Cluster(
+        Config.lan(name, bind="127.0.0.1", port=port),
+        snapshot=folder and folder / "snapshot",
+        event_log=folder and folder / "events",
+    )
     reporters = [] if quiet else [asyncio.create_task(report(cluster, output))]
     await asyncio.sleep(0)  # subscribe before startup emits our own join event
     async with cluster:
@@ -173,10 +178,11 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument("name", help="node name")
     parser.add_argument("port", type=int, help="gossip port on 127.0.0.1")
     parser.add_argument("-loop", choices=("auto", "asyncio", "uvloop"), default="auto")
+    parser.add_argument("-data-dir", type=Path, help="keep a snapshot and an event log there")
     parser.add_argument("-quiet", action="store_true", help="do not print events")
     options = parser.parse_args(arguments)
     with asyncio.Runner(loop_factory=lambda: new_loop(options.loop)) as runner:
-        runner.run(run(options.name, options.port, quiet=options.quiet))
+        runner.run(run(options.name, options.port, options.data_dir, quiet=options.quiet))
     return 0
 
 

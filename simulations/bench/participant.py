@@ -9,6 +9,7 @@ from abc import ABC, abstractmethod
 from http import HTTPStatus
 from typing import TYPE_CHECKING
 
+from gossip.wire.user_event import CONSUL_PREFIX
 from simulations.bench.news import Kind, News, NewsFeed, json_news, log_news
 from simulations.local.agent import DEFAULT_COMMAND, HOST, LocalAgent, our_agent
 from simulations.local.http_requests import HttpError
@@ -27,10 +28,13 @@ if TYPE_CHECKING:
     from simulations.local.ports import Ports
     from simulations.peers.rpc import Record
 
-__all__ = ["OBSERVED", "RELEASE", "SYSTEMS", "Participant"]
+__all__ = ["LIBRARY_MEMBER", "OBSERVED", "RELEASE", "RELEASE_NODE", "SYSTEMS", "Participant"]
 
 RELEASE = "release"
 """The system that stands for another release of our agent."""
+RELEASE_NODE = "release-node"
+"""The system that stands for the library of that release."""
+LIBRARY_MEMBER = "simulations.bench.library_member"
 OBSERVED = ("-log-level=debug",)
 """The arguments with which our agent logs each user event."""
 START_WITHIN = 60.0
@@ -133,10 +137,15 @@ class SerfParticipant(Participant):
 
 
 class HttpParticipant(Participant):
-    """An agent driven through Consul's HTTP API, observed through its log."""
+    """An agent driven through Consul's HTTP API, observed through its log.
 
-    def __init__(self, agent: LocalAgent, news: NewsFeed) -> None:
+    With `serf_format`, it fires plain Serf events, which only our agent can. Consul's format about
+    doubles the size of a small event, so a comparison needs the format of the peer beside it.
+    """
+
+    def __init__(self, agent: LocalAgent, news: NewsFeed, *, serf_format: bool = False) -> None:
         self.news = news
+        self.serf_format = serf_format
         self.http = agent.http
         self._agent = agent
         self._connections = asyncio.Semaphore(CONNECTIONS)
@@ -149,11 +158,16 @@ class HttpParticipant(Participant):
     async def join(self, address: tuple[str, int]) -> None:
         await self._agent.join([address])
 
+    def fire_path(self, name: str, *parameters: str) -> str:
+        """Return the path that fires an event of this name, in this agent's format."""
+        query = "&".join(("serf", *parameters) if self.serf_format else parameters)
+        return f"/v1/event/fire/{name}?{query}".removesuffix("?")
+
     async def fire(self, name: str, payload: bytes) -> None:
         async with self._connections:
             while True:
                 try:
-                    await self._agent.fire(name, payload)
+                    await self._agent.call("PUT", self.fire_path(name), payload)
                 except HttpError as error:
                     if error.status != HTTPStatus.TOO_MANY_REQUESTS:
                         raise
@@ -177,6 +191,7 @@ class AgentParticipant(HttpParticipant):
         arguments: Sequence[str] = OBSERVED,
         *,
         machine: Machine | None = None,
+        serf_format: bool = True,
     ) -> None:
         news = NewsFeed(log_news)
         agent = our_agent(
@@ -190,7 +205,7 @@ class AgentParticipant(HttpParticipant):
             host=machine.address if machine else HOST,
             namespace=machine.namespace if machine else None,
         )
-        super().__init__(agent, news)
+        super().__init__(agent, news, serf_format=serf_format)
 
     async def start(self) -> None:
         await super().start()
@@ -199,25 +214,30 @@ class AgentParticipant(HttpParticipant):
 
     async def confirm(self, name: str, payload: bytes, members: int, within: float) -> bool:
         """Fire an event of any size. Return whether this many members sent a receipt in time."""
-        path = f"/v1/event/fire/{name}?large&receipts&wait={within}s"
+        path = self.fire_path(name, "large", "receipts", f"wait={within}s")
         answer = await self._agent.call("PUT", path, payload, within=2 * within)
         states = [one["State"] for one in answer.json()["Receipts"]["Members"].values()]
         return states.count("received") == members
 
 
 class RpcParticipant(AgentParticipant):
-    """Our agent at its default log level. Serf's RPC fires and reports its user events."""
+    """Our agent at its default log level. Serf's RPC reports its user events.
+
+    It also fires them, unless they are in Consul's format, which needs HTTP.
+    """
 
     def __init__(
-        self, name: str, ports: Ports, folder: Path, command: Sequence[str] = DEFAULT_COMMAND
+        self, name: str, ports: Ports, folder: Path, command: Sequence[str], *, serf_format: bool
     ) -> None:
         port = ports.take()
-        super().__init__(name, ports, folder, command, [f"-rpc-addr={HOST}:{port}"])
+        arguments = [f"-rpc-addr={HOST}:{port}"]
+        super().__init__(name, ports, folder, command, arguments, serf_format=serf_format)
         self._rpc = SerfRpc((HOST, port), within=60)
 
     async def start(self) -> None:
         def note(event: Record) -> None:
-            self.news.add(News(time.monotonic(), Kind.EVENT, event["Name"]))
+            name = event["Name"].removeprefix(CONSUL_PREFIX)
+            self.news.add(News(time.monotonic(), Kind.EVENT, name))
 
         async def connected() -> bool:
             await self._rpc.connect()
@@ -228,7 +248,10 @@ class RpcParticipant(AgentParticipant):
         await self._rpc.subscribe("stream", {"Type": "user"}, note)
 
     async def fire(self, name: str, payload: bytes) -> None:
-        await self._rpc.fire(name, payload)
+        if self.serf_format:
+            await self._rpc.fire(name, payload)
+        else:
+            await super().fire(name, payload)
 
     async def close(self) -> None:
         await super().close()
@@ -247,18 +270,23 @@ class ConsulParticipant(HttpParticipant):
 
 
 class NodeParticipant(Participant):
-    """Our library without the agent around it: ``python -m simulations.bench.library_member``."""
+    """Our library without the agent around it: ``python -m simulations.bench.library_member``.
 
-    def __init__(self, name: str, ports: Ports, folder: Path) -> None:
+    It keeps a snapshot and an event log on disk, as our agents do. `command` may start another
+    release's library.
+    """
+
+    def __init__(self, name: str, ports: Ports, folder: Path, command: Sequence[str] = ()) -> None:
         self.news = NewsFeed(json_news)
         self.gossip = (HOST, ports.take())
         self.name = name
         self.process = Process(
             name,
             [
-                *python_module("simulations.bench.library_member"),
+                *(command or python_module(LIBRARY_MEMBER)),
                 name,
                 str(self.gossip[1]),
+                f"-data-dir={folder / name}",
             ],
             log=folder / f"{name}.log",
             watch=self._watch,

@@ -21,7 +21,7 @@ from simulations.bench.figures import FIGURES
 from simulations.bench.installation import add_installation_options, installed
 from simulations.bench.lab import Lab, to_stderr
 from simulations.bench.options import chosen
-from simulations.bench.participant import RELEASE, SYSTEMS
+from simulations.bench.participant import RELEASE, RELEASE_NODE, SYSTEMS
 from simulations.bench.report import Report
 from simulations.bench.traffic import TrafficCounter
 from simulations.cluster.network.machines import Router
@@ -76,7 +76,7 @@ def parse_with(
         name: parser.get_default(name) or value
         for name, value in (("systems", "serf,node"), ("seconds", 30.0), ("trials", 3))
     }
-    systems = dict.fromkeys([*SYSTEMS, RELEASE])
+    systems = dict.fromkeys([*SYSTEMS, RELEASE, RELEASE_NODE])
     parser.add_argument(
         "-n", type=int, default=10, metavar="N", help="agents per pool (default 10)"
     )
@@ -94,7 +94,8 @@ def parse_with(
         "--systems",
         default=defaults["systems"],
         metavar="A,B",
-        help=f"any of {', '.join(systems)} (default %(default)s); node is our library alone",
+        help=f"any of {', '.join(systems)} (default %(default)s); node is our library alone,"
+        f" and {RELEASE_NODE} that of the release",
     )
     add_installation_options(parser)
     parser.add_argument(
@@ -102,6 +103,12 @@ def parse_with(
         "--rpc",
         action="store_true",
         help="observe our agents through Serf's RPC instead of their debug log",
+    )
+    parser.add_argument(
+        "-event-format",
+        "--event-format",
+        choices=("serf", "consul"),
+        help="the format in which our agents fire (default consul beside Consul alone, else serf)",
     )
     parser.add_argument(
         "-seconds",
@@ -125,6 +132,11 @@ def parse_with(
     options = parser.parse_args(arguments)
     options.figures = chosen(parser, "figures", options.figures, figures)
     options.systems = chosen(parser, "systems", options.systems, systems)
+    if RELEASE_NODE in options.systems and "/" in options.release:
+        parser.error(f"{RELEASE_NODE} needs a commit as -release, not an installation")
+    if options.event_format is None:
+        is_beside_consul = "consul" in options.systems and "serf" not in options.systems
+        options.event_format = "consul" if is_beside_consul else "serf"
     if options.n < 3:
         parser.error(f"-n {options.n} is below 3, where nothing spreads")
     if min(options.seconds, options.trials, options.rounds) <= 0:
@@ -151,6 +163,7 @@ async def compare(
             "cores": os.cpu_count(),
             "python": platform.python_version(),
             "loop": options.loop,
+            "event_format": options.event_format,
             "own_network": isolated,
             "release": options.release if release else None,
         },
@@ -160,6 +173,7 @@ async def compare(
     with counter as traffic:
         lab = Lab(options.n, options.seconds, options.trials, to_stderr, traffic, release=release)
         lab.by_rpc = options.rpc
+        lab.serf_format = options.event_format == "serf"
         lab.router = router
         turn = 0
         for number in range(1, options.rounds + 1):

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from simulations.bench.figures import FIGURES
-from simulations.bench.participant import RELEASE
+from simulations.bench.participant import RELEASE, RELEASE_NODE
 from simulations.reports.tables import text_table
 
 if TYPE_CHECKING:
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Report"]
 
-PEERS = ("serf", "consul", RELEASE)
+PEERS = ("serf", "consul", RELEASE, RELEASE_NODE)
 """The baselines for ratios."""
 
 

@@ -154,8 +154,10 @@ async def _news(subject: Subject) -> Samples:
     started = time.monotonic()
     crowd.accuse()
     fires = subject.system != "consul"  # its client needs a server for that
-    if fires:
-        await (agent.rpc if isinstance(agent, SerfAgent) else agent).fire("first")
+    if isinstance(agent, SerfAgent):
+        await agent.rpc.fire("first")
+    elif fires:
+        await agent.fire("first", serf="true")  # the only peer that fires here is Serf
 
     def delays() -> Samples:
         event = {"event": [crowd.event_at - started]} if fires else {}

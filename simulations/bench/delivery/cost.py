@@ -59,7 +59,7 @@ async def _aged(lab: Lab, system: str) -> Samples:
 async def _lone(lab: Lab, system: str) -> Samples:
     """Fire one event a second at the first agent, and subtract an idle window of equal length.
 
-    Nobody reads the events meanwhile. Whole seconds put as many probes into both windows.
+    No client reads the events of an agent meanwhile. Whole seconds put as many probes into both windows.
     """
     count = math.ceil(lab.seconds)
     samples: Samples = {"cpu": [], "packets": []}
@@ -103,7 +103,7 @@ async def _fire_many(agent: Participant, count: int, payload: bytes) -> None:
         for _ in range(count):
             await agent.fire("deploy", payload)
         return
-    requests = iter([encode(agent.http, "PUT", "/v1/event/fire/deploy", payload)] * count)
+    requests = iter([encode(agent.http, "PUT", agent.fire_path("deploy"), payload)] * count)
     async with connected(agent.http, CONNECTIONS) as clients:
         await load(clients, lambda: next(requests, None), within=60 + count / 100)
 

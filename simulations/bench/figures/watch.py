@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from simulations.bench.figure import Figure, Quantity, Samples
 from simulations.bench.load import Answer, LoadError, checked, connected, encode
-from simulations.bench.participant import HttpParticipant
+from simulations.bench.participant import RELEASE_NODE, HttpParticipant
 from simulations.local.usage import cpu_seconds
 
 if TYPE_CHECKING:
@@ -24,7 +24,7 @@ LISTED = 256
 
 async def measure(lab: Lab, system: str) -> Samples:
     """Fill the lists, then fire for one window without watchers and one with them."""
-    if system in {"serf", "node"}:
+    if system in {"serf", "node", RELEASE_NODE}:
         return {}
     answers = 0
 

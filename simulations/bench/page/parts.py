@@ -84,7 +84,11 @@ PARTS = {
     "start": Part("events -figures start -n 3 -rounds 4", _ALL, "-rounds 1"),
     "idle": Part("events -figures idle -seconds 30", _ALL, "-seconds 5", together=True),
     "aged": Part(
-        "events -figures aged -n 5 -seconds 60", _API, "-seconds 5", together=True, separate=True
+        "events -figures aged -n 5 -seconds 60 -event-format consul",
+        _API,
+        "-seconds 5",
+        together=True,
+        separate=True,
     ),
     "spread": Part("events -figures spread -seconds 12", _GOSSIP, "-seconds 4"),
     "receipts": Part("events -figures receipts -seconds 6", "agent,serf", "-seconds 2"),

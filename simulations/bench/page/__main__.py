@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from gossip.system.extras import install_hint
 from simulations.bench.installation import ROOT, installed
 from simulations.bench.options import chosen
+from simulations.bench.page.pairing import pairs_table, with_release
 from simulations.bench.page.parts import ALIASES, PARTS
 from simulations.bench.page.results import LOOP, Results, conditions
 from simulations.bench.page.writing import PAGES, missing, write
@@ -24,6 +25,7 @@ STORED = "docs/performance.json"
 EXAMPLES = f"""examples:
   {PROGRAM}                    everything, about 25 minutes on two idle cores
   {PROGRAM} -parts dns,crowd   measure two parts again, and keep the others
+  {PROGRAM} -paired            also measure the last release, and print the ratios
   {PROGRAM} -write             only write pages and plots from {STORED}
 
 The results are saved after each part, and a part that fails does not stop the others. Pages are
@@ -45,6 +47,7 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     add("-write", action="store_const", const="", dest="parts", help="measure nothing")
     add = parser.add_argument
     add("-quick", action="store_true", help="a shortened trial run; the page says so")
+    add("-paired", action="store_true", help="compare the README's rows with the last release")
     add("-root", type=Path, default=ROOT, metavar="DIR", help="the checkout (default this one)")
     options = parser.parse_args(arguments)
     names = chosen(parser, "parts", options.parts, PARTS | ALIASES)
@@ -52,17 +55,16 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     return options
 
 
-def measure(names: Sequence[str], path: Path, *, quick: bool) -> list[str]:
+def measure(names: Sequence[str], path: Path, *, quick: bool, paired: bool) -> list[str]:
     """Replace these parts in the stored results. Return the errors of those that failed."""
     with_peers = any(PARTS[name].systems != "simulator" for name in names)
     current = conditions(quick=quick, with_peers=with_peers)
     results = Results(current)
     errors = []
     if path.exists() and (stored := Results.read(path)).parts.keys() - names:
-        if all(PARTS[name].separate for name in names):
-            results.conditions = stored.conditions
-        elif changed := dict(stored.conditions.items() - current.items()):
-            raise OSError(f"the other parts were measured with {changed}: measure all parts")
+        if not all(PARTS[name].separate for name in names):
+            stored.move_to(current)
+        results.conditions = stored.conditions
         # Dropped first, so that an old figure never stands in for one that fails now.
         results.parts = {name: part for name, part in stored.parts.items() if name not in names}
     results.save(path)
@@ -72,9 +74,10 @@ def measure(names: Sequence[str], path: Path, *, quick: bool) -> list[str]:
             started = time.monotonic()
             progress = f"part {number} of {len(names)}, after {started - began:.0f} s"
             print(f"\n== {name}: {progress}", file=sys.stderr, flush=True)
+            part = with_release(name) if paired else PARTS[name]
             try:
-                results.add(name, PARTS[name].measure(quick=quick), time.monotonic() - started)
-                if PARTS[name].separate:
+                results.add(name, part.measure(quick=quick), time.monotonic() - started)
+                if part.separate:
                     results.parts[name]["conditions"] = current
             except (RuntimeError, OSError, ValueError) as error:
                 errors.append(f"{name}: {error}; its output is above")
@@ -90,8 +93,12 @@ def run(options: argparse.Namespace) -> int:
     if not plots.available():
         raise OSError(f"the plots need matplotlib; {install_hint('sim')}")
     path = options.root / STORED
-    errors = measure(options.parts, path, quick=options.quick) if options.parts else []
+    errors = []
+    if options.parts:
+        errors = measure(options.parts, path, quick=options.quick, paired=options.paired)
     results = Results.read(path)
+    if options.paired:
+        print(pairs_table(results))
     if lacking := missing(results):
         errors += [f"{part}: not measured: {', '.join(keys)}" for part, keys in lacking.items()]
         again = f"{PROGRAM} -parts {','.join(lacking)}" + " -quick" * results.conditions["quick"]

@@ -20,6 +20,8 @@ __all__ = ["LOOP", "PartSamples", "Results", "conditions"]
 
 LOOP = "asyncio"
 """The event loop after a plain ``pip install``."""
+_MAY_DIFFER = ("release", "python")
+"""The conditions in which any part may differ from the page. Its rows then name their own."""
 PartSamples = dict[str, dict[str, list[float | None]]]
 """Samples by ``figure.quantity`` and system. None is a timeout."""
 
@@ -55,6 +57,21 @@ class Results:
                 for key, systems in samples.items()
             },
         }
+
+    def move_to(self, current: dict[str, Any]) -> None:
+        """Make `current` the conditions of the page. The stored parts keep theirs.
+
+        Raises:
+            OSError: the machine, a peer or the method differs. The rows of one table could then not
+                be compared.
+        """
+        changed = dict(self.conditions.items() - current.items())
+        if refused := {key: value for key, value in changed.items() if key not in _MAY_DIFFER}:
+            raise OSError(f"the other parts were measured with {refused}: measure all parts")
+        if changed:
+            for part in self.parts.values():
+                part.setdefault("conditions", self.conditions)
+        self.conditions = current
 
     def own_conditions(self, part: str) -> dict[str, Any]:
         """Return the conditions of a part if they differ from those of the page, or else nothing."""

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from simulations.bench.plan_size import SIZES
 from simulations.bench.silence import DEATHS
 
-__all__ = ["NAMES", "OURS", "PER_CPU", "SPREAD", "TABLES", "Row", "Table"]
+__all__ = ["NAMES", "OURS", "PAIRED", "PER_CPU", "SPREAD", "TABLES", "Row", "Table"]
 
 NAMES = {
     "node": "the library",
@@ -186,6 +186,8 @@ _HEADLINES = (
     replace(_MEMORY, label="resident memory of an idle member, MiB"),
     replace(_CPU, label="CPU of an idle member, ms per minute"),
 )
+PAIRED = (*_HEADLINES, *(row for row in PER_CPU if row.key == "fire.core"))
+"""The rows that ``-paired`` compares with the last release."""
 TABLES = {
     "member": Table("an idle member among ten", (*_GOSSIP, "consul"), _MEMBER),
     "aged": Table("an idle member among five, after 520 events", _API, _AGED),

@@ -14,12 +14,13 @@ from simulations.reports.tables import markdown_table
 from simulations.reports.units import number
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
     from pathlib import Path
 
     from simulations.bench.page.results import Results
     from simulations.bench.page.rows import Row, Table
 
-__all__ = ["PAGES", "missing", "updated", "write"]
+__all__ = ["PAGES", "is_behind", "median", "missing", "updated", "write"]
 
 PAGES = ("docs/reference/performance.md", "README.md")
 BEHIND = 1.1
@@ -75,16 +76,15 @@ def _conditions(results: Results) -> str:
     )
 
 
-def _median(row: Row, system: str, results: Results) -> float:
+def median(row: Row, system: str, results: Results) -> float:
+    """Return the figure of a row for one system, in the unit of its label."""
     return row.scale * statistics.median(results.samples(row.part, row.key, system))
 
 
 def _table(table: Table, results: Results) -> str:
     lines = []
     for row in table.rows:
-        values = {
-            one: _median(row, one, results) for one in table.systems if one not in row.without
-        }
+        values = {one: median(row, one, results) for one in table.systems if one not in row.without}
         lines.append([row.label, *(_cell(row, system, values) for system in table.systems)])
         if table.ratio:
             ours, theirs = values.values()
@@ -92,14 +92,32 @@ def _table(table: Table, results: Results) -> str:
     head = [table.head, *(NAMES[one] for one in table.systems)]
     if table.ratio:
         head.append("ratio")
-    text = "\n".join(markdown_table(head, lines))
-    part = table.rows[0].part
-    if own := results.own_conditions(part):
-        text += (
-            "\n\nThis table: release {release} on {python} with {loop}'s event loop, on {cores} cores"
-            " ({cpu}).\nMeasured on {date}{how}."
-        ).format(**own, date=results.parts[part]["date"], how=_TRIAL if own["quick"] else "")
-    return text
+    return "\n\n".join(["\n".join(markdown_table(head, lines)), *_exceptions(table, results)])
+
+
+def _exceptions(table: Table, results: Results) -> Iterator[str]:
+    """Yield a paragraph for each group of rows that was not measured under the page's conditions."""
+    groups: dict[str, list[Row]] = {}
+    for row in table.rows:
+        if own := results.own_conditions(row.part):
+            text = (
+                "release {release} on {python} with {loop}'s event loop, on {cores} cores"
+                " ({cpu}).\nMeasured on {date}{how}."
+            ).format(
+                **own, date=results.parts[row.part]["date"], how=_TRIAL if own["quick"] else ""
+            )
+            groups.setdefault(text, []).append(row)
+    for text, rows in groups.items():
+        if len(rows) == len(table.rows):
+            yield f"This table: {text}"
+        else:
+            numbers = ", ".join(str(table.rows.index(row) + 1) for row in rows)
+            yield f"{'Rows' if len(rows) > 1 else 'Row'} {numbers}: {text}"
+
+
+def is_behind(row: Row, ours: float, other: float) -> bool:
+    """Return whether our figure is worse than the other by more than the factor `BEHIND`."""
+    return other > BEHIND * ours if row.above else ours > BEHIND * other
 
 
 def _cell(row: Row, system: str, values: dict[str, float]) -> str:
@@ -107,7 +125,7 @@ def _cell(row: Row, system: str, values: dict[str, float]) -> str:
         return "-"
     value, peers = values[system], [values[one] for one in values if one not in OURS]
     text = "never" if math.isinf(value) else number(value)
-    behind = any(peer > BEHIND * value if row.above else value > BEHIND * peer for peer in peers)
+    behind = any(is_behind(row, value, peer) for peer in peers)
     return f"**{text}**" if behind and system in OURS else text
 
 
@@ -130,7 +148,7 @@ def _spread(results: Results) -> Lines:
 
 def _requests(results: Results) -> Dots:
     series = {
-        NAMES[system]: [_median(row, system, results) for row in PER_CPU]
+        NAMES[system]: [median(row, system, results) for row in PER_CPU]
         for system in TABLES["requests"].systems
     }
     labels = [row.label for row in PER_CPU]

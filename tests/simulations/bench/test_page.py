@@ -1,6 +1,7 @@
 """The manual shows the stored results, and its command never writes a figure that it lacks."""
 
 import json
+import re
 import shutil
 import sys
 
@@ -8,6 +9,7 @@ import pytest
 
 from simulations.bench.page import __main__ as command
 from simulations.bench.page import parts
+from simulations.bench.page.pairing import pairs_table, with_release
 from simulations.bench.page.parts import PARTS, Part
 from simulations.bench.page.results import Results
 from simulations.bench.page.rows import TABLES
@@ -128,6 +130,7 @@ def test_parts_from_different_machines_are_not_mixed(run, stored, capsys):
 def test_a_separate_part_names_its_own_machine(run, stored, tmp_path, monkeypatch):
     monkeypatch.setattr(Part, "measure", lambda *_, **__: stored.parts["rollout"]["samples"])
     monkeypatch.setattr("simulations.reports.plots.draw", lambda *_: None)
+    stored.parts["rollout"]["conditions"] = dict(stored.conditions)
     assert "This table" not in updated(MARKED.format("rollout"), stored)
     others = {name: part for name, part in stored.parts.items() if name != "rollout"}
     shared = updated(MARKED.format("conditions"), Results(stored.conditions, others))
@@ -138,6 +141,47 @@ def test_a_separate_part_names_its_own_machine(run, stored, tmp_path, monkeypatc
     saved = Results.read(tmp_path / command.STORED)
     assert "(another)" in updated(MARKED.format("rollout"), saved)
     assert updated(MARKED.format("conditions"), saved) == shared
+
+
+def test_rows_of_an_earlier_release_name_their_own_conditions(run, stored, tmp_path, monkeypatch):
+    for part in stored.parts.values():
+        part.pop("conditions", None)
+    stored.conditions |= {"release": "0.0.1", "python": "CPython 3.0.0"}
+    stored.save(tmp_path / command.STORED)
+    stored.conditions |= {"release": "0.0.2", "python": "CPython 3.0.1"}
+    monkeypatch.setattr(Part, "measure", lambda *_, **__: stored.parts["power"]["samples"])
+    monkeypatch.setattr("simulations.reports.plots.draw", lambda *_: None)
+
+    assert run("power", "") == 0
+
+    saved = Results.read(tmp_path / command.STORED)
+    earlier = "release 0.0.1 on CPython 3.0.0"
+    assert "Release 0.0.2 on CPython 3.0.1" in updated(MARKED.format("conditions"), saved)
+    assert f"Rows 2, 3: {earlier}" in updated(MARKED.format("outages"), saved)
+    assert f"This table: {earlier}" in updated(MARKED.format("crowd"), saved)
+
+
+def test_a_later_row_names_its_own_machine(stored):
+    stored.parts["blackout"]["conditions"] = stored.conditions | {"cpu": "another"}
+
+    assert re.search(r"Row 5: .*\(another\)", updated(MARKED.format("headlines"), stored))
+
+
+def test_a_paired_part_also_measures_the_last_release():
+    assert with_release("spread").systems == "release-node,release,node,agent,serf"
+    assert with_release("http").systems == "release,agent,consul"
+    assert with_release("dns") == PARTS["dns"]
+
+
+def test_a_pair_is_marked_where_this_release_is_behind(stored):
+    results = Results(stored.conditions)
+    times = {"release-node": [10], "node": [12], "release": [40], "agent": [42]}
+    results.add("spread", {"spread.all": times}, 1)
+    results.add("http", {"fire.core": {"release": [3000], "agent": [2400]}}, 1)
+
+    rows = [line.split() for line in pairs_table(results).splitlines()[1:]]
+
+    assert [row[-2:] for row in rows] == [["1.20", "worse"], ["42", "1.05"], ["0.80", "worse"]]
 
 
 def test_a_part_that_hangs_is_ended(monkeypatch):

@@ -14,6 +14,7 @@ import json
 import os
 import sys
 import time
+from collections import deque
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -30,11 +31,11 @@ from gossip import (
 from simulations.bench.news import Kind
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Awaitable, Callable, Sequence
 
 FLUSH_AFTER = 0.02
-AT_ONCE = 32
-"""The number of commands to run before yielding to the event loop."""
+AT_ONCE = 64
+"""Fires under way at most, as many as the requests that a benchmark sends to one agent."""
 
 
 class Output:
@@ -127,6 +128,40 @@ async def obey(cluster: Cluster, command: str, argument: str, output: Output) ->
     return command != "leave"
 
 
+async def serve(
+    cluster: Cluster, next_line: Callable[[], Awaitable[str | None]], output: Output
+) -> None:
+    """Run commands until ``leave`` or the end of the input.
+
+    Fires overlap, as an agent's requests do. One at a time, each would wait for its own write.
+    """
+
+    async def attempt(command: str, argument: str) -> bool:
+        try:
+            return await obey(cluster, command, argument, output)
+        except (GossipError, OSError, ValueError) as error:
+            output.add(f"=error {command}: {' '.join(str(error).split())}")
+            output.flush()
+            return True
+
+    fires: deque[asyncio.Task[bool]] = deque()
+
+    async def await_fires(left: int = 0) -> None:
+        while len(fires) > left:
+            await fires.popleft()
+
+    while (line := await next_line()) is not None:
+        command, _, argument = line.partition(" ")
+        if command == "fire":
+            await await_fires(left=AT_ONCE - 1)
+            fires.append(asyncio.create_task(attempt(command, argument)))
+        else:
+            await await_fires()
+            if not await attempt(command, argument):
+                break
+    await await_fires()
+
+
 def new_loop(kind: str) -> asyncio.AbstractEventLoop:
     """The event loop of this kind; ``auto`` is uvloop where that is installed."""
     if kind != "asyncio":
@@ -154,18 +189,7 @@ async def run(name: str, port: int, folder: Path | None, *, quiet: bool) -> None
         commands = Commands()
         output.add("=ok")
         output.flush()
-        done = 0
-        while (line := await commands.next()) is not None:
-            command, _, argument = line.partition(" ")
-            try:
-                if not await obey(cluster, command, argument, output):
-                    break
-            except (GossipError, OSError, ValueError) as error:
-                output.add(f"=error {command}: {' '.join(str(error).split())}")
-                output.flush()
-            done += 1
-            if done % AT_ONCE == 0:
-                await asyncio.sleep(0)
+        await serve(cluster, commands.next, output)
     await asyncio.gather(*reporters)
     output.flush()
 

@@ -1,10 +1,11 @@
 """A comparison gives our members the format of the peer, and the files of our agents."""
 
+import asyncio
 from dataclasses import replace
 
 import pytest
 
-from simulations.bench import peers
+from simulations.bench import library_member, peers
 from simulations.bench.installation import installed
 from simulations.bench.lab import Lab
 from simulations.bench.page.parts import PARTS
@@ -76,6 +77,26 @@ async def test_a_library_member_stores_its_events(system, monkeypatch, tmp_path_
             await member.fire("deploy", b"stored")
 
             assert await pool.until(lambda: log.exists() and b"stored" in log.read_bytes(), 30)
+
+
+async def test_the_fires_of_a_library_member_overlap_and_end_before_a_leave():
+    lines, steps = ["fire a 00", "fire b 00", "leave"], []
+
+    class Member:
+        async def fire(self, name, _payload, **_options):
+            steps.append(f"send {name}")
+            await asyncio.sleep(0)
+            steps.append(f"store {name}")
+
+        async def leave(self):
+            steps.append("leave")
+
+    async def next_line():
+        return lines.pop(0)
+
+    await library_member.serve(Member(), next_line, library_member.Output())
+
+    assert steps == ["send a", "send b", "store a", "store b", "leave"]
 
 
 def test_the_library_of_an_installation_cannot_be_measured(capsys):

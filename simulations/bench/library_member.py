@@ -14,6 +14,8 @@ import json
 import os
 import sys
 import time
+from collections import deque
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from gossip import (
@@ -29,11 +31,11 @@ from gossip import (
 from simulations.bench.news import Kind
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Awaitable, Callable, Sequence
 
 FLUSH_AFTER = 0.02
-AT_ONCE = 32
-"""The number of commands to run before yielding to the event loop."""
+AT_ONCE = 64
+"""Fires under way at most, as many as the requests that a benchmark sends to one agent."""
 
 
 class Output:
@@ -126,6 +128,40 @@ async def obey(cluster: Cluster, command: str, argument: str, output: Output) ->
     return command != "leave"
 
 
+async def serve(
+    cluster: Cluster, next_line: Callable[[], Awaitable[str | None]], output: Output
+) -> None:
+    """Run commands until ``leave`` or the end of the input.
+
+    Fires overlap, as an agent's requests do. One at a time, each would wait for its own write.
+    """
+
+    async def attempt(command: str, argument: str) -> bool:
+        try:
+            return await obey(cluster, command, argument, output)
+        except (GossipError, OSError, ValueError) as error:
+            output.add(f"=error {command}: {' '.join(str(error).split())}")
+            output.flush()
+            return True
+
+    fires: deque[asyncio.Task[bool]] = deque()
+
+    async def await_fires(left: int = 0) -> None:
+        while len(fires) > left:
+            await fires.popleft()
+
+    while (line := await next_line()) is not None:
+        command, _, argument = line.partition(" ")
+        if command == "fire":
+            await await_fires(left=AT_ONCE - 1)
+            fires.append(asyncio.create_task(attempt(command, argument)))
+        else:
+            await await_fires()
+            if not await attempt(command, argument):
+                break
+    await await_fires()
+
+
 def new_loop(kind: str) -> asyncio.AbstractEventLoop:
     """The event loop of this kind; ``auto`` is uvloop where that is installed."""
     if kind != "asyncio":
@@ -139,28 +175,21 @@ def new_loop(kind: str) -> asyncio.AbstractEventLoop:
     return asyncio.new_event_loop()
 
 
-async def run(name: str, port: int, *, quiet: bool) -> None:
+async def run(name: str, port: int, folder: Path | None, *, quiet: bool) -> None:
     """Run a member until it receives ``leave`` or standard input closes."""
     output = Output()
-    cluster = Cluster(Config.lan(name, bind="127.0.0.1", port=port))
+    cluster = Cluster(
+        Config.lan(name, bind="127.0.0.1", port=port),
+        snapshot=folder and folder / "snapshot",
+        event_log=folder and folder / "events",
+    )
     reporters = [] if quiet else [asyncio.create_task(report(cluster, output))]
     await asyncio.sleep(0)  # subscribe before startup emits our own join event
     async with cluster:
         commands = Commands()
         output.add("=ok")
         output.flush()
-        done = 0
-        while (line := await commands.next()) is not None:
-            command, _, argument = line.partition(" ")
-            try:
-                if not await obey(cluster, command, argument, output):
-                    break
-            except (GossipError, OSError, ValueError) as error:
-                output.add(f"=error {command}: {' '.join(str(error).split())}")
-                output.flush()
-            done += 1
-            if done % AT_ONCE == 0:
-                await asyncio.sleep(0)
+        await serve(cluster, commands.next, output)
     await asyncio.gather(*reporters)
     output.flush()
 
@@ -173,10 +202,11 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument("name", help="node name")
     parser.add_argument("port", type=int, help="gossip port on 127.0.0.1")
     parser.add_argument("-loop", choices=("auto", "asyncio", "uvloop"), default="auto")
+    parser.add_argument("-data-dir", type=Path, help="keep a snapshot and an event log there")
     parser.add_argument("-quiet", action="store_true", help="do not print events")
     options = parser.parse_args(arguments)
     with asyncio.Runner(loop_factory=lambda: new_loop(options.loop)) as runner:
-        runner.run(run(options.name, options.port, quiet=options.quiet))
+        runner.run(run(options.name, options.port, options.data_dir, quiet=options.quiet))
     return 0
 
 

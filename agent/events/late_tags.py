@@ -62,6 +62,10 @@ class LateTags:
         """Whether an entry waits for `decide`."""
         return entry.cursor in self._held
 
+    def held_positions(self) -> list[int]:
+        """Return the positions of the entries that wait for `decide`, in any order."""
+        return [self._feed.position(cursor or "") or 0 for cursor in self._held]
+
     def is_skipped(self, entry: Entry) -> bool:
         """Whether an entry was held, and its tags did not come."""
         return entry.cursor in self._skipped

@@ -22,6 +22,8 @@ __all__ = ["LogReader"]
 
 BATCH = 256
 """Entries read before other tasks may run."""
+NEAR = 32
+"""A reader of one name scans up to this many entries. So one that keeps up never needs the index."""
 
 
 class LogReader:
@@ -58,7 +60,9 @@ class LogReader:
         if self._listable and self.cursor and self._log.position(self.cursor) is None:
             self.cursor = self._log.start
             yield Gap(0, cursor=self.cursor)
-        batch = self._log.read(self.cursor, BATCH)
+        batch = self._next_batch()
+        if batch is None:
+            return
         for entry in batch:
             if self._late_tags.is_held(entry):
                 self.is_behind = False
@@ -68,6 +72,15 @@ class LogReader:
                 yield entry
         self.cursor = self.cursor or self._log.end
         self.is_behind = len(batch) == BATCH
+
+    def _next_batch(self) -> list[Entry] | None:
+        """Return the next entries that may be wanted, or None if that needs another turn."""
+        if not self._name or self._log.unread(self.cursor) <= NEAR:
+            return self._log.read(self.cursor, BATCH)
+        # A held event of any name stops the reader, with the cursor of the entry before it.
+        held = self._late_tags.held_positions()
+        stops = [*held, *(position - 1 for position in held)]
+        return self._log.read_named(self._name, self.cursor, BATCH, stops)
 
     def _is_wanted(self, event: UserEvent) -> bool:
         if (self._listable and event.large) or self._late_tags.is_skipped(event):

@@ -16,13 +16,22 @@ from gossip.serf.event_log.entries import check_cursor
 from gossip.serf.event_log.log import EventLog
 from gossip.system.waiters import Waiters
 from gossip.wire.receipt import Receipt, ReceiptState
+lazy from gossip.api.event_names import EventNames
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable, Container, Iterable, Iterator, Mapping
+    from collections.abc import (
+        AsyncGenerator,
+        Callable,
+        Collection,
+        Container,
+        Iterable,
+        Iterator,
+        Mapping,
+    )
 
     from gossip.config import Config
     from gossip.consul_events import FiredEvent
-    from gossip.serf.event_log.entries import Entries, Entry, Extent
+    from gossip.serf.event_log.entries import Entries, Entry, Extent, Numbered
 
 __all__ = ["NOW", "OLDEST", "EventFeed", "LogSubscription"]
 
@@ -76,6 +85,7 @@ class EventFeed:
         self._hidden: deque[tuple[UserEvent, str]] = deque()  # until `report`
         self._listeners: dict[asyncio.Event, None] = {}  # ordered, for reproducible runs
         self._entries: Entries | None = None
+        self._indexes: EventNames | None = None
         self._start = 0
         self._released: Extent = 0, 0
         self._wanted: Extent = 0, 0
@@ -128,6 +138,30 @@ class EventFeed:
             CursorError: it is malformed.
         """
         return self._log.read(after, self._until, limit)
+
+    def unread(self, after: str) -> int:
+        """Return how many entries `read` has after a cursor, besides a `Gap`."""
+        position, _ = self._log.resume(after)
+        return max(self._until - position, 0)
+
+    def read_named(
+        self, name: str, after: str, limit: int, also: Iterable[int] = ()
+    ) -> list[Entry] | None:
+        """Like `read`, but skip most events of other names, at no cost; see `EventNames.read`.
+
+        Return None if the index needs more work. Let other tasks run, and call again.
+        """
+        if not self._names.catch_up():
+            return None
+        return self._names.read(name, after, self._until, limit, also)
+
+    def events_named(self, names: Collection[str]) -> list[UserEvent]:
+        """Return those of `events` that were gossiped under one of these names."""
+        return self._names.events(names)
+
+    def unexpired(self, name: str | None = None) -> Iterator[Numbered]:
+        """Yield the unexpired entries, or the events with a gossiped name, as `events` does."""
+        return self._log.unexpired() if name is None else self._names.unexpired([name])
 
     @property
     def size(self) -> int:
@@ -272,6 +306,12 @@ class EventFeed:
         return self._entries
 
     @property
+    def _names(self) -> EventNames:
+        if self._indexes is None:
+            self._indexes = EventNames(self._log)
+        return self._indexes
+
+    @property
     def _until(self) -> int:
         return max(self._released[1], self._log.first)
 
@@ -291,6 +331,7 @@ class EventFeed:
     def open(self, log: EventLog) -> None:
         """Let readers use that log, once its file is loaded."""
         self._entries = log.entries
+        self._indexes = None
         self._start = log.entries.end
         self._released = log.entries.extent
         if self._has_late_tags:

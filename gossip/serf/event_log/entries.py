@@ -21,7 +21,7 @@ from gossip.events import EventsMissed, Gap, UserEvent
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-__all__ = ["MAX_STARTS", "Entries", "Entry", "Extent", "check_cursor", "size_of"]
+__all__ = ["MAX_STARTS", "Entries", "Entry", "Extent", "Numbered", "check_cursor", "size_of"]
 
 OVERHEAD = 256
 """Bytes that an entry counts for, besides its name and payload."""
@@ -38,6 +38,8 @@ type Entry = UserEvent | EventsMissed | Gap
 """A `Gap` in the log marks where a damaged file ended."""
 type Extent = tuple[int, int]
 """How far the log had grown at one moment: `Entries.appended` and `Entries.end`."""
+type Numbered = tuple[int, tuple[float, Entry]]
+"""An item of `Entries.retained`, after the value that it gave to `Entries.appended`."""
 
 
 def size_of(entry: Entry) -> int:
@@ -120,16 +122,23 @@ class Entries:
 
     def events(self) -> Iterator[UserEvent]:
         """Yield every event that is still here, hidden ones too. The newest come first."""
-        lingering = reversed(list(islice(self._visible, self._lingering)))
-        retained = (entry for _, entry in reversed(self.retained))
-        for entry in chain(retained, lingering, reversed(self._unshown)):
+        for entry in chain(map(_ENTRY, reversed(self.retained)), self.lingering()):
             if type(entry) is UserEvent:
                 yield entry
 
-    def newest(self, count: int) -> Iterable[Entry]:
-        """Return what is left of the last `count` entries appended, in any order.
+    def unexpired(self) -> Iterator[Numbered]:
+        """Yield the unexpired entries, hidden ones too. The newest come first."""
+        return zip(range(self.appended, 0, -1), reversed(self.retained), strict=False)
 
-        If some of them have expired, older lingering entries may be included.
+    def lingering(self) -> Iterator[Entry]:
+        """Yield the expired entries that are still here: the visible, then the hidden, newest first."""
+        yield from reversed(list(islice(self._visible, self._lingering)))
+        yield from reversed(self._unshown)
+
+    def newest(self, count: int) -> Iterable[Entry]:
+        """Return what is left of the last `count` entries appended, newest first.
+
+        If some of them have expired, the order is any, and older lingering entries may be included.
         """
         if count <= len(self.retained):
             return map(_ENTRY, islice(reversed(self.retained), count))
@@ -151,12 +160,22 @@ class Entries:
 
         A `Gap` comes first if entries after the cursor are gone.
         """
-        position = self.position(after) if after else self.first
-        found: list[Entry] = []
-        if position is None or position < self.first:
-            missed = 0 if position is None else self.first - position
-            position = self.first
-            found.append(Gap(missed, cursor=self.cursor(position)))
-        until = min(until, position + limit - len(found))
-        found += (self._visible[at - self.first] for at in range(position, until))
+        position, found = self.resume(after)
+        found += self.between(position, min(until, position + limit - len(found)))
         return found
+
+    def resume(self, after: str) -> tuple[int, list[Entry]]:
+        """Return the position at which a cursor's reader goes on, and the `Gap` before it, if any."""
+        position = self.position(after) if after else self.first
+        if position is not None and position >= self.first:
+            return position, []
+        missed = 0 if position is None else self.first - position
+        return self.first, [Gap(missed, cursor=self.cursor(self.first))]
+
+    def between(self, start: int, end: int) -> list[Entry]:
+        """Return the visible entries between two positions, which must not be before `first`."""
+        return [self._visible[index] for index in range(start - self.first, end - self.first)]
+
+    def at(self, position: int) -> Entry:
+        """Return the visible entry whose cursor has this position, which must be after `first`."""
+        return self._visible[position - self.first - 1]

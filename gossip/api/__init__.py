@@ -10,8 +10,9 @@ They do not know the class that combines them. The folders:
 
 The other files, by subject:
 
-    members      view, insight, internals, own_failures, participants, subscriptions, workers
-    user events  firing, publishing, event_feed
+    members      view, insight, internals, live_members, own_failures, participants, subscriptions,
+                 workers
+    user events  firing, publishing, event_feed, event_names
     queries      queries, reports
     gossip keys  keys, key_result, rotation
     callbacks    running, slips

@@ -10,6 +10,7 @@ Push/pulls repair what is left. Calls use the channels of `gossip.api.reports`.
 from __future__ import annotations
 
 import asyncio
+from bisect import bisect_left
 from typing import TYPE_CHECKING
 
 from gossip.errors import AskUnsupportedError, GossipError, NoHandlerError
@@ -58,7 +59,7 @@ class Spreading:
 
     async def tell_pool(self, own: str, others: Iterable[str]) -> None:
         """Compare with the successors and with some random members."""
-        ring = sorted(others, key=lambda name: (name < own, name))
+        ring = _ring(own, others)
         farther = ring[SUCCESSORS:]
         shortcuts = self._dice.sample(farther, min(SHORTCUTS, len(farther)))
         candidates = iter(ring)
@@ -70,7 +71,7 @@ class Spreading:
 
         Return its name if it has not answered.
         """
-        ring = sorted(others, key=lambda name: (name < own, name))[:MAX_PASSED_OVER]
+        ring = _ring(own, others)[:MAX_PASSED_OVER]
         while not joined.isdisjoint(ring):
             name = ring.pop(0)
             if (has_worked := await self.compare_with(name)) is not None:
@@ -121,3 +122,10 @@ class Spreading:
         except GossipError:
             return False
         return True
+
+
+def _ring(own: str, others: Iterable[str]) -> list[str]:
+    """Return the names in order, from our successor on and round to our predecessor."""
+    names = sorted(others)
+    start = bisect_left(names, own)
+    return names[start:] + names[:start]

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
+from itertools import islice
 from typing import TYPE_CHECKING
 
 from gossip.errors import AskUnsupportedError, GossipError, NoHandlerError, WireError
@@ -104,15 +105,14 @@ class AwaitedElsewhere:
         room = MAX_WITNESSES - len(self._told)
         if room <= 0 or self._age() >= NEW_FOR:
             return self._informants()
-        alive = (one.name for one in cluster.members() if one.status is MemberStatus.ALIVE)
-        unasked = [
+        unasked = (
             name
-            for name in filter(cluster.gives_receipts, alive)
+            for name in cluster.internals.live.capable()
             if name != cluster.config.name
             and name not in self._told
             and not cluster.internals.is_worker(name)
-        ]
-        return self._informants() + unasked[:room]
+        )
+        return [*self._informants(), *islice(unasked, room)]
 
     async def _ask(self, witness: str) -> None:
         try:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from functools import cached_property
 from typing import TYPE_CHECKING
 
@@ -44,12 +45,15 @@ class MemberTable:
                 del self._selections[next(iter(self._selections))]
             self._selections[selection] = [
                 Host(one.name, one.addr, one.port)
-                for one in self.by_name.values()
-                if one.status is MemberStatus.ALIVE
-                and (not key or _has_tag(one, key, value, below=below))
-                and (rights is None or rights.reads("node", one.name))
+                for one in (self._with_tag(key, value, below=below) if key else self._alive)
+                if rights is None or rights.reads("node", one.name)
             ]
         return self._selections[selection]
+
+    def name_at(self, rights: Rights | None, ip: str) -> str:
+        """Return the name of the first readable, alive member at an address, or else ""."""
+        names = self._by_address.get(ip, ())
+        return next((one for one in names if rights is None or rights.reads("node", one)), "")
 
     def has_name_below(self, rights: Rights | None, name: str) -> bool:
         """Whether the name of a readable, present member ends in a dot and `name`."""
@@ -69,6 +73,32 @@ class MemberTable:
             return host.gossips and is_stale and not has_address
         return host.gossips or has_address  # else an external node has the member's name
 
+    def _with_tag(self, key: str, value: str, *, below: bool) -> Iterable[Member]:
+        by_value = self._by_tag.get(key, {})
+        values = [one for one in by_value if one.endswith(f".{value}")] if below else [value]
+        # A member is listed twice if two of its keys differ only in case.
+        return {member.name: member for one in values for member in by_value.get(one, ())}.values()
+
+    @cached_property
+    def _by_tag(self) -> dict[str, dict[str, list[Member]]]:
+        """The alive members by the key and the value of each tag."""
+        found: defaultdict[str, dict[str, list[Member]]] = defaultdict(lambda: defaultdict(list))
+        for member in self._alive:
+            for key, value in member.tags.items():
+                found[key.lower()][value.lower()].append(member)
+        return found
+
+    @cached_property
+    def _alive(self) -> list[Member]:
+        return [one for one in self.by_name.values() if one.status is MemberStatus.ALIVE]
+
+    @cached_property
+    def _by_address(self) -> dict[str, list[str]]:
+        names: dict[str, list[str]] = {}
+        for member in self._alive:
+            names.setdefault(member.addr, []).append(member.name)
+        return names
+
     @cached_property
     def _below(self) -> dict[str, list[str]]:
         below: dict[str, list[str]] = {}
@@ -77,10 +107,3 @@ class MemberTable:
             while name not in self.departed and (rest := rest.partition(".")[2]):
                 below.setdefault(rest, []).append(member.name)
         return below
-
-
-def _has_tag(member: Member, key: str, value: str, *, below: bool) -> bool:
-    return any(
-        k.lower() == key and (v.lower().endswith(f".{value}") if below else v.lower() == value)
-        for k, v in member.tags.items()
-    )

@@ -328,7 +328,9 @@ class Sources:
         return member if member and (rights is None or rights.reads("node", member.name)) else None
 
     async def _member_at(self, ip: str) -> str:
-        return next((f"{one.node}.node" for one in await self.members() if one.address == ip), "")
+        rights = await self._rights()
+        name = self._table().name_at(rights, ip)
+        return name and f"{name}.node"
 
     async def _has_member_below(self, name: str, datacenter: str) -> bool:
         rights, is_local = await self._rights(), datacenter == self._agent.config.datacenter

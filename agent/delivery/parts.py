@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from gossip.api.handlers.ids import part_id
 from gossip.consul_events import EVENT_PREFIX, encode_event
@@ -31,14 +31,17 @@ __all__ = [
 ]
 
 _NOBODY = "^$"
-_ESCAPES = str.maketrans({one: "\\" + one for one in "\\.+*?()|[]{}^$"})
+_SPECIAL = "\\.+*?()[]{}^$|"
+"""The characters that Go's patterns need escaped. The backslash must come first."""
+_NUMBER = re.compile("([0-9]{1,18})")
 _LONGEST_TIME = 2**63 - 1
 
 
 def name_order(name: str) -> tuple[list[str | int], str]:
     """The key that sorts names with their numbers by value: web-2 comes before web-10."""
-    pieces = re.split("([0-9]{1,18})", name)
-    return [int(piece) if index % 2 else piece for index, piece in enumerate(pieces)], name
+    pieces: list[Any] = _NUMBER.split(name)
+    pieces[1::2] = map(int, pieces[1::2])
+    return pieces, name
 
 
 def filter_room(event: FiredEvent, limit: int) -> int:
@@ -50,6 +53,8 @@ def filter_room(event: FiredEvent, limit: int) -> int:
 
 def why_unnameable(name: str, room: int) -> str:
     """Say why no filter of `room` bytes can name this member. Empty if one can."""
+    if name.isascii() and 2 * len(name) + len(_NOBODY) <= room:  # even with every character escaped
+        return ""
     try:
         is_long = len(filter_for([name]).encode()) > room
     except UnicodeEncodeError:
@@ -62,9 +67,18 @@ def filter_for(names: Sequence[str]) -> str:
     if len(names) < 2:
         return f"^{_quoted(names[0])}$" if names else _NOBODY
     start = _common_start(names)
-    end = _common_start([name[len(start) :][::-1] for name in names])[::-1]
-    middles = "|".join(_quoted(name[len(start) : len(name) - len(end)]) for name in names)
-    return f"^{_quoted(start)}(?:{middles}){_quoted(end)}$"
+    middles = [name.removeprefix(start) for name in names]
+    if end := _common_end(middles):
+        middles = [middle.removesuffix(end) for middle in middles]
+    return f"^{_quoted(start)}(?:{_alternatives(middles)}){_quoted(end)}$"
+
+
+def _alternatives(texts: list[str]) -> str:
+    """Quote texts and join them with bars. That takes one pass, unless a text has a bar itself."""
+    joined = "|".join(texts)
+    if joined.count("|") < len(texts):
+        return _quoted(joined, _SPECIAL.removesuffix("|"))
+    return "|".join(map(_quoted, texts))
 
 
 def _common_start(names: Sequence[str]) -> str:
@@ -74,6 +88,17 @@ def _common_start(names: Sequence[str]) -> str:
     while not last.startswith(start):
         start = start[:-1]
     return start
+
+
+def _common_end(names: Sequence[str]) -> str:
+    """Return the longest common suffix. Most lists show after two names that they have none."""
+    end = names[0]
+    for name in names:
+        while not name.endswith(end):
+            end = end[1:]
+        if not end:
+            break
+    return end
 
 
 def named_by(pattern: str) -> str:
@@ -98,6 +123,9 @@ def node_filters(names: Sequence[str], room: int) -> Iterator[str]:
         first += fitting
 
 
-def _quoted(text: str) -> str:
+def _quoted(text: str, special: str = _SPECIAL) -> str:
     """Escape what is special in Go's patterns. `re.escape` would also spend a byte on each dash."""
-    return text.translate(_ESCAPES)
+    for character in special:
+        if character in text:
+            text = text.replace(character, "\\" + character)
+    return text

@@ -6,9 +6,12 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from agent.rpc import commands
 from gossip import UserEvent
+from gossip.patterns import searches
 from simulations.peers import RpcError
 from tests.support.agents import HASTY, eventually
+from tests.support.invented import Invented
 from tests.support.wire import vectors
 
 if TYPE_CHECKING:
@@ -81,6 +84,25 @@ async def test_an_invalid_filter_is_an_error_that_keeps_the_connection_open(
             await client.request("members-filtered", body)
         assert str(caught.value).startswith(error)
         assert await client.members()
+
+
+async def test_a_filter_searches_each_status_and_tag_value_once(
+    one: RpcAgent, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    others, searched = Invented(one.test_agent), []
+    others.join(*(f"web-{number}" for number in range(10)), tags={"app": "web"})
+    others.join(*(f"db-{number}" for number in range(10)), tags={"app": "db"})
+    others.fail("web-7", "db-1", "web-2")
+    monkeypatch.setattr(
+        commands, "searches", lambda pattern, text: searched.append(text) or searches(pattern, text)
+    )
+    async with one.client() as client:
+        answer = await client.request(
+            "members-filtered", {"Status": "failed", "Tags": {"app": "w.*"}}
+        )
+
+    assert [member["Name"] for member in answer["Members"]] == ["web-2", "web-7"]
+    assert len(searched) == len(set(searched))
 
 
 async def test_join_counts_the_nodes_reached(one: RpcAgent, start_agent: StartAgent) -> None:

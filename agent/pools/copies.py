@@ -61,6 +61,8 @@ class Copies:
         self._node_id = folded(node_id)
         self._refused: dict[str, tuple[Outsider, float]] = {}  # with the time; oldest first
         self._answering: list[Outsider] = []
+        self._twins: list[list[str]] = []
+        self._twins_version = 0
         self._pinged_at = -inf
         self._pinging = asyncio.Lock()
 
@@ -83,6 +85,12 @@ class Copies:
 
         This agent has admitted both, as when one of them returns, but they refuse each other.
         """
+        if self._twins_version != self._cluster.members_version:  # each overview asks
+            self._twins_version = self._cluster.members_version
+            self._twins = self._find_twins()
+        return self._twins
+
+    def _find_twins(self) -> list[list[str]]:
         addresses: dict[str, dict[Address, str]] = {}
         for member in self._cluster.members() if self._node_id else ():
             if member.status is MemberStatus.ALIVE and _id_of(member) and has_own_id(member):

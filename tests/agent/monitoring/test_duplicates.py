@@ -12,6 +12,8 @@ from agent.pools.wan import JOIN_GRACE
 from gossip.errors import JoinError
 from gossip.events import MemberStatus
 from tests.support.agents import HASTY, eventually, running
+from tests.support.counted_work import calls_of
+from tests.support.invented import invented
 
 pytestmark = pytest.mark.virtual_time
 
@@ -150,3 +152,16 @@ async def test_a_member_that_has_admitted_both_names_both(start, monkeypatch):
 
     assert "web-2 and web-3 have the same node ID" in str(found)
     assert "delete node-id" in found["Next"]
+
+
+async def test_twins_are_searched_again_only_after_a_change_of_members():
+    async with invented() as (agent, others):
+        copies = agent.agent.lan.copies
+
+        async def ask():
+            assert copies.twins() == []
+
+        alone = await calls_of(ask)
+        others.join(*"abcdefgh")
+
+        assert await calls_of(ask) == alone

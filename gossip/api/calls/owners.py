@@ -74,8 +74,9 @@ class _Selection:
         self.version = members.version
         alive = map(members.view, members.with_status(MemberStatus.ALIVE))
         chosen = {member.name: member for member in alive if self._tags <= member.tags.items()}
+        known = {member.name: name_hash for name_hash, member in self._live.items()}
         # Sorted, so that all members choose alike between two names with one hash.
-        self._live = {_hash(name): chosen[name] for name in sorted(chosen)}
+        self._live = {known.get(name) or _hash(name): chosen[name] for name in sorted(chosen)}
         if len(self._hashes) > 2 * len(self._live):  # lookups would skip most points
             self._hashes, self._rings = [], {}
         self._hashes += self._live.keys() - self._hashes

@@ -25,7 +25,8 @@ _UNICODE_CLASS = 1200  # the instructions of \pL
 _UNICODE_TABLE = 250  # the cost of reading its table
 _MAX_REPEAT = 1000  # RE2 rejects a higher count
 _TOKEN = re.compile(
-    r"""(?P<flags> \(\?[a-zA-Z-]*\) | \\Q\\E )
+    r"""(?P<plain> [^\\()\[{.]+ )
+    | (?P<flags> \(\?[a-zA-Z-]*\) | \\Q\\E )
     | \{ (?P<least>[0-9]+) (?:,(?P<most>[0-9]*))? \}
     | \\Q.*?(?:\\E|\Z) | \\[pPx]\{[^}]*\} | \\[pP]?.
     | \[\^?+\]?+ (?: \[:\^?[a-z]+:\] | \\. | [^\]\\] )*+ \]
@@ -72,7 +73,9 @@ def cost_of(pattern: str) -> int:
         text = token[0]
         if token["flags"]:
             continue
-        if text == "(":
+        if token["plain"]:  # each character is an atom, and a count repeats only the last
+            added, last = [len(text), len(text)], [1, 1]
+        elif text == "(":
             groups.append([0, 0])
             added = last = [0, 0]
         elif text == ")" and len(groups) > 1:

@@ -8,6 +8,7 @@ import pytest
 
 from agent.delivery import parts, selection
 from agent.delivery.parts import filter_for, name_order, node_filters
+from gossip.patterns import cost_of
 from tests.support.counted_work import calls_of
 from tests.support.firing import fire
 from tests.support.invented import invented
@@ -72,3 +73,28 @@ async def test_a_fire_sorts_its_names_and_searches_for_their_filters_once(monkey
         await fire(agent, "deploy?where=app=web")
 
     assert (len(searches), len(keys)) == (1, 300)
+
+
+@pytest.mark.slow
+async def test_the_parts_wait_for_the_disk_together_before_the_answer(monkeypatch):
+    async with invented() as (agent, others):
+        others.join(*(f"web-{number}" for number in range(500)), tags={"app": "web", "vsn": "2"})
+        cluster, logged_at_waits = agent.agent.cluster, []
+        stored = cluster.firing.stored
+
+        async def noting():
+            logged_at_waits.append(cluster.feed.appended)
+            await stored()
+
+        monkeypatch.setattr(cluster.firing, "stored", noting)
+        await fire(agent, "deploy?where=app=web")
+
+        assert cluster.feed.appended > 4
+        assert logged_at_waits == [1, cluster.feed.appended]
+
+
+async def test_the_cost_of_a_filter_is_estimated_without_a_step_per_character():
+    async def estimate():
+        assert cost_of("^web-(?:" + "1|" * 150 + "2)x{3}$") == 50 + 313 + 313 * 313 // 300
+
+    assert await calls_of(estimate) < 100

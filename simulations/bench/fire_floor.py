@@ -2,7 +2,7 @@
 
 The floor is a bare aiohttp server that appends each body to a file and syncs it, in a thread. Our
 agent and the previous release are alone in their pools, and have data directories. The three take
-turns, and a ratio is the median of those of each round, so a change in the machine's speed cancels.
+turns, and a ratio is the median of those of each turn, so a change in the machine's speed cancels.
 
 A process that has waited for a disk finds its caches cold, so the figures depend on the disk.
 ``TMPDIR=/dev/shm`` shows the cost of the code alone.
@@ -13,6 +13,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 import sys
+from collections import defaultdict
 from contextlib import AsyncExitStack
 from itertools import repeat
 from statistics import median
@@ -33,6 +34,8 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 CLIENTS = (1, 32)
+TURNS = 3
+"""Turns of each server in a round, for each number of clients."""
 WITHIN = 60.0
 """Seconds for a start, and for one turn."""
 AGENT, RELEASE, BARE = "agent", "release", "bare"
@@ -61,14 +64,29 @@ asyncio.run(serve())
 """
 
 
+type _Costs = dict[str, list[float]]
+"""The CPU seconds per fire of each turn, by server."""
+
+
 class _Server(NamedTuple):
     address: tuple[str, int]
     pid: int
 
 
 async def measure(release: Sequence[str], rounds: int, fires: int) -> list[str]:
-    """Give each server `rounds` turns of `fires` requests. Return the rows of a Markdown table."""
-    rows = []
+    """Return the rows of a Markdown table. Each server gets `fires` requests in each turn."""
+    costs: dict[int, _Costs] = {clients: defaultdict(list) for clients in CLIENTS}
+    for number in range(1, rounds + 1):
+        sys.stderr.write(f"\rround {number} of {rounds}")
+        await _play_round(release, fires, costs)
+    sys.stderr.write("\n")
+    head = ("clients", "the agent, ms", "the release, ms", "bare aiohttp, ms")
+    rows = [row_of(clients, costs[clients]) for clients in CLIENTS]
+    return markdown_table((*head, "agent / release", "agent / bare"), rows)
+
+
+async def _play_round(release: Sequence[str], fires: int, costs: dict[int, _Costs]) -> None:
+    """Start new servers, because two processes of one program can differ by a tenth for good."""
     with ScratchFolder("fire-") as folder, Ports() as ports:
         async with AsyncExitStack() as stack:
             servers = {
@@ -76,18 +94,11 @@ async def measure(release: Sequence[str], rounds: int, fires: int) -> list[str]:
                 RELEASE: await _start_agent(stack, release, folder / RELEASE, ports),
                 BARE: await _start_bare(stack, folder, ports),
             }
-            for clients in CLIENTS:
-                costs: dict[str, list[float]] = {name: [] for name in servers}
-                for number in range(rounds + 1):
-                    sys.stderr.write(f"\r{clients} clients: round {number} of {rounds} ")
-                    for name, server in servers.items():
-                        cost = await _cost(server, clients, fires)
-                        if number:  # the first round warms up
-                            costs[name].append(cost)
-                rows.append(_row(clients, costs))
-    sys.stderr.write("\n")
-    head = ("clients", "the agent, ms", "the release, ms", "bare aiohttp, ms")
-    return markdown_table((*head, "agent / release", "agent / bare"), rows)
+            for server in servers.values():
+                await _cost(server, max(CLIENTS), fires)  # warms up
+            for clients in CLIENTS * TURNS:
+                for name, server in servers.items():
+                    costs[clients][name].append(await _cost(server, clients, fires))
 
 
 async def _start_agent(
@@ -123,7 +134,8 @@ async def _cost(server: _Server, clients: int, fires: int) -> float:
         return (cpu_seconds(server.pid) - before) / fires
 
 
-def _row(clients: int, costs: dict[str, list[float]]) -> tuple[str, ...]:
+def row_of(clients: int, costs: _Costs) -> tuple[str, ...]:
+    """Return the cells of a table's row: the median costs, and the agent's ratios."""
     times = [f"{1e3 * median(samples):.3f}" for samples in costs.values()]
     pairs = (zip(costs[AGENT], costs[other], strict=True) for other in (RELEASE, BARE))
     ratios = [f"{median(ours / theirs for ours, theirs in paired):.2f}" for paired in pairs]
@@ -137,9 +149,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
         description="Measure the CPU of a fire, beside the previous release and a bare aiohttp server.",
     )
     parser.set_defaults(loop="asyncio", systems=(RELEASE,))
-    parser.add_argument("-rounds", "--rounds", type=int, default=15, help="default %(default)s")
+    parser.add_argument("-rounds", "--rounds", type=int, default=10, help="default %(default)s")
     parser.add_argument(
-        "-fires", "--fires", type=int, default=640, help="in each turn (default %(default)s)"
+        "-fires", "--fires", type=int, default=320, help="in each turn (default %(default)s)"
     )
     add_installation_options(parser)
     options = parser.parse_args(arguments)

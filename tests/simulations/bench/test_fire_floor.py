@@ -12,5 +12,10 @@ async def test_each_number_of_clients_gets_three_costs_and_two_ratios():
 
     cells = [[float(cell) for cell in row.strip("|").split("|")] for row in rows[2:]]
     assert [row[0] for row in cells] == [1, 32]
-    for _, agent, release, bare, to_release, to_bare in cells:
-        assert [to_release, to_bare] == pytest.approx([agent / release, agent / bare], rel=0.05)
+    assert all(len(row) == 6 and min(row) > 0 for row in cells)
+
+
+def test_a_ratio_is_the_median_of_the_turns():
+    costs = {"agent": [0.001, 0.004, 0.009], "release": [0.001, 0.002, 0.001], "bare": [0.001] * 3}
+
+    assert fire_floor.row_of(1, costs) == ("1", "4.000", "1.000", "1.000", "2.00", "4.00")

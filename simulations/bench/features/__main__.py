@@ -1,0 +1,136 @@
+"""``python -m simulations.bench.features``: what is dear, or grows faster than its job.
+
+Progress goes to standard error, and the table to standard output.
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import contextlib
+import os
+import sys
+import tempfile
+from pathlib import Path
+from typing import TYPE_CHECKING, NamedTuple
+
+from simulations.bench.comparison import print_report
+from simulations.bench.features import (
+    acl,
+    datacenters,
+    etcd,
+    events,
+    fixture,
+    https,
+    library,
+    members,
+)
+from simulations.bench.features.gaps import AGENT, CONSUL, FACTORS, Row, table
+from simulations.bench.features.trial import Run, Trial
+from simulations.bench.installation import add_installation_options, installed
+from simulations.bench.lab import to_stderr
+from simulations.bench.options import parse_comparison
+from simulations.bench.participant import RELEASE
+from simulations.local.namespace import isolate
+from simulations.local.ports import Ports
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Sequence
+
+EXAMPLES = """examples:
+  python -m simulations.bench.features                      everything, in about four minutes
+  python -m simulations.bench.features -subjects acl,etcd -release 09cc5897
+  python -m simulations.bench.features -subjects https -alone
+
+A gap is the larger of our CPU time over Consul's, and our growth over that of the job. Ignore a gap
+below 1.5 on a busy machine. Binaries are found through CONSUL_BIN and ETCD_BIN, or the search path.
+"""
+
+
+class Subject(NamedTuple):
+    """How to measure a subject, and the other systems that have at least some of its features."""
+
+    measure: Callable[[Trial], Awaitable[None]]
+    others: Sequence[str] = ()
+
+
+SUBJECTS = {
+    "https": Subject(https.measure, (CONSUL, RELEASE)),
+    "acl": Subject(acl.measure, (CONSUL, RELEASE)),
+    "etcd": Subject(etcd.measure, (CONSUL, RELEASE)),
+    "dc": Subject(datacenters.measure, (CONSUL, RELEASE)),
+    "events": Subject(events.measure, (CONSUL, RELEASE)),
+    "members": Subject(members.measure),
+    "sync": Subject(library.measure_sync),
+    "workers": Subject(library.measure_workers),
+    "fixture": Subject(fixture.measure),
+}
+
+
+def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
+    """Parse the command line. Exit with status 2 on bad usage."""
+    parser = argparse.ArgumentParser(
+        prog="python -m simulations.bench.features",
+        description="Time features at a small and a tenfold input, and print the worst gap first.",
+        epilog=EXAMPLES,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+    )
+    add_installation_options(parser)
+    numbers = {
+        "rounds": (3, "samples of each operation"),
+        "seconds": (0.1, "duration of a sample"),
+        "scale": (1.0, "shrinks every input, for a quick look"),
+    }
+    lists = {"subjects": SUBJECTS}
+    parser.add_argument("-alone", "--alone", action="store_true", help="measure without Consul")
+    parser.set_defaults(release="")
+    options = parse_comparison(parser, arguments, lists, numbers, formats=("text",))
+    if options.scale > 1:
+        parser.error("-scale is at most 1, since some tenfold inputs are at their limits")
+    options.systems = [AGENT]
+    if not options.alone:
+        options.systems.append(CONSUL)
+    if options.release:
+        options.systems.append(RELEASE)
+    return options
+
+
+async def measure(options: argparse.Namespace) -> list[Row]:
+    """Run each subject at both sizes, on each system that has it."""
+    with installed(options) as release:
+        os.environ["GOMAXPROCS"] = "1"  # or Go's idle threads would spin, and count as work
+        run = Run(options.scale, options.rounds, options.seconds, release, {})
+        for name in options.subjects:
+            for system in options.systems:
+                if system == AGENT or system in SUBJECTS[name].others:
+                    for factor in FACTORS:
+                        await _run_trial(run, name, system, factor)
+    return list(run.rows.values())
+
+
+async def _run_trial(run: Run, name: str, system: str, factor: int) -> None:
+    to_stderr(f"{system}, x{factor}: {name}: starting")
+    async with contextlib.AsyncExitStack() as stack:
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="gossip-features-")))
+        ports = stack.enter_context(Ports())
+        await SUBJECTS[name].measure(Trial(run, name, system, factor, folder, ports, stack))
+
+
+def main(arguments: Sequence[str] | None = None) -> int:
+    """Run the command and return its exit status."""
+    options = parse(arguments)
+    if not isolate():
+        print("error: the crowd needs a network namespace, which was refused", file=sys.stderr)
+        return 1
+
+    def print_table() -> int:
+        rows = asyncio.run(measure(options))
+        print(file=sys.stderr)
+        print(table(rows))
+        return 0
+
+    return print_report(print_table, options.format)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,124 @@
+"""One subject, on one system, at one size: its inputs and its stopwatch."""
+
+from __future__ import annotations
+
+import statistics
+import time
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, NamedTuple
+
+from simulations.bench.features.gaps import Job, Row
+from simulations.bench.lab import to_stderr
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Sequence
+    from contextlib import AsyncExitStack
+    from pathlib import Path
+
+    from simulations.local.ports import Ports
+
+__all__ = ["Input", "Operation", "Run", "Trial", "require"]
+
+type Operation = Callable[[], Awaitable[object]]
+
+
+class Input(NamedTuple):
+    """The size of an input in this trial, and the words for its small size."""
+
+    size: int
+    label: str
+
+
+@dataclass(frozen=True)
+class Run:
+    """What all trials share.
+
+    Attributes:
+        scale: multiplies every input.
+        rounds: samples of each operation. Their median counts.
+        seconds: a sample repeats its operation for this long.
+        release: the command that starts an agent of the other release.
+        rows: the results so far, by name.
+    """
+
+    scale: float
+    rounds: int
+    seconds: float
+    release: Sequence[str]
+    rows: dict[str, Row]
+
+
+@dataclass
+class Trial:
+    """The setting in which a subject times its operations.
+
+    Attributes:
+        factor: 1 for the small input, and 10 for the tenfold one.
+        stack: closes the trial's processes and connections at its end.
+    """
+
+    run: Run
+    subject: str
+    system: str
+    factor: int
+    folder: Path
+    ports: Ports
+    stack: AsyncExitStack
+
+    def input(self, small: int, unit: str, *, least: int = 1) -> Input:
+        """Return an input of `small` or ten times as many units. No scale takes it below `least`."""
+        scaled = max(least, round(small * self.run.scale))
+        return Input(scaled * self.factor, f"{scaled:,} {unit}")
+
+    async def time(
+        self,
+        name: str,
+        job: Job,
+        given: Input,
+        operation: Operation,
+        *,
+        cpu: Callable[[], float],
+        prepare: Operation | None = None,
+    ) -> None:
+        """Record the CPU time of an operation, which must raise if it does not succeed.
+
+        `cpu` reads the CPU seconds of all processes that do the work. `prepare` runs before each
+        operation, and is not counted. The first operation is not counted either, as it loads code.
+        """
+        title = f"{self.subject}: {name}, {given.label}"
+        to_stderr(f"{self.system}, x{self.factor}: {title}")
+        await _sample(operation, cpu, prepare, 0.0)
+        samples = [
+            await _sample(operation, cpu, prepare, self.run.seconds) for _ in range(self.run.rounds)
+        ]
+        row = self.run.rows.setdefault(title, Row(title, job))
+        row.costs[self.system, self.factor] = 1000 * statistics.median(samples)
+
+
+async def _sample(
+    operation: Operation, cpu: Callable[[], float], prepare: Operation | None, seconds: float
+) -> float:
+    """Return the mean CPU seconds of the operations that begin within `seconds`, and at least one.
+
+    The kernel updates the clock of another process only at a tick or when that process sleeps. So a
+    sample also goes on until the clock has moved.
+    """
+    deadline = time.monotonic() + seconds
+    spent, count = 0.0, 0
+    while not spent or time.monotonic() < deadline:
+        if prepare is not None:
+            await prepare()
+        before = cpu()
+        await operation()
+        count += 1
+        while prepare is None and time.monotonic() < deadline:
+            await operation()
+            count += 1
+        spent += cpu() - before
+    return spent / count
+
+
+def require(condition: object, what: str) -> None:
+    """Raise `RuntimeError` unless an operation had its effect. A failure is often much cheaper."""
+    if not condition:
+        raise RuntimeError(f"expected that {what}")

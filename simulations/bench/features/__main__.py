@@ -77,7 +77,7 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     )
     add_installation_options(parser)
     numbers = {
-        "rounds": (3, "samples of each operation"),
+        "rounds": (5, "samples of each operation"),
         "seconds": (0.1, "duration of a sample"),
         "scale": (1.0, "shrinks every input, for a quick look"),
     }

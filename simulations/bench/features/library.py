@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from gossip import Cluster, Config, SyncCluster, UserEvent, Workers
 from gossip.api.workers import CHECK_INTERVAL
 from gossip.wire.address import join_host_port
+from simulations.bench.crowd.figures import AFTERMATH
 from simulations.bench.crowd.members import AGENT, SEED, Crowd, push_pull
 from simulations.bench.features.agents import WITHIN
 from simulations.bench.features.gaps import Job
@@ -42,6 +43,7 @@ async def _join_crowd(trial: Trial, members: Input, workers: Workers | None = No
     await asyncio.to_thread(cluster.start)
     await asyncio.to_thread(cluster.join, [join_host_port(*SEED)])
     require(len(cluster.members()) == members.size + 1, "it lists the crowd")
+    await asyncio.sleep(AFTERMATH * trial.run.scale)
     return cluster
 
 

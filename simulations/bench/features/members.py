@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 from functools import partial
 from typing import TYPE_CHECKING
 
+from simulations.bench.crowd.figures import AFTERMATH
 from simulations.bench.crowd.subject import Stage
 from simulations.bench.features.agents import WITHIN, Api
 from simulations.bench.features.gaps import AGENT, Job
@@ -43,6 +45,7 @@ async def measure(trial: Trial) -> None:
     if not isinstance(subject.agent, LocalAgent):
         raise TypeError("the agent has no HTTP API")
     await subject.join()
+    await asyncio.sleep(AFTERMATH * trial.run.scale)
     await subject.drain()
     api = await Api.open(trial, Served(AGENT, subject.agent))
 

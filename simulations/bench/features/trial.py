@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import statistics
+import asyncio
 import time
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, NamedTuple
@@ -18,6 +18,12 @@ if TYPE_CHECKING:
     from simulations.local.ports import Ports
 
 __all__ = ["Input", "Operation", "Run", "Trial", "require"]
+
+SETTLE = 0.005
+"""Seconds before a CPU clock is read.
+
+Some work follows the answer, and the kernel updates the clock of a running process only at a tick.
+"""
 
 type Operation = Callable[[], Awaitable[object]]
 
@@ -35,7 +41,7 @@ class Run:
 
     Attributes:
         scale: multiplies every input.
-        rounds: samples of each operation. Their median counts.
+        rounds: samples of each operation. The lowest counts, as it is the least disturbed.
         seconds: a sample repeats its operation for this long.
         release: the command that starts an agent of the other release.
         rows: the results so far, by name.
@@ -92,28 +98,26 @@ class Trial:
             await _sample(operation, cpu, prepare, self.run.seconds) for _ in range(self.run.rounds)
         ]
         row = self.run.rows.setdefault(title, Row(title, job))
-        row.costs[self.system, self.factor] = 1000 * statistics.median(samples)
+        row.costs[self.system, self.factor] = 1000 * min(samples)
 
 
 async def _sample(
     operation: Operation, cpu: Callable[[], float], prepare: Operation | None, seconds: float
 ) -> float:
-    """Return the mean CPU seconds of the operations that begin within `seconds`, and at least one.
-
-    The kernel updates the clock of another process only at a tick or when that process sleeps. So a
-    sample also goes on until the clock has moved.
-    """
+    """Return the mean CPU seconds of the operations that begin within `seconds`, and at least one."""
     deadline = time.monotonic() + seconds
     spent, count = 0.0, 0
-    while not spent or time.monotonic() < deadline:
+    while not count or time.monotonic() < deadline:
         if prepare is not None:
             await prepare()
+        await asyncio.sleep(SETTLE)
         before = cpu()
         await operation()
         count += 1
         while prepare is None and time.monotonic() < deadline:
             await operation()
             count += 1
+        await asyncio.sleep(SETTLE)
         spent += cpu() - before
     return spent / count
 

@@ -18,7 +18,7 @@ from gossip.system.tasks import Tasks
 from gossip.system.waiters import Waiters
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Iterable, Iterator, Sequence
 
     from agent.agent import Agent
     from gossip.api.retained.keeper import Keeper
@@ -53,18 +53,16 @@ class RetainedState:
     """One agent's retained events, as of the last `refresh`.
 
     Attributes:
-        events: all of them, oldest first.
-        local: those that select this agent.
         caveats: why they may be incomplete.
         version: changes whenever an answer may have.
     """
 
     def __init__(self) -> None:
-        self.events: list[RetainedEvent] = []
-        self.local: list[RetainedEvent] = []
         self.caveats = Caveats()
         self.version = 0
         self._source: object = None  # the keeper's state that the lists were made from
+        self._named: dict[str, list[RetainedEvent]] = {}  # all are also under ""
+        self._selects: dict[RetainedEvent, bool] = {}  # of the events that have been read
         self._readers: Counter[str] = Counter()
         self._waiters: Waiters[str] = Waiters()
         self._tasks = Tasks(log)
@@ -81,19 +79,41 @@ class RetainedState:
         source = keeper.changes, keeper.table.digest
         if (source, caveats) == (self._source, self.caveats):
             return
-        events = keeper.table.events()
-        local = keeper.selected(events)
-        changed = (set(events) ^ set(self.events)) | (set(local) ^ set(self.local))
-        names = {"", *(event.name for event in changed)} if changed else set()
+        before = self._read_by_waiters()
+        self._named, self._selects = _by_name(keeper.table.events()), {}
+        self._apply_selectors(keeper, [one for name in self._readers for one in self.events(name)])
+        after = self._read_by_waiters()
+        names = {name for name in self._readers if before[name] != after[name]}
         if caveats != self.caveats or caveats.aside or keeper.dropped:  # these are not kept by name
             names = set(self._readers)
-        self.events = events
-        self.local = local
         self.caveats = caveats
         self._source = source
         self.version += 1
         for name in sorted(names):
             self._waiters.wake(name)
+
+    def events(self, name: str) -> list[RetainedEvent]:
+        """Return the events of a name, or with "" all, oldest first."""
+        return self._named.get(name, [])
+
+    def local(self, keeper: Keeper, name: str) -> list[RetainedEvent]:
+        """Return those of the `events` that select this agent."""
+        events = self.events(name)
+        self._apply_selectors(keeper, events)
+        return [event for event in events if self._selects[event]]
+
+    def _apply_selectors(self, keeper: Keeper, events: Iterable[RetainedEvent]) -> None:
+        """This is the costly part of a change, so it is done only for the events that are read."""
+        if unknown := {event for event in events if event not in self._selects}:
+            selected = set(keeper.selected(list(unknown)))
+            self._selects |= {event: event in selected for event in unknown}
+
+    def _read_by_waiters(self) -> dict[str, list[tuple[RetainedEvent, bool | None]]]:
+        """Return what the answers for each awaited name depend on."""
+        return {
+            name: [(event, self._selects.get(event)) for event in self.events(name)]
+            for name in self._readers
+        }
 
     async def wait(self, name: str, deadline: float) -> bool:
         """Within `following`, wait for a change. Return False at `deadline`, on the loop's clock."""
@@ -128,6 +148,13 @@ class RetainedState:
                         await changed.wait()
         finally:
             keeper.followers.remove(changed)
+
+
+def _by_name(events: list[RetainedEvent]) -> dict[str, list[RetainedEvent]]:
+    named: dict[str, list[RetainedEvent]] = {}
+    for event in events:
+        named.setdefault(event.name, []).append(event)
+    return named | {"": events}
 
 
 _BY_KEEPER: WeakKeyDictionary[Keeper, RetainedState] = WeakKeyDictionary()

@@ -44,6 +44,17 @@ async def reading(one, target, *, count=1, at=None):
         await asyncio.gather(readers, return_exceptions=True)
 
 
+async def test_a_read_of_one_name_applies_only_its_selectors(monkeypatch):
+    async with running() as one:
+        for name in "abc":
+            await fire(one, f"{name}?retain", name.encode())
+        looks = Mock(wraps=keeper.selects)
+        monkeypatch.setattr(keeper, "selects", looks)
+
+        assert payloads(await one.get(f"{LOCAL}&name=b")) == ["b"]
+        assert [call.args[0].name for call in looks.call_args_list] == ["b"]
+
+
 async def test_a_misspelled_local_gets_a_warning():
     async with running() as one:
         assert '"locl"' in (await one.get(f"{ALL}locl")).headers["x-gossip-warning"]

@@ -14,6 +14,7 @@ from gossip.serf.leave import Lifecycle
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
+    from gossip.api.member_index import MemberIndex
     from gossip.events import Member
     from gossip.serf.node import Node
 
@@ -26,18 +27,23 @@ MAX_COUNTS = 64
 
 
 class MemberWaits:
-    """The waits of one member. Those with equal tags share one pass over the list per change.
+    """The waits of one member. Those with equal tags share one count per change.
 
     Args:
         usable: returns the node, and raises `GossipError` unless the cluster runs.
         changed: returns once the member list has another version, or the cluster closes.
+        index: returns the index of the members.
     """
 
     def __init__(
-        self, usable: Callable[[], Node], changed: Callable[[int], Awaitable[int]]
+        self,
+        usable: Callable[[], Node],
+        changed: Callable[[int], Awaitable[int]],
+        index: Callable[[], MemberIndex],
     ) -> None:
         self._usable = usable
         self._changed = changed
+        self._index = index
         self._members = usable().members
         self._count_at = lru_cache(MAX_COUNTS)(lambda _version, tags: len(self._matching(tags)))
 
@@ -67,5 +73,6 @@ class MemberWaits:
         return self._count_at(self._members.version, tags)
 
     def _matching(self, tags: _Tags) -> list[Member]:
-        alive = map(self._members.view, self._members.with_status(MemberStatus.ALIVE))
+        candidates = self._index().candidates((), dict(tags))
+        alive = (member for member in candidates if member.status is MemberStatus.ALIVE)
         return [member for member in alive if member.tags.items() >= tags]

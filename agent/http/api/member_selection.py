@@ -61,6 +61,10 @@ class MemberSelection:
         """Whether a member meets the conditions."""
         return self._selector is None or self._selector.selects(member.name, member.tags)
 
+    def candidates(self, pool: Pool) -> list[Member]:
+        """Return members that include all which meet the conditions, without a pass over the pool."""
+        return pool.cluster.internals.member_index.candidates(self.names, self.tags)
+
     def among(self, members: Sequence[Member]) -> Sequence[Member]:
         """Return the members that meet the conditions."""
         return members if self._selector is None else list(filter(self.selects, members))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 from typing import TYPE_CHECKING
 
 from agent.http.access import OPEN, authorize
@@ -18,8 +19,11 @@ from agent.http.endpoint import Call, Methods, Reply, Route, Variant
 from agent.http.error_responses import HttpError, escaped
 from agent.http.query import blocking
 from agent.pools.headcount import Headcount
+from gossip.events import MemberStatus
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from agent.pools.pool import Pool
     from gossip.events import Member
 
@@ -79,18 +83,12 @@ async def _wait_for_members(
     call: Call, pool: Pool, selection: MemberSelection, wanted: int, deadline: float
 ) -> str:
     """Return "" once the agent is ready with enough members, or at the deadline why it is not."""
-    clock, shows = asyncio.get_running_loop().time, call.shows
-
-    def counts(member: Member) -> bool:
-        return selection.selects(member) and (shows is None or shows(member))
-
-    key = selection.key, call.rights
-    headcount = Headcount(pool.live_members, counts, selection.names, selection.tags, key=key)
+    clock, count = asyncio.get_running_loop().time, _counter(call, pool, selection)
     is_waiting = True
     while True:
-        index, seen = pool.members_index, headcount.current()
+        index, seen = pool.members_index, count()
         # Another live member is proof enough of a meeting, and its arrival ends the wait.
-        problem = why_not_ready(call) if len(pool.live_members.by_name) < 2 else ""
+        problem = why_not_ready(call) if pool.cluster.count(MemberStatus.ALIVE) < 2 else ""
         if seen < wanted:
             too_few = f"{seen} of at least {wanted} live members"
             problem = f"{problem}; it sees {too_few}" if problem else f"Not ready: {too_few}"
@@ -100,6 +98,19 @@ async def _wait_for_members(
             is_waiting = await pool.members_changed(index=index, wait=deadline - clock()) != index
         else:
             await asyncio.sleep(min(LONE_INTERVAL, deadline - clock()))
+
+
+def _counter(call: Call, pool: Pool, selection: MemberSelection) -> Callable[[], int]:
+    """Return a function that counts the live members which are selected and may be shown."""
+    shows = call.shows
+    if shows is None and not selection.names and not selection.tags:
+        return partial(pool.cluster.count, MemberStatus.ALIVE)
+
+    def counts(member: Member) -> bool:
+        return selection.selects(member) and (shows is None or shows(member))
+
+    key = selection.key, call.rights
+    return Headcount(pool.shared_counts, counts, selection.names, selection.tags, key=key).current
 
 
 def _wait(call: Call) -> float:

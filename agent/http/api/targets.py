@@ -84,7 +84,7 @@ async def targets(call: Call) -> Reply:
         return row_json(group, pretty=pretty)
 
     return Reply(
-        lambda: Rows(pool.cluster.members(), render, select, is_indented=pretty),
+        lambda: Rows(selection.candidates(pool), render, select, is_indented=pretty),
         headers,
         version=(pool.name, pool.members_index, port, selection.key),
     )

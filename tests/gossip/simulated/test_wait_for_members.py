@@ -8,7 +8,6 @@ from unittest.mock import patch
 import pytest
 
 from gossip import Cluster, Config, GossipError, MembersTimeoutError, SyncCluster
-from gossip.serf.status.members import MemberRegistry
 
 WEB = {"role": "web"}
 
@@ -81,19 +80,22 @@ async def test_a_close_or_a_leave_ends_the_wait(gossip_cluster, end, text):
             await cluster.wait_for_members(1)
 
 
-async def test_waiters_share_one_pass_over_the_members(gossip_cluster):
+async def test_waiters_share_one_lookup_and_make_no_pass_over_the_members(gossip_cluster):
     one = gossip_cluster["node1"]
     waits = [one.wait_for_members(2, tags=WEB) for _ in range(100)]
     waits += [one.wait_for_members(4) for _ in range(100)]
     waiting = asyncio.gather(*waits, return_exceptions=True)
     await asyncio.sleep(1)
 
-    original = MemberRegistry.with_status
-    with patch.object(MemberRegistry, "with_status", autospec=True, side_effect=original) as passes:
+    index, registry = one.internals.member_index, one.node.members
+    with (
+        patch.object(index, "candidates", wraps=index.candidates) as lookups,
+        patch.object(registry, "with_status", wraps=registry.with_status) as passes,
+    ):
         await one.set_tags(WEB)
         await asyncio.sleep(0.001)
 
-    assert passes.call_count == 1
+    assert (lookups.call_count, passes.call_count) == (1, 0)
     assert all(isinstance(outcome, MembersTimeoutError) for outcome in await waiting)
 
 

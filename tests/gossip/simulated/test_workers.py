@@ -3,10 +3,12 @@
 import asyncio
 import random
 from contextlib import AsyncExitStack, asynccontextmanager
+from unittest.mock import patch
 
 import pytest
 
 from gossip import Cluster, Config, ConfigError, MemberStatus, Workers
+from gossip.api.workers import CHECK_INTERVAL, WorkerLife
 from tests.gossip.simulated.test_ask import nothing_fails_in_the_background  # noqa: F401 - a fixture
 from tests.support.driver import alive
 
@@ -42,6 +44,16 @@ async def test_workers_that_start_together_meet_and_use_up_the_range(gossip_clus
         assert [alive(worker) for worker in workers] == [set("abcd")] * 4
         with pytest.raises(OSError, match=r"9000 to 9003 .* are all taken"):
             await start("e")
+
+
+async def test_the_watch_over_the_ports_skips_the_members_of_other_hosts(gossip_cluster):
+    async with service(gossip_cluster) as start:
+        worker = await start("a", seeds=[gossip_cluster.address("node1")])
+        with patch.object(WorkerLife, "_is_in_range", return_value=True) as looks:
+            await asyncio.sleep(2 * CHECK_INTERVAL)
+
+        assert alive(worker) == {"a", "node1"}
+        assert {call.args[0].name for call in looks.call_args_list} == {"a"}
 
 
 @pytest.mark.slow

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import socket
+from unittest.mock import patch
 
 import pytest
 
@@ -191,6 +192,30 @@ async def test_requests_with_one_selection_share_a_count(pool, monkeypatch):
     others.join("web-2", tags={"app": "web"})
 
     assert (await one.get(probe)).text == "Ready"
+
+
+@pytest.mark.parametrize(
+    "target",
+    [
+        f"{MEMBERS}member=db",
+        f"{MEMBERS}where=app=db",
+        f"{TARGETS}where=app=db",
+        f"{READY}where=app=db",
+        f"{READY}at-least=2",
+    ],
+)
+async def test_a_small_answer_needs_no_pass_over_the_pool_after_a_change(pool, target):
+    one, others = pool
+    others.join(*(f"m{number}" for number in range(100)))
+    before = await one.get(target)
+    others.join("new")
+
+    registry = one.agent.cluster.node.members
+    with patch.object(registry, "view", wraps=registry.view) as looks:
+        after = await one.get(target)
+
+    assert (after.status, after.text) == (200, before.text)
+    assert looks.call_count < 10
 
 
 async def test_a_change_costs_each_waiter_only_the_changed_members(pool, monkeypatch):

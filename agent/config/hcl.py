@@ -13,6 +13,9 @@ from agent.config.hcl_lexer import HclError, Kind, Lexer, Token
 __all__ = ["HclError", "parse_hcl"]
 
 _MAX_DEPTH = 64
+# Tuples, because a set would call the hash of an `Enum`, which is written in Python.
+_NAMES = (Kind.WORD, Kind.STRING)
+_SCALARS = (Kind.STRING, Kind.BOOL, Kind.NUMBER)
 _END_OF_TEXT = Token(Kind.END, "")
 _END_OF_BLOCK = Token(Kind.SIGN, "}")
 
@@ -86,7 +89,7 @@ class _Reader:
 
     def _item(self, values: dict[str, Any], is_block: dict[str, bool]) -> None:
         names: list[str] = []
-        while self._token.kind in {Kind.WORD, Kind.STRING}:
+        while self._token.kind in _NAMES:
             names.append(str(self._token.value))
             self._next()
         if not names:
@@ -101,7 +104,7 @@ class _Reader:
             value = [{label: value}]
         name = names[0]
         if name in values:
-            if _is_block(value) and is_block[name]:
+            if is_block[name] and _is_block(value):
                 values[name] += value
                 return
             self.duplicates.append(name)
@@ -109,7 +112,7 @@ class _Reader:
         is_block[name] = _is_block(value)
 
     def _read(self) -> Any:
-        if self._token.kind in {Kind.BOOL, Kind.NUMBER, Kind.STRING}:
+        if self._token.kind in _SCALARS:
             value = self._token.value
             self._next()
             return value

@@ -15,17 +15,24 @@ __all__ = ["HclError", "Kind", "Lexer", "Token"]
 
 _TOKEN = re.compile(
     r"""
+    [ \t\n]? (?:
       (?P<ignored> [ \t\r\n\f\v]+ | (?:\#|//)[^\n]* )
     | (?P<comment> /\* )
+    | (?P<plain> " [^"\\$\n]*+ " )
     | (?P<string> " )
     | (?P<heredoc> << )
     | (?P<number> -? (?: \d+\.\d* | \.\d+ | 0[xX][0-9a-fA-F]+ | \d+ ) )
     | (?P<word> [^\W\d][\w.-]* )
     | (?P<sign> [-+*/=,.:?<>(){}\[\]] )
+    )
     """,
     re.VERBOSE,
 )
-"""A whole token, or the opening of a comment, string or heredoc."""
+"""A whole token, or the opening of a comment, string or heredoc.
+
+Most tokens follow one space, and most strings are ``plain``: they have no escape or interpolation.
+Both then need no step of their own, which matters for a token with a thousand rules.
+"""
 _OCTAL = re.compile(r"-?0\d+")
 _EXPONENT = re.compile(r"[eE][-+]?\d{1,2}(?![\w.-])")
 """Two digits suffice for any setting, and cannot make a fraction underflow to 0."""
@@ -92,9 +99,18 @@ class Lexer:
             HclError: the token is malformed, or a comment is not closed.
         """
         while found := _TOKEN.match(self._text, self._position):
-            self._start = found.start()
-            self._position = found.end()
-            match found.lastgroup:
+            group = found.lastgroup or ""
+            self._start, self._position = found.span(group)
+            text = found[group]
+            match group:
+                case "sign":
+                    return Token(Kind.SIGN, text)
+                case "plain":
+                    return Token(Kind.STRING, text[1:-1])
+                case "word" if text in {"true", "false"}:
+                    return Token(Kind.BOOL, text == "true")
+                case "word":
+                    return Token(Kind.WORD, text)
                 case "comment":
                     self._skip_comment()
                 case "string":
@@ -102,13 +118,7 @@ class Lexer:
                 case "heredoc":
                     return Token(Kind.STRING, self._heredoc())
                 case "number":
-                    return Token(Kind.NUMBER, self._number(found[0]))
-                case "word" if found[0] in {"true", "false"}:
-                    return Token(Kind.BOOL, found[0] == "true")
-                case "word":
-                    return Token(Kind.WORD, found[0])
-                case "sign":
-                    return Token(Kind.SIGN, found[0])
+                    return Token(Kind.NUMBER, self._number(text))
         self._start = self._position
         if self._position < len(self._text):
             raise self._illegal_character()

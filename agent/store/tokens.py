@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import TYPE_CHECKING
 
 from agent.secrets.credentials import digest
@@ -20,7 +21,7 @@ class Tokens:
 
     def __init__(self) -> None:
         self._entries: dict[bytes, TokenEntry] = {}
-        self._modify_indexes: frozenset[int] | None = None
+        self._modify_indexes: Counter[int] = Counter()  # restored tokens may share one
 
     def __len__(self) -> int:
         return len(self._entries)
@@ -33,18 +34,20 @@ class Tokens:
         """Return every token, sorted by ID."""
         return sorted(self._entries.values(), key=lambda token: token.id)
 
-    def modify_indexes(self) -> frozenset[int]:
-        """Return the modify index of every token. Each agent asks for them, so they are cached."""
-        if self._modify_indexes is None:
-            self._modify_indexes = frozenset(one.modify_index for one in self._entries.values())
-        return self._modify_indexes
+    def has_modify_index(self, index: int) -> bool:
+        """Whether a token was last written at this index. Each agent asks that once per TTL."""
+        return index in self._modify_indexes
 
     def put(self, token: TokenEntry) -> None:
         """Add or replace a token."""
+        if self.get(token.id) is not None:
+            self.remove(token.id)
         self._entries[digest(token.id)] = token
-        self._modify_indexes = None
+        self._modify_indexes[token.modify_index] += 1
 
     def remove(self, token_id: str) -> None:
         """Remove a token."""
-        del self._entries[digest(token_id)]
-        self._modify_indexes = None
+        index = self._entries.pop(digest(token_id)).modify_index
+        self._modify_indexes[index] -= 1
+        if not self._modify_indexes[index]:
+            del self._modify_indexes[index]

@@ -107,10 +107,9 @@ class Lexer:
                     return Token(Kind.SIGN, text)
                 case "plain":
                     return Token(Kind.STRING, text[1:-1])
-                case "word" if text in {"true", "false"}:
-                    return Token(Kind.BOOL, text == "true")
                 case "word":
-                    return Token(Kind.WORD, text)
+                    is_bool = text in {"true", "false"}
+                    return Token(Kind.BOOL, text == "true") if is_bool else Token(Kind.WORD, text)
                 case "comment":
                     self._skip_comment()
                 case "string":

@@ -11,6 +11,7 @@ import json
 import re
 import sys
 from binascii import a2b_base64
+from functools import lru_cache
 from typing import TYPE_CHECKING, Any
 
 from agent.durations import is_duration, parse_duration
@@ -28,6 +29,8 @@ _DEFAULTS = {"namespace": "default", "partition": "default", "outputmaxsize": 40
 """Consul's defaults that are not zero values, by folded key."""
 _MAX_NAMES = 200
 """Characters of unknown keys that one warning lists."""
+_MAX_FIELDS = 1024
+"""Field names whose folded form is kept. Our code has fewer, and a client's names are not kept."""
 
 
 class DecodeError(GossipError, ValueError):
@@ -44,7 +47,7 @@ class Body:
     def __init__(self, values: Mapping[str, Any], path: str = "") -> None:
         self._path = path
         self._names = {_folded(key): key for key in values}
-        self._values = {_folded(key): value for key, value in values.items()}
+        self._values = {folded: values[key] for folded, key in self._names.items()}
         self._asked: set[str] = set()
         self._inside: list[Body] = []
         self._warnings: list[str] = []
@@ -69,7 +72,7 @@ class Body:
 
     def mentions(self, key: str) -> bool:
         """Whether a key is present, even with the value null."""
-        return _folded(key) in self._values
+        return _field(key) in self._values
 
     def __contains__(self, key: str) -> bool:
         return self._get(key, None) is not None
@@ -81,22 +84,25 @@ class Body:
 
     def is_set(self, key: str) -> bool:
         """Whether a key, or any key nested in it, differs from its zero value or default."""
-        return _is_set(_folded(key), self._get(key, None))
+        return _is_set(_field(key), self._get(key, None))
 
     def known(self, *keys: str) -> None:
         """Accept and ignore these keys."""
-        self._asked.update(map(_folded, keys))
+        self._asked.update(map(_field, keys))
 
     def ignore(self, fields: Mapping[str, str]) -> None:
         """Accept these keys. Each key that is set and maps to a reason adds to `warnings`."""
+        self.known(*fields)
         for key, reason in fields.items():
-            if self.is_set(key) and reason:
+            if reason and self.mentions(key) and self.is_set(key):
                 self._warnings.append(f"{key} is ignored: {reason}")
 
     def ignore_unknown(self) -> None:
         """Accept all keys that were not read. Those that are set add to `warnings`."""
-        unread = [name for key, name in self._names.items() if key not in self._asked]
-        if names := ", ".join(self._name(name) for name in unread if self.is_set(name)):
+        unread = [key for key in self._names if key not in self._asked]
+        self._asked.update(unread)
+        ignored = [self._names[key] for key in unread if _is_set(key, self._values[key])]
+        if names := ", ".join(map(self._name, ignored)):
             self._warnings.append(f"unknown fields are ignored: {_clean(names[:_MAX_NAMES])}")
 
     def warnings(self) -> tuple[str, ...]:
@@ -242,8 +248,9 @@ class Body:
         return body
 
     def _get(self, key: str, default: Any) -> Any:
-        self._asked.add(_folded(key))
-        value = self._values.get(_folded(key))
+        folded = _field(key)
+        self._asked.add(folded)
+        value = self._values.get(folded)
         return default if value is None else value
 
     def _name(self, key: str) -> str:
@@ -291,6 +298,10 @@ def _failed(detail: str) -> DecodeError:
 
 def _folded(key: str) -> str:
     return key.replace("_", "").lower()
+
+
+_field = lru_cache(_MAX_FIELDS)(_folded)
+"""`_folded` for the names that our code asks for, a hundred of them for each registration."""
 
 
 def _clean(text: str | None) -> str:

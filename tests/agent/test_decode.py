@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import cProfile
 import json
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
@@ -155,3 +156,16 @@ def test_unknown_keys_are_reported_with_their_path() -> None:
     inner.number("a")
     one.number("d")
     assert outer.unknown() == ["intervall", "Inner.b_c"]
+
+
+def test_each_name_in_a_body_is_folded_once_and_our_own_are_remembered():
+    def read():
+        body = Body({"service_id": "web", "Port": 80})
+        body.ignore({"Namespace": "there are none", "Partition": "there are none"})
+        return body.text("ServiceID"), body.number("Port"), body.truth("Absent")
+
+    read()
+    with cProfile.Profile() as profile:
+        assert read() == ("web", 80, False)
+
+    assert sum(one.callcount for one in profile.getstats() if "'lower'" in str(one.code)) == 2

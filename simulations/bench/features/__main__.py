@@ -11,6 +11,7 @@ import contextlib
 import os
 import sys
 import tempfile
+from itertools import product
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -48,7 +49,12 @@ below 1.5 on a busy machine. Binaries are found through CONSUL_BIN and ETCD_BIN,
 
 
 class Subject(NamedTuple):
-    """How to measure a subject, and the other systems that have at least some of its features."""
+    """How to measure a subject.
+
+    Attributes:
+        others: the other systems that have at least some of its features. The trials of a subject
+            without any run one after another, since each has a crowd or counts this process's CPU.
+    """
 
     measure: Callable[[Trial], Awaitable[None]]
     others: Sequence[str] = ()
@@ -78,7 +84,7 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     add_installation_options(parser)
     numbers = {
         "rounds": (5, "samples of each operation"),
-        "seconds": (0.1, "duration of a sample"),
+        "seconds": (0.05, "duration of a sample"),
         "scale": (1.0, "shrinks every input, for a quick look"),
     }
     lists = {"subjects": SUBJECTS}
@@ -99,21 +105,28 @@ async def measure(options: argparse.Namespace) -> list[Row]:
     """Run each subject at both sizes, on each system that has it."""
     with installed(options) as release:
         os.environ["GOMAXPROCS"] = "1"  # or Go's idle threads would spin, and count as work
-        run = Run(options.scale, options.rounds, options.seconds, release, {})
+        run = Run(options.scale, options.rounds, options.seconds, release)
         for name in options.subjects:
-            for system in options.systems:
-                if system == AGENT or system in SUBJECTS[name].others:
-                    for factor in FACTORS:
-                        await _run_trial(run, name, system, factor)
+            others = SUBJECTS[name].others
+            systems = [one for one in options.systems if one == AGENT or one in others]
+            trials = (_run_trial(run, name, *pair) for pair in product(systems, FACTORS))
+            if others:
+                await asyncio.gather(*trials)
+            else:
+                for trial in trials:
+                    await trial
     return list(run.rows.values())
 
 
 async def _run_trial(run: Run, name: str, system: str, factor: int) -> None:
+    """A trial that fails keeps the turn, so that the others rest until they are cancelled."""
+    await run.turn.acquire()
     to_stderr(f"{system}, x{factor}: {name}: starting")
     async with contextlib.AsyncExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="gossip-features-")))
         ports = stack.enter_context(Ports())
         await SUBJECTS[name].measure(Trial(run, name, system, factor, folder, ports, stack))
+    run.turn.release()
 
 
 def main(arguments: Sequence[str] | None = None) -> int:

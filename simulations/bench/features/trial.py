@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
 from simulations.bench.features.gaps import Job, Row
@@ -41,17 +41,21 @@ class Run:
 
     Attributes:
         scale: multiplies every input.
-        rounds: samples of each operation. The lowest counts, as it is the least disturbed.
+        rounds: samples of each operation. The lowest counts, as it is the least disturbed. The
+            first one also loads code.
         seconds: a sample repeats its operation for this long.
         release: the command that starts an agent of the other release.
         rows: the results so far, by name.
+        turn: held by the one trial that runs. Trials that are open side by side take their
+            samples in turn, so that other load on the machine affects all alike.
     """
 
     scale: float
     rounds: int
     seconds: float
     release: Sequence[str]
-    rows: dict[str, Row]
+    rows: dict[str, Row] = field(default_factory=dict)
+    turn: asyncio.Lock = field(default_factory=asyncio.Lock)
 
 
 @dataclass
@@ -89,14 +93,15 @@ class Trial:
         """Record the CPU time of an operation, which must raise if it does not succeed.
 
         `cpu` reads the CPU seconds of all processes that do the work. `prepare` runs before each
-        operation, and is not counted. The first operation is not counted either, as it loads code.
+        operation, and is not counted.
         """
         title = f"{self.subject}: {name}, {given.label}"
         to_stderr(f"{self.system}, x{self.factor}: {title}")
-        await _sample(operation, cpu, prepare, 0.0)
-        samples = [
-            await _sample(operation, cpu, prepare, self.run.seconds) for _ in range(self.run.rounds)
-        ]
+        samples = []
+        for _ in range(self.run.rounds):
+            self.run.turn.release()
+            await self.run.turn.acquire()
+            samples.append(await _sample(operation, cpu, prepare, self.run.seconds))
         row = self.run.rows.setdefault(title, Row(title, job))
         row.costs[self.system, self.factor] = 1000 * min(samples)
 

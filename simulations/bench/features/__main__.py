@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
 EXAMPLES = """examples:
-  python -m simulations.bench.features                      everything, in about four minutes
+  python -m simulations.bench.features                      everything, in about five minutes
   python -m simulations.bench.features -subjects acl,etcd -release 09cc5897
   python -m simulations.bench.features -subjects https -alone
 

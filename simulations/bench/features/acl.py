@@ -36,7 +36,7 @@ node "" { policy = "read" }
 
 
 async def measure(trial: Trial) -> None:
-    """Time keys under a token, and then what depends on the number of tokens and of rules."""
+    """Time keys under a token, and then what depends on the number of rules and of tokens."""
     settings = SETTINGS | certificates(trial.folder)
     server = await start(trial, "server", settings)
     seeds = {"retry_join": [join_host_port(*server.agent.gossip)]}
@@ -45,8 +45,8 @@ async def measure(trial: Trial) -> None:
         await wait_for_leader(agent, f"token={MASTER}")
     admin, cpu = await Api.open(trial, server, f"token={MASTER}"), cpu_of(server, client)
     await time_keys(trial, admin.adding(await _create(admin, RULES)), cpu)
-    await _time_tokens(trial, admin, cpu)
     await _time_rules(trial, admin, await Api.open(trial, client), cpu)
+    await _time_tokens(trial, admin, cpu)
 
 
 async def _create(admin: Api, rules: str) -> str:

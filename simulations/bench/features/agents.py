@@ -16,7 +16,7 @@ from simulations.bench.features.trial import require
 from simulations.bench.load import Answer, LoadError, checked
 from simulations.bench.participant import RELEASE
 from simulations.bench.served import Served
-from simulations.local.agent import DEFAULT_COMMAND, our_agent
+from simulations.local.agent import DEFAULT_COMMAND, LocalAgent, our_agent
 from simulations.local.python import python_module
 from simulations.local.wait import eventually
 from simulations.peers.consul import ConsulAgent
@@ -57,12 +57,12 @@ async def start(
     arguments = [f"-config-file={file}", f"-datacenter={datacenter}"]
     if settings and "store" in settings:
         arguments.append("-bootstrap=false")  # servers on etcd elect their leader
+    agent: LocalAgent
     if trial.system == CONSUL:
-        describe = partial(ConsulAgent, log_level="info")
+        agent = ConsulAgent(name, arguments=arguments, log_level="info", **place)
     else:
         command = trial.run.release if trial.system == RELEASE else DEFAULT_COMMAND
-        describe = partial(our_agent, command=command)
-    agent = describe(name, arguments=arguments, **place)
+        agent = our_agent(name, arguments=arguments, command=command, **place)
     trial.stack.push_async_callback(agent.process.close)
     await agent.start()
     await agent.ready(WITHIN)
@@ -98,6 +98,13 @@ def cpu_of(*agents: Served) -> Callable[[], float]:
     return lambda: sum(agent.cpu() for agent in agents)
 
 
+async def _connect(trial: Trial, served: Served) -> Client:
+    """Send a first request at once, because our agent soon closes a connection that has sent none."""
+    (client,) = await trial.stack.enter_async_context(served.connected(1))
+    await client.call(served.request("GET", "/v1/agent/members"), within=WITHIN)
+    return client
+
+
 class Api:
     """One kept connection to an agent. `query` is added to each request."""
 
@@ -109,8 +116,7 @@ class Api:
     @classmethod
     async def open(cls, trial: Trial, served: Served, query: str = "") -> Api:
         """Connect until the end of the trial."""
-        (client,) = await trial.stack.enter_async_context(served.connected(1))
-        return cls(served, client, query)
+        return cls(served, await _connect(trial, served), query)
 
     def adding(self, query: str) -> Api:
         """Return the same connection with another `query`."""
@@ -170,12 +176,7 @@ class Watchers:
     @classmethod
     async def open(cls, trial: Trial, api: Api, target: str, count: int) -> Watchers:
         """Connect until the end of the trial."""
-        clients = []
-        for _ in range(count):
-            (client,) = await trial.stack.enter_async_context(api.served.connected(1))
-            await client.call(api.request("GET", target))  # a silent connection would be closed
-            clients.append(client)
-        return cls(api, clients, target)
+        return cls(api, [await _connect(trial, api.served) for _ in range(count)], target)
 
     async def block(self) -> None:
         """Send all queries, and give the agents the time to take them in."""

@@ -12,7 +12,7 @@ from simulations.bench.features.agents import Api, Watchers, start
 from simulations.bench.features.gaps import AGENT, Job
 
 if TYPE_CHECKING:
-    from simulations.bench.features.trial import Trial
+    from simulations.bench.features.trial import Input, Trial
 
 __all__ = ["measure"]
 
@@ -21,9 +21,10 @@ async def measure(trial: Trial) -> None:
     """Time one agent that is alone in its pool."""
     agent = await start(trial, "agent")
     api = await Api.open(trial, agent)
+    logged = await _fill_log(trial, api)
     if trial.system == AGENT:
+        await _time_log(trial, api, logged)
         await _time_retained(trial, api)
-    await _time_log(trial, api)
 
 
 async def _time_retained(trial: Trial, api: Api) -> None:
@@ -51,27 +52,29 @@ async def _time_retained(trial: Trial, api: Api) -> None:
     )
 
 
-async def _time_log(trial: Trial, api: Api) -> None:
-    time = partial(trial.time, cpu=api.served.cpu)
-
-    async def fire(sender: Api = api) -> None:
-        await sender.call("PUT", "/v1/event/fire/deploy", b"v2", has="deploy")
+async def _fill_log(trial: Trial, api: Api) -> Input:
+    """Time concurrent fires, and then fire as many more as the log is to have."""
 
     async def fire_together() -> None:
-        await asyncio.gather(*map(fire, senders))
+        target = "/v1/event/fire/deploy"
+        await asyncio.gather(*(one.call("PUT", target, b"v2", has="deploy") for one in senders))
 
     clients = trial.input(10, "clients")
     senders = [await Api.open(trial, api.served) for _ in range(clients.size)]
-    logged = trial.input(400, "logged events")
+    await trial.time("fire at once", Job.LINEAR, clients, fire_together, cpu=api.served.cpu)
+    logged = trial.input(400, "more events")
     for _ in range(logged.size // clients.size):
         await fire_together()
-    if trial.system == AGENT:
-        # The list has a fixed length, and so has this page of the feed.
-        detailed = api.reading("/v1/event/list?detailed", has='"last"')
-        page = api.reading("/v1/event/feed?listable&limit=10", has='"Kind":"event"')
-        again = partial(api.call, "PUT", f"/v1/event/fire/last?id={uuid.uuid4()}", has="last")
-        await time("fire with a used ID", Job.CONSTANT, logged, again)
-        fire_last = partial(api.call, "PUT", "/v1/event/fire/last", has="last")
-        await time("list?detailed after a fire", Job.CONSTANT, logged, detailed, prepare=fire_last)
-        await time("a page of feed?listable", Job.CONSTANT, logged, page)
-    await time("fire at once", Job.LINEAR, clients, fire_together)
+    return logged
+
+
+async def _time_log(trial: Trial, api: Api, logged: Input) -> None:
+    """The list has a fixed length, and so has this page of the feed."""
+    time = partial(trial.time, cpu=api.served.cpu)
+    fire = partial(api.call, "PUT", "/v1/event/fire/last", has="last")
+    again = partial(api.call, "PUT", f"/v1/event/fire/last?id={uuid.uuid4()}", has="last")
+    detailed = api.reading("/v1/event/list?detailed", has='"last"')
+    page = api.reading("/v1/event/feed?listable&limit=10", has="deploy")
+    await time("fire with a used ID", Job.CONSTANT, logged, again)
+    await time("list?detailed after a fire", Job.CONSTANT, logged, detailed, prepare=fire)
+    await time("a page of feed?listable", Job.CONSTANT, logged, page)

@@ -69,8 +69,11 @@ async def measure_sync(trial: Trial) -> None:
     threads = trial.input(4, "threads")
     pool = trial.stack.enter_context(ThreadPoolExecutor(threads.size))
 
+    def call_often(name: str) -> bool:
+        return all(cluster.member(name) for _ in range(CALLS))
+
     def call_together() -> None:
-        require(all(pool.map(cluster.member, [AGENT] * threads.size * CALLS)), "all get the member")
+        require(all(pool.map(call_often, [AGENT] * threads.size)), "all get the member")
 
     together = partial(asyncio.to_thread, call_together)
     await trial.time(f"{CALLS} calls each", Job.LINEAR, threads, together, cpu=time.process_time)

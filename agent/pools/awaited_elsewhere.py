@@ -107,7 +107,7 @@ class AwaitedElsewhere:
             return self._informants()
         unasked = (
             name
-            for name in cluster.internals.live.capable()
+            for name in cluster.internals.member_index.capable()
             if name != cluster.config.name
             and name not in self._told
             and not cluster.internals.is_worker(name)

@@ -10,7 +10,7 @@ They do not know the class that combines them. The folders:
 
 The other files, by subject:
 
-    members      view, insight, internals, live_members, own_failures, participants, subscriptions,
+    members      view, insight, internals, member_index, own_failures, participants, subscriptions,
                  workers
     user events  firing, publishing, event_feed, event_names
     queries      queries, reports

@@ -1,4 +1,4 @@
-"""Finds members by name, tag or address, at a cost that does not grow with the pool.
+"""Finds members by name, tag, address or node ID, at a cost that does not grow with the pool.
 
 The index is built at its first use. From then on the registry notes which names change, and the next
 lookup applies only those. So a member that looks nothing up pays nothing, and no packet waits for it.
@@ -14,8 +14,12 @@ from dataclasses import dataclass, field
 from itertools import count
 from typing import TYPE_CHECKING
 
+from gossip.events import MemberStatus
+from gossip.serf.tags import is_capable
+from gossip.swim.addresses.claims import ID_TAG
+
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Mapping
+    from collections.abc import Collection, Iterable, Mapping, Sequence
 
     from gossip.events import Member
     from gossip.serf.status.members import MemberRegistry
@@ -71,6 +75,8 @@ class MemberIndex:
         self._positions: dict[str, int] = {}
         self._next_position = count()
         self._groupings: dict[str | None, _Grouping] = {}
+        self._capable: set[str] | None = None  # until somebody asks
+        self._capable_in_order: list[str] | None = None
         self._latest = Difference()
 
     def __len__(self) -> int:
@@ -92,6 +98,26 @@ class MemberIndex:
     def at_address(self, ip: str) -> list[Member]:
         """Return the members that have an IP address."""
         return self._group(None, ip)
+
+    def has_live_node_id(self, node_id: str | None) -> bool:
+        """Whether a live member has this node ID."""
+        holders = self._group(ID_TAG, node_id) if node_id else ()
+        return any(one.status is MemberStatus.ALIVE for one in holders)
+
+    def capable(self) -> Sequence[str]:
+        """Return the names of the live members that give receipts."""
+        self.refresh()
+        if self._capable is None:
+            self._capable = self._capable_among(self._members.values())
+        if self._capable_in_order is None:
+            self._capable_in_order = sorted(self._capable, key=self._positions.__getitem__)
+        return self._capable_in_order
+
+    def _capable_among(self, members: Iterable[Member]) -> set[str]:
+        alive = (
+            self._registry.get(one.name) for one in members if one.status is MemberStatus.ALIVE
+        )
+        return {one.info.name for one in alive if one and is_capable(one.info.meta)}
 
     def refresh(self) -> Difference:
         """Catch up with the registry, and return the latest difference."""
@@ -132,6 +158,10 @@ class MemberIndex:
         for grouping in self._groupings.values():
             grouping.remove(difference.removed)
             grouping.add(difference.added)
+        if self._capable is not None:
+            self._capable -= {one.name for one in difference.removed}
+            self._capable |= self._capable_among(difference.added)
+            self._capable_in_order = None
         self._latest.following = difference
         self._latest = difference
 

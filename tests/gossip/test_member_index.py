@@ -11,8 +11,11 @@ from gossip.api import member_index
 from gossip.api.member_index import MemberIndex
 from gossip.serf.status import members
 from gossip.serf.status.members import MemberRegistry, SerfMember
+from gossip.serf.tags import encode_own_tags
 from gossip.wire.values import encode_tags
 from tests.support.rigs import info_of
+
+MARKED = encode_own_tags({"id": "x"})
 
 
 @pytest.fixture
@@ -20,8 +23,10 @@ def registry():
     return MemberRegistry(Config.lan("me"), lambda *_: None)
 
 
-def put(registry, name, tags=None, status=MemberStatus.ALIVE, host=1):
+def put(registry, name, tags=None, status=MemberStatus.ALIVE, host=1, *, is_marked=False):
     info = replace(info_of(name), meta=encode_tags(tags or {}), addr=bytes((10, 0, 0, host)))
+    if is_marked:
+        info = replace(info, meta=MARKED)
     member = registry.get(name) or SerfMember(info)
     member.info = info
     registry.relist(member, status, None, 0.0)
@@ -41,7 +46,9 @@ def test_it_agrees_with_the_list_after_any_changes(registry, monkeypatch, seed):
             else:
                 tags = {key: dice.choice(("", "x")) for key in "kl" if dice.random() < 0.7}
                 status = dice.choice((MemberStatus.ALIVE, MemberStatus.FAILED))
-                put(registry, name, tags, status, dice.choice((1, 2)))
+                put(
+                    registry, name, tags, status, dice.choice((1, 2)), is_marked=dice.random() < 0.3
+                )
         listed = registry.views()
 
         assert index.candidates("faz", {}) == [one for one in listed if one.name in "fa"]
@@ -49,6 +56,11 @@ def test_it_agrees_with_the_list_after_any_changes(registry, monkeypatch, seed):
         for key, value in (("k", "x"), ("l", "")):
             tagged = [one for one in listed if one.tags.get(key) == value]
             assert index.candidates((), {key: value}) == tagged
+        capable = [
+            one.name for one in listed if "id" in one.tags and one.status is MemberStatus.ALIVE
+        ]
+        assert list(index.capable()) == capable
+        assert (index.has_live_node_id("x"), index.has_live_node_id(None)) == (bool(capable), False)
         while applied.following:
             applied = applied.following
             followed = [one for one in followed if one not in applied.removed] + applied.added

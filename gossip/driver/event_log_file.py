@@ -118,7 +118,8 @@ class EventLogWriter:
         self._timer: asyncio.TimerHandle | None = None
         self._later: asyncio.TimerHandle | None = None  # while a write is put off
         self._held: HeldResult | None = None  # of the append in flight
-        self._appended_at = 0.0  # on the machine's clock; set by the thread
+        # When the writing thread started a sync, on the machine's clock. None if the loop starts it.
+        self._sync_began_at: float | None = None
         self._due_at = self._timer_at = 0.0
         self._hurried = 0  # entries appended
         self._was_shared = self._is_gathering = self._is_frequent = False
@@ -227,8 +228,10 @@ class EventLogWriter:
         self._hurried = self._entries.appended
         await released(extent)
         if extent <= self._written:
-            # A held result comes late, and the sync has run meanwhile.
-            await self._syncs.wait(waited=self._machine.clock() - max(began_at, self._appended_at))
+            waited = 0.0
+            if self._sync_began_at is not None:  # it has run while the append's result was held
+                waited = self._machine.clock() - max(began_at, self._sync_began_at)
+            await self._syncs.wait(waited=waited)
         else:  # their write has failed, or has used up the wait
             self._report(_LATE)
 
@@ -299,7 +302,12 @@ class EventLogWriter:
             self._begin_append(partial(self._append, frames))
 
     def _begin_append(self, append: Callable[[], None]) -> None:
-        append_and_sync = self._syncs.after(append)
+        def append_and_note_time() -> None:
+            append()
+            self._sync_began_at = self._machine.clock()
+
+        self._sync_began_at = None
+        append_and_sync = self._syncs.after(append_and_note_time)
         if append_and_sync is None:
             self._submit(append, self._appended)
             return
@@ -322,7 +330,6 @@ class EventLogWriter:
     def _append(self, frames: Iterable[bytes]) -> None:
         """Append to the file, which succeeds even if the next start will not find it. Blocks."""
         self._file.append(b"".join(frames), sync=False)
-        self._appended_at = self._machine.clock()
         was_deleted = self._is_deleted
         with contextlib.suppress(OSError):  # the open file works, whatever hides its folder
             self._is_deleted = not self._file.is_in_place()

@@ -63,6 +63,9 @@ class Site:
     async def cut(self, name):
         await self.disk.cut(self._loop.machines[name], self.folder / name)
 
+    def machine(self, name):
+        return self._loop.machines[name]
+
     async def kill(self, name):
         """Keep what the files have now. A simulated kill runs the member's close."""
         self.disk.write_back(*(self.folder / name).rglob("*"))
@@ -224,6 +227,9 @@ async def test_events_that_the_log_has_reach_the_snapshot_after_a_time_or_in_num
 
     a = await site.start("a")
     b = await site.start("b", a)
+    await asyncio.sleep(snapshot_file.EVENTS_WAIT)
+    await a.fire("other")
+    assert lag() == 0  # a lone event does not wait
     await a.fire("other")
     await asyncio.sleep(snapshot_file.EVENTS_WAIT - 1)
     assert lag() > 0
@@ -343,6 +349,29 @@ async def test_a_fire_does_not_wait_for_the_sync_of_a_later_one(site):
     await a.fire("other")
 
     assert await first == pytest.approx(SYNC, abs=0.002)
+
+
+@virtual
+async def test_a_stall_does_not_use_up_the_wait_for_a_sync_that_has_yet_to_begin(
+    site, monkeypatch, caplog
+):
+    """The second write ends during the first sync, and the loop learns that only after a stall."""
+
+    def report_late(_worker, work, done):
+        work()
+        if done is not None:
+            asyncio.get_running_loop().call_later(WAIT - SYNC / 2, done, None)
+
+    a = await site.start("a")
+    first = asyncio.ensure_future(a.fire("other", b"first"))
+    await asyncio.sleep(SYNC / 4)
+    with monkeypatch.context() as patch:
+        patch.setattr(type(site.machine("a").worker("any")), "submit", report_late)
+        await a.fire("other", b"second")
+    await first
+
+    assert b"second" in site.disk.kept(site.log("a"))
+    assert LATE not in caplog.text
 
 
 @virtual

@@ -12,6 +12,7 @@ from agent.model.entries import Deregistration, DiskError, KeyEntry, StoreError
 from agent.store import sqlite
 from agent.store.changes import KeysRemoved, LockDelay, SessionEnded
 from agent.store.engine import Committed, Outcome, Pending
+from agent.store.etcd.client import LARGE
 from agent.store.etcd.transaction import MAX_BYTES, Transaction
 from agent.store.writes import Txn
 
@@ -30,6 +31,8 @@ ROOM = MAX_BYTES // 3
 
 The rules stop there. Otherwise every step of `Batch._shrink` would go through all remaining locks.
 """
+MANY_ROWS = 256
+"""etcd needs about 5 ms for the events of this many records, more than for a new watch with TLS."""
 
 
 class Batch:
@@ -48,6 +51,7 @@ class Batch:
         self.is_fenced = False
         self._db = replica.db
         self._size = _size(self._db)
+        rows_before = self._db.total_changes
         self._db.execute("BEGIN")
         try:
             for pending in queue:
@@ -59,6 +63,15 @@ class Batch:
                     break
         finally:
             self._db.execute("ROLLBACK")
+        self._rows = self._db.total_changes - rows_before
+
+    @property
+    def is_large(self) -> bool:
+        """Whether the events of the transaction cost more than a new watch.
+
+        The rows that changed in SQLite stand for the records, since one range can delete any number.
+        """
+        return self.transaction.size > LARGE or self._rows >= MANY_ROWS
 
     def affects(self, topic: Topic) -> bool:
         """Whether the batch may change a topic. Only keys are told apart."""

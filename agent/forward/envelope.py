@@ -16,12 +16,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+# Lazy, to save memory and startup time in agents without keys.
+lazy from cryptography.exceptions import InvalidTag
+lazy from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+lazy from cryptography.hazmat.primitives.hashes import SHA256
+lazy from cryptography.hazmat.primitives.kdf.hkdf import HKDF
+
 from gossip.errors import WireError
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
-
-    from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 __all__ = ["OVERHEAD", "SALT_SIZE", "is_sealed", "open_clear", "open_sealed", "salt_of", "seal"]
 
@@ -75,8 +79,6 @@ def open_sealed(data: bytes, keys: Iterable[bytes], *, answers: bytes = b"") -> 
     """
     if not is_sealed(data) or len(data) < OVERHEAD:
         raise WireError("the envelope is not sealed", layer=_LAYER)
-    from cryptography.exceptions import InvalidTag  # noqa: PLC0415 - see `_cipher`
-
     salt, sealed = salt_of(data), memoryview(data)[1 + SALT_SIZE :]
     for key in keys:
         try:
@@ -92,10 +94,5 @@ def salt_of(data: bytes) -> bytes:
 
 
 def _cipher(key: bytes, salt: bytes, answers: bytes) -> AESGCM:
-    # Imported late, to save memory and startup time in agents without keys.
-    from cryptography.hazmat.primitives.ciphers.aead import AESGCM  # noqa: PLC0415
-    from cryptography.hazmat.primitives.hashes import SHA256  # noqa: PLC0415
-    from cryptography.hazmat.primitives.kdf.hkdf import HKDF  # noqa: PLC0415
-
     info = _PURPOSE + (b"answer" + answers if answers else b"request")
     return AESGCM(HKDF(SHA256(), 32, salt, info).derive(key))

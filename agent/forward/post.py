@@ -12,6 +12,7 @@ import ssl
 from functools import lru_cache
 from math import inf
 from typing import TYPE_CHECKING, Any
+from weakref import WeakSet
 
 import aiohttp
 from aiohappyeyeballs import start_connection
@@ -36,6 +37,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from aiohappyeyeballs import AddrInfoType
+    from aiohttp.client_proto import ResponseHandler
     from aiohttp.connector import Connection
 
     from agent.tls.contexts import Tls
@@ -72,23 +74,40 @@ _ALERT = "_ALERT_"
 class _ServerPool(TcpPool):
     """Connections that do not deliver an abandoned request later, when it could undo a newer one."""
 
+    def __init__(self, **options: Any) -> None:
+        super().__init__(**options)
+        self._prepared: WeakSet[ResponseHandler] = WeakSet()  # their sockets have our options
+
     async def connect(self, req: aiohttp.ClientRequest, *args: Any, **options: Any) -> Connection:
         connection = await super().connect(req, *args, **options)
-        if connection.transport and (sock := connection.transport.get_extra_info("socket")):
-            self._prepare(sock)
+        protocol = connection.protocol
+        if protocol is not None and protocol not in self._prepared:
+            self._prepared.add(protocol)
+            if sock := _socket_of(protocol):
+                self._prepare(sock)
         return connection
 
     def _prepare(self, sock: socket.socket) -> None:
         drop_unsent_at_close(sock)
         stop_probes(sock)
 
-    def newest_idle(self, host: str, port: int) -> Iterator[socket.socket]:
-        """Yield the socket of the connection to a server that became idle last, if there is one."""
+    def probe(self, host: str, port: int) -> None:
+        """Start probes on the newest idle connection to a server. Its next use stops them."""
+        for protocol, sock in self._newest_idle(host, port):
+            self._prepared.discard(protocol)
+            start_probes(sock)
+
+    def is_silent(self, host: str, port: int) -> bool:
+        """Whether the answer to one of those probes is overdue."""
+        return any(is_silent(sock) for _, sock in self._newest_idle(host, port))
+
+    def _newest_idle(self, host: str, port: int) -> Iterator[tuple[ResponseHandler, socket.socket]]:
+        """Yield the connection to a server that became idle last, if there is one."""
         for key, idle in self._conns.items():
             if idle and (key.host, key.port) == (host, port):
                 protocol, _ = idle[-1]
-                if protocol.transport and (sock := protocol.transport.get_extra_info("socket")):
-                    yield sock
+                if sock := _socket_of(protocol):
+                    yield protocol, sock
 
 
 class _WaitPool(_ServerPool):
@@ -193,19 +212,21 @@ class Poster:
 
     def is_silent(self, address: Address) -> bool:
         """Whether a server's machine has stopped answering the probes that `probe` started."""
-        has_just_answered = address in self._probes_due
-        return not has_just_answered and any(map(is_silent, self._idle_sockets(address)))
+        if address in self._probes_due:  # it has just answered
+            return False
+        ip, port = address
+        return any(pool.is_silent(self._with_zone(ip), port) for pool in self._open_pools())
 
     def _start_probes(self, address: Address) -> None:
         self._probes_due.remove(address)
-        for sock in self._idle_sockets(address):
-            start_probes(sock)
-
-    def _idle_sockets(self, address: Address) -> Iterator[socket.socket]:
         ip, port = address
+        for pool in self._open_pools():
+            pool.probe(self._with_zone(ip), port)
+
+    def _open_pools(self) -> Iterator[_ServerPool]:
         for session in self._pools.values():
             if isinstance(session.connector, _ServerPool):  # a closed session has none
-                yield from session.connector.newest_idle(self._with_zone(ip), port)
+                yield session.connector
 
     async def first_reachable(
         self, addresses: Sequence[Address], *, blocks: bool, patience: float
@@ -271,6 +292,10 @@ class Poster:
             )
             self._pools[kind] = new_session(pool)
         return self._pools[kind]
+
+
+def _socket_of(protocol: ResponseHandler) -> socket.socket | None:
+    return protocol.transport.get_extra_info("socket") if protocol.transport else None
 
 
 def _connect_timeout(patience: float, *, blocks: bool) -> float:

@@ -54,17 +54,19 @@ class Subject(NamedTuple):
     Attributes:
         others: the other systems that have at least some of its features. The trials of a subject
             without any run one after another, since each has a crowd or counts this process's CPU.
+        unlike: how the work differs from Consul's. It is printed below a table that compares them.
     """
 
     measure: Callable[[Trial], Awaitable[None]]
     others: Sequence[str] = ()
+    unlike: str = ""
 
 
 SUBJECTS = {
     "https": Subject(https.measure, (CONSUL, RELEASE)),
     "acl": Subject(acl.measure, (CONSUL, RELEASE)),
-    "etcd": Subject(etcd.measure, (CONSUL, RELEASE)),
-    "dc": Subject(datacenters.measure, (CONSUL, RELEASE)),
+    "etcd": Subject(etcd.measure, (CONSUL, RELEASE), etcd.UNLIKE),
+    "dc": Subject(datacenters.measure, (CONSUL, RELEASE), datacenters.UNLIKE),
     "events": Subject(events.measure, (CONSUL, RELEASE)),
     "members": Subject(members.measure),
     "sync": Subject(library.measure_sync),
@@ -99,6 +101,15 @@ def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     if options.release:
         options.systems.append(RELEASE)
     return options
+
+
+def notes(options: argparse.Namespace) -> list[str]:
+    """Return a note for each measured subject whose comparison with Consul is not like with like."""
+    if CONSUL not in options.systems:
+        return []
+    return [
+        f"{name}: {SUBJECTS[name].unlike}" for name in options.subjects if SUBJECTS[name].unlike
+    ]
 
 
 async def measure(options: argparse.Namespace) -> list[Row]:
@@ -139,7 +150,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     def print_table() -> int:
         rows = asyncio.run(measure(options))
         print(file=sys.stderr)
-        print(table(rows))
+        print(table(rows), *notes(options), sep="\n\n")
         return 0
 
     return print_report(print_table, options.format)

@@ -13,8 +13,10 @@ from simulations.bench.served import Catalog
 if TYPE_CHECKING:
     from simulations.bench.features.trial import Trial
 
-__all__ = ["measure"]
+__all__ = ["UNLIKE", "measure"]
 
+UNLIKE = """both figures are the sum of two servers. Ours encrypt what they forward with the gossip
+key, while Consul's send it in the clear. Ours also sync a fired event to disk, and Consul's do not."""
 REMOTE = "dc=dc2"
 
 

@@ -19,7 +19,10 @@ if TYPE_CHECKING:
 
     from simulations.bench.features.trial import Trial
 
-__all__ = ["measure"]
+__all__ = ["UNLIKE", "measure"]
+
+UNLIKE = """our figures are the sum of two processes, the agent and etcd. Consul's are of one.
+A lone Consul server confirms a ?consistent read in its own memory, while the agent asks etcd."""
 
 
 async def measure(trial: Trial) -> None:

@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from simulations.bench.features.__main__ import SUBJECTS, parse
+from simulations.bench.features.__main__ import SUBJECTS, notes, parse
 from simulations.bench.features.gaps import Job, Row, table, worst_first
 from simulations.local.python import python_module
 from tests.support.prerequisites import require, require_namespaces
@@ -36,6 +36,12 @@ def test_the_gap_is_the_worse_of_the_excess_growth_and_the_ratio_to_consul():
 def test_bad_options_are_rejected(arguments):
     with pytest.raises(SystemExit, match="2"):
         parse(arguments.split())
+
+
+def test_a_comparison_of_unlike_work_has_a_note():
+    subjects = "-subjects=acl,etcd,dc"
+    assert [note.partition(":")[0] for note in notes(parse([subjects]))] == ["etcd", "dc"]
+    assert notes(parse([subjects, "-alone"])) == []
 
 
 @pytest.mark.system

@@ -27,6 +27,7 @@ A lone Consul server confirms a ?consistent read in its own memory, while the ag
 
 async def measure(trial: Trial) -> None:
     """Time the keys, the catalog and locks."""
+    trial.extra_settles = 20  # etcd sends a write's events for up to 30 ms after its answer
     settings, members = {}, []
     if trial.system != CONSUL:
         etcd = await trial.stack.enter_async_context(EtcdCluster(trial.folder, 1))

@@ -24,6 +24,8 @@ SETTLE = 0.005
 
 Some work follows the answer, and the kernel updates the clock of a running process only at a tick.
 """
+BUSY = 0.2
+"""The share of `SETTLE` from which the processes count as still working."""
 
 type Operation = Callable[[], Awaitable[object]]
 
@@ -65,6 +67,8 @@ class Trial:
     Attributes:
         factor: 1 for the small input, and 10 for the tenfold one.
         stack: closes the trial's processes and connections at its end.
+        extra_settles: how often the wait of `SETTLE` is repeated while the processes are busy. It
+            is 0 for subjects whose processes may never be idle.
     """
 
     run: Run
@@ -74,6 +78,7 @@ class Trial:
     folder: Path
     ports: Ports
     stack: AsyncExitStack
+    extra_settles: int = 0
 
     def input(self, small: int, unit: str, *, least: int = 1) -> Input:
         """Return an input of `small` or ten times as many units. No scale takes it below `least`."""
@@ -101,30 +106,37 @@ class Trial:
         for _ in range(self.run.rounds):
             self.run.turn.release()
             await self.run.turn.acquire()
-            samples.append(await _sample(operation, cpu, prepare, self.run.seconds))
+            samples.append(await self._sample(operation, cpu, prepare))
         row = self.run.rows.setdefault(title, Row(title, job))
         row.costs[self.system, self.factor] = 1000 * min(samples)
 
-
-async def _sample(
-    operation: Operation, cpu: Callable[[], float], prepare: Operation | None, seconds: float
-) -> float:
-    """Return the mean CPU seconds of the operations that begin within `seconds`, and at least one."""
-    deadline = time.monotonic() + seconds
-    spent, count = 0.0, 0
-    while not count or time.monotonic() < deadline:
-        if prepare is not None:
-            await prepare()
-        await asyncio.sleep(SETTLE)
-        before = cpu()
-        await operation()
-        count += 1
-        while prepare is None and time.monotonic() < deadline:
+    async def _sample(
+        self, operation: Operation, cpu: Callable[[], float], prepare: Operation | None
+    ) -> float:
+        """Return the mean CPU seconds of operations that begin within `Run.seconds`, at least one."""
+        deadline = time.monotonic() + self.run.seconds
+        spent, count = 0.0, 0
+        while not count or time.monotonic() < deadline:
+            if prepare is not None:
+                await prepare()
+            await self.settle(cpu)
+            before = cpu()
             await operation()
             count += 1
-        await asyncio.sleep(SETTLE)
-        spent += cpu() - before
-    return spent / count
+            while prepare is None and time.monotonic() < deadline:
+                await operation()
+                count += 1
+            await self.settle(cpu)
+            spent += cpu() - before
+        return spent / count
+
+    async def settle(self, cpu: Callable[[], float]) -> None:
+        """Wait for the work that follows an answer. Else it is lost, or counts for the next operation."""
+        for _ in range(1 + self.extra_settles):
+            before = cpu()
+            await asyncio.sleep(SETTLE)
+            if cpu() - before < BUSY * SETTLE:
+                return
 
 
 def require(condition: object, what: str) -> None:

@@ -2,11 +2,13 @@
 
 import re
 import subprocess
+from unittest.mock import Mock
 
 import pytest
 
 from simulations.bench.features.__main__ import SUBJECTS, notes, parse
 from simulations.bench.features.gaps import Job, Row, table, worst_first
+from simulations.bench.features.trial import Trial
 from simulations.local.python import python_module
 from tests.support.prerequisites import require, require_namespaces
 
@@ -36,6 +38,14 @@ def test_the_gap_is_the_worse_of_the_excess_growth_and_the_ratio_to_consul():
 def test_bad_options_are_rejected(arguments):
     with pytest.raises(SystemExit, match="2"):
         parse(arguments.split())
+
+
+@pytest.mark.parametrize(("extra", "waits"), [(0, 1), (1, 2), (20, 3)])
+async def test_a_trial_waits_for_the_work_that_follows_an_answer(extra, waits):
+    trial = Trial(Mock(), "etcd", "agent", 1, Mock(), Mock(), Mock(), extra_settles=extra)
+    cpu = Mock(side_effect=[0, 1, 1, 2, 2, 2])  # busy during two waits
+    await trial.settle(cpu)
+    assert cpu.call_count == 2 * waits
 
 
 def test_a_comparison_of_unlike_work_has_a_note():

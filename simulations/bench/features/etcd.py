@@ -19,11 +19,15 @@ if TYPE_CHECKING:
 
     from simulations.bench.features.trial import Trial
 
-__all__ = ["measure"]
+__all__ = ["UNLIKE", "measure"]
+
+UNLIKE = """our figures are the sum of two processes, the agent and etcd. Consul's are of one.
+A lone Consul server confirms a ?consistent read in its own memory, while the agent asks etcd."""
 
 
 async def measure(trial: Trial) -> None:
     """Time the keys, the catalog and locks."""
+    trial.extra_settles = 20  # etcd sends a write's events for up to 30 ms after its answer
     settings, members = {}, []
     if trial.system != CONSUL:
         etcd = await trial.stack.enter_async_context(EtcdCluster(trial.folder, 1))

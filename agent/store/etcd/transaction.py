@@ -32,8 +32,6 @@ OVERHEAD = 16
 """Bytes that etcd's encoding adds to a key."""
 FAN_OUT = 40
 """etcd allows 128 operations summed over the levels of nesting. Three levels of 40 hold 64,000."""
-MAX_FLAT = 3 * FAN_OUT
-"""Operations that need no nesting, which is costly: the gateway scans the JSON again at each level."""
 LONG_VALUE = 256
 """A longer value is not sent again when only its lock or flags change."""
 
@@ -93,8 +91,7 @@ class Transaction:
             {"request_delete_range": {"key": encode(root + start), "range_end": encode(root + end)}}
             for start, end in self._deletions()
         )
-        most = FAN_OUT if len(operations) > MAX_FLAT else MAX_FLAT
-        while len(operations) > most:
+        while len(operations) > FAN_OUT:
             operations = [
                 {"request_txn": {"success": operations[at : at + FAN_OUT]}}
                 for at in range(0, len(operations), FAN_OUT)

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 PROGRAM = "python -m simulations.bench.page"
 STORED = "docs/performance.json"
 EXAMPLES = f"""examples:
-  {PROGRAM}                    everything, about 25 minutes on two idle cores
+  {PROGRAM}                    everything, about 30 minutes on two idle cores
   {PROGRAM} -parts dns,crowd   measure two parts again, and keep the others
   {PROGRAM} -paired            also measure the last release, and print the ratios
   {PROGRAM} -write             only write pages and plots from {STORED}

@@ -101,10 +101,21 @@ PARTS = {
     "loss": Part("events -figures loss10,loss -seconds 8", _GOSSIP, "-seconds 2"),
     "burst": Part("peers -figures burst -rpc -trials 2", _GOSSIP, "-trials 1"),
     "return": Part("events -figures return -missed 2000", "agent,serf"),
+    # These two times vary by a second with the wait for the first ping, so they need many samples.
     "detect": Part(
-        "peers -figures detect -rpc -n 20 -trials 7", _GOSSIP, "-trials 3", together=True
+        "peers -figures detect -rpc -n 20 -trials 7 -rounds 5",
+        _GOSSIP,
+        "-trials 3 -rounds 1",
+        together=True,
+        patience=2,
     ),
-    "power": Part("peers -figures power -n 20 -trials 5", "agent,serf", "-trials 1", together=True),
+    "power": Part(
+        "peers -figures power -n 20 -trials 5 -rounds 4",
+        "agent,serf",
+        "-trials 1 -rounds 1",
+        together=True,
+        patience=2,
+    ),
     "blackout": Part(
         "peers -figures blackout -n 30 -seconds 15", "agent,serf", together=True, separate=True
     ),

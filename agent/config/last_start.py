@@ -11,7 +11,7 @@ import os
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-lazy from gossip.api.directory.owner import Owner
+lazy from gossip.datadir.owner import Owner
 lazy from gossip.serf.snapshot import mentioned_members
 lazy from gossip.system.record_file import intact_records
 

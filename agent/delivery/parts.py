@@ -10,9 +10,9 @@ import re
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from gossip.api.handlers.ids import part_id
 from gossip.consul_events import EVENT_PREFIX, encode_event
 from gossip.events import UserEvent
+from gossip.handlers.ids import part_id
 from gossip.patterns import MAX_PATTERN
 
 if TYPE_CHECKING:

@@ -28,8 +28,8 @@ from gossip.system.waiters import Waiters
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from gossip.api.event_feed import EventFeed
     from gossip.consul_events import FiredEvent
+    from gossip.delivery.event_feed import EventFeed
     from gossip.serf.event_log.entries import Entry
 
 __all__ = ["LateTags"]

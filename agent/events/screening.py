@@ -13,9 +13,6 @@ from typing import TYPE_CHECKING
 
 from agent.events.late_tags import LateTags
 from agent.logs.lines import Value
-from gossip.api.event_feed import EventFeed
-from gossip.api.handlers.ids import KnownIds
-from gossip.api.handlers.outcomes import failure, skipped_for_tags
 from gossip.consul_events import (
     EVENT_PREFIX,
     INTERNAL_PREFIX,
@@ -23,7 +20,10 @@ from gossip.consul_events import (
     fired_event,
     select_event,
 )
+from gossip.delivery.event_feed import EventFeed
 from gossip.errors import WireError
+from gossip.handlers.ids import KnownIds
+from gossip.handlers.outcomes import failure, skipped_for_tags
 from gossip.wire.receipt import Receipt, ReceiptState
 from gossip.wire.user_event import NEW_LEADER
 

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Hashable
 
     from agent.acl.rights import Rights
-    from gossip.api.event_feed import EventFeed
+    from gossip.delivery.event_feed import EventFeed
     from gossip.serf.event_log.entries import Entry
 
 __all__ = ["SharedJson", "entry_key", "shared_json"]

@@ -1,4 +1,4 @@
-"""Adds this agent's services and checks to its report; see `gossip.api.reports`.
+"""Adds this agent's services and checks to its report; see `gossip.calls.reports`.
 
 A check's status may be older than the version that a handler has just installed. So a rollout with
 ``-healthy`` has the checks run when the handler has ended, while they fail, and at the end of the period.

@@ -15,7 +15,7 @@ import time
 from collections import deque
 from typing import TYPE_CHECKING, NamedTuple
 
-from gossip.api.subscriptions import Subscription
+from gossip.delivery.subscriptions import Subscription
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

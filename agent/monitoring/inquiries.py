@@ -18,8 +18,8 @@ from agent.local.reporting.past import MAX_TROUBLES
 from agent.model.fail_tag import FAIL_TAG
 from agent.pools.phrases import shorten
 from agent.process.captured import MAX_EXCERPT
-from gossip.api.handlers.journal import MAX_LAST_RUNS, MAX_PAYLOAD
-from gossip.api.reports import MAX_ASKED, TIMEOUT, NoReport
+from gossip.calls.reports import MAX_ASKED, TIMEOUT, NoReport
+from gossip.handlers.journal import MAX_LAST_RUNS, MAX_PAYLOAD
 from gossip.swim.evidence import State
 from gossip.wire.report import FailingCheck, PastTrouble, Question, Run, TroubleEnding
 from gossip.wire.user_event import MILLISECONDS_MAX

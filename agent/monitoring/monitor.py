@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from agent.monitoring.metrics.reporter import Reporter
     from agent.tls.etcd import EtcdCertificates
     from agent.watches.watcher import Watches
-    from gossip.api.handlers.holdup import Holdup
+    from gossip.handlers.holdup import Holdup
 
 __all__ = ["Monitor"]
 

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from agent.pools.pool import Pool
-    from gossip.api.subscriptions import Subscription
+    from gossip.delivery.subscriptions import Subscription
     from gossip.system.tasks import Tasks
 
 __all__ = ["warn_when_joined"]

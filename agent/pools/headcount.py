@@ -2,7 +2,7 @@
 
 A pass over the pool for each request and each change would stop the loop. So a request starts
 with the count of an equal request, or else with the members that have one of its names or tags.
-After a change, it only looks at the members that differ; see `gossip.api.member_index`.
+After a change, it only looks at the members that differ; see `gossip.view.member_index`.
 """
 
 from __future__ import annotations
@@ -15,8 +15,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Hashable, Iterable, Mapping
 
     from gossip.aio import Cluster
-    from gossip.api.member_index import Difference
     from gossip.events import Member
+    from gossip.view.member_index import Difference
 
 __all__ = ["Headcount", "SharedCounts"]
 

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
     from agent.model.event_filters import Filter
     from agent.watches.merged_events import Shown
-    from gossip.api.event_feed import EventFeed
+    from gossip.delivery.event_feed import EventFeed
 
 __all__ = ["EventStream", "Queued", "kind_of", "queued"]
 

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
     from agent.rpc.session import Session
-    from gossip.api.keys import KeyOperation, KeyResult
+    from gossip.keys.manager import KeyOperation, KeyResult
     from gossip.wire.rpc import Request
 
     type _Command = Callable[[Session, Request], Awaitable[Mapping[str, Any]]]

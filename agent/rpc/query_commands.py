@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
     from agent.rpc.session import Session
-    from gossip.api.queries import QueryReplies
+    from gossip.calls.queries import QueryReplies
     from gossip.events import QueryReply
     from gossip.wire.rpc import Request
 

@@ -4,6 +4,6 @@ It gets a function that asks the agent, and knows neither the agent nor its list
 
 `agent.model.watches` parses definitions and `agent.watches.progress` detects changes. Both are
 shared with ``gossip watch``. `agent.watches.watcher` runs the agent's own watches. Those for
-user events read the event log through `gossip.api.handlers.event_reader`. Every run passes
+user events read the event log through `gossip.handlers.event_reader`. Every run passes
 through `agent.watches.plan_runner`.
 """

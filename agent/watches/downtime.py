@@ -23,9 +23,9 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from agent.watches.merged_events import MemberChange
-from gossip.api.internals import Fate
-from gossip.api.joining.retry import RETURN_WAIT
 from gossip.events import MemberFailed, MemberJoined, MemberLeft, MemberReaped, MemberStatus
+from gossip.internals import Fate
+from gossip.joining.retry import RETURN_WAIT
 from gossip.serf.status.awaited import RETURN_TIMEOUT
 
 if TYPE_CHECKING:

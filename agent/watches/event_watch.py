@@ -19,9 +19,9 @@ if TYPE_CHECKING:
 
     from agent.model.watches import Plan
     from agent.watches.plan_runner import PlanRunner
-    from gossip.api.handlers.event_reader import Begin, EventReader
-    from gossip.api.handlers.selection import Taken
     from gossip.consul_events import FiredEvent
+    from gossip.handlers.event_reader import Begin, EventReader
+    from gossip.handlers.selection import Taken
     from gossip.system.tasks import Tasks
     from gossip.wire.receipt import Receipt
 

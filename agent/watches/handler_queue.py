@@ -15,8 +15,8 @@ from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from agent.watches.serf_handlers import event_variables, user_event
-from gossip.api.handlers.event_reader import warn_missed
-from gossip.api.handlers.runner import NotStartedError
+from gossip.handlers.event_reader import warn_missed
+from gossip.handlers.runner import NotStartedError
 from gossip.system.tasks import is_cancelled
 
 if TYPE_CHECKING:
@@ -24,8 +24,8 @@ if TYPE_CHECKING:
 
     from agent.watches.plan_runner import PlanRunner
     from agent.watches.serf_handlers import Invocation
-    from gossip.api.handlers.event_reader import Begin, EventReader
-    from gossip.api.handlers.selection import Taken
+    from gossip.handlers.event_reader import Begin, EventReader
+    from gossip.handlers.selection import Taken
     from gossip.wire.receipt import Receipt
 
 __all__ = ["HandlerQueue"]

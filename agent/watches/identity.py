@@ -15,13 +15,13 @@ from urllib.parse import urlsplit
 
 from agent.model.event_filters import USER
 from agent.model.watches import EVENT, POOL, HttpHandler, ScriptHandler
-from gossip.api.handlers.cursors import UNKNOWN
+from gossip.handlers.cursors import UNKNOWN
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from agent.model.watches import Plan
-    from gossip.api.handlers.cursors import ProgressFile
+    from gossip.handlers.cursors import ProgressFile
 
 __all__ = [
     "describe",

@@ -14,8 +14,8 @@ import asyncio
 from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
-from gossip.api.handlers.cursors import MAX_WAIT
 from gossip.events import Member, MemberStatus
+from gossip.handlers.cursors import MAX_WAIT
 from gossip.system.record_file import RecordFile
 
 if TYPE_CHECKING:

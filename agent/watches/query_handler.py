@@ -18,10 +18,10 @@ from agent.pools import witnesses
 from agent.process.captured import MAX_OUTPUT, Tail
 from agent.watches.script import run_logged
 from agent.watches.serf_handlers import query
-from gossip.api.handlers.outcomes import FAILED, HANDLED
-from gossip.api.handlers.runner import NotStartedError
-from gossip.api.queries import unsent
+from gossip.calls.queries import unsent
 from gossip.errors import GossipError, LimitError
+from gossip.handlers.outcomes import FAILED, HANDLED
+from gossip.handlers.runner import NotStartedError
 from gossip.system.tasks import Tasks
 from gossip.wire.query_outcome import QueryOutcome, QueryState
 
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from agent.model.watches import Plan
     from agent.watches.serf_handlers import Invocation
     from gossip.aio import Cluster
-    from gossip.api.queries import QueryRun
+    from gossip.calls.queries import QueryRun
     from gossip.events import QueryReceived
     from gossip.wire.receipt import Receipt
 

@@ -25,8 +25,8 @@ from agent.watches.progress import MISSED_VARIABLE
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from gossip.api.handlers.selection import Taken
     from gossip.events import Member
+    from gossip.handlers.selection import Taken
 
 __all__ = ["ID_VARIABLE", "Invocation", "event_variables", "member_event", "query", "user_event"]
 

@@ -17,14 +17,14 @@ from agent.net.http_client import AnswerError, Request, send
 from agent.process.captured import Tail
 from agent.secrets.in_urls import url_secrets
 from agent.watches.progress import MISSED_HEADER
-from gossip.api.handlers.outcomes import HANDLED, failure
-from gossip.api.handlers.runner import NotStartedError
+from gossip.handlers.outcomes import HANDLED, failure
+from gossip.handlers.runner import NotStartedError
 
 if TYPE_CHECKING:
     from agent.model.watches import HttpHandler
     from agent.net.dial import Dialer
     from agent.watches.progress import News
-    from gossip.api.handlers.event_reader import Begin
+    from gossip.handlers.event_reader import Begin
     from gossip.wire.receipt import Receipt
 
 __all__ = ["call_handler"]

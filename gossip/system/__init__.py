@@ -1,6 +1,7 @@
 """Operating system services for the library: tasks, threads, files, sockets and name lookups.
 
-It does not know the protocol's state, the driver or `gossip.Cluster`.
+It may import the core and `recording/`, but does not know the protocol's state, the driver or
+`gossip.Cluster`. `loop_calls.py` lets the threads of a `SyncCluster` run work on its loop.
 
 `Writer` in `gossip/system/writer.py` writes the progress files, each `RecordFile`, the history and
 the waiting notifications. Use it for a new file that follows state in memory. It has one write in

@@ -1,4 +1,4 @@
-"""The messages with which one member calls another's handler; see `gossip.api.calls.asking`.
+"""The messages with which one member calls another's handler; see `gossip.calls.asking`.
 
 ::
 
@@ -35,7 +35,7 @@ __all__ = [
 ]
 
 FOR_REPORTS: Final = b"reports:"
-"""Begins the nonce of a channel for `gossip.api.reports`. Members that take no calls accept it too."""
+"""Begins the nonce of a channel for `gossip.calls.reports`. Members that take no calls accept it too."""
 IS_CLOSING: Final = b"closing"
 IS_EXPIRED: Final = b"expired"
 """Reasons in the payload of `AskState.BUSY`. An unknown state would mean that the handler ran."""
@@ -63,7 +63,7 @@ class AskRequest:
 
     Attributes:
         sent_ms: when it was sent, counted from the caller's ping. It is optional on the wire.
-        depth: how many handlers wait for it; see `gossip.api.running`. It is sent with `sent_ms`.
+        depth: how many handlers wait for it; see `gossip.calls.running`. It is sent with `sent_ms`.
         thread_depth: how many of them hold a thread. If it is None, all count.
     """
 

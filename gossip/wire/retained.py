@@ -1,7 +1,7 @@
 """Retained events, and the message with which two members compare theirs.
 
 The message is both the payload and the answer of the call `RETAINED_QUERY`. The two records are also
-stored as JSON, so do not rename a field or change its default. See `gossip.api.retained`.
+stored as JSON, so do not rename a field or change its default. See `gossip.retained`.
 """
 
 from __future__ import annotations

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote, urlencode
 
-from gossip.api.handlers.ids import part_id
+from gossip.handlers.ids import part_id
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -7,11 +7,11 @@ from unittest.mock import patch
 import pytest
 
 from gossip import Config, MemberStatus
-from gossip.api import member_index
-from gossip.api.member_index import MemberIndex
 from gossip.serf.status import members
 from gossip.serf.status.members import MemberRegistry, SerfMember
 from gossip.serf.tags import encode_own_tags
+from gossip.view import member_index
+from gossip.view.member_index import MemberIndex
 from gossip.wire.values import encode_tags
 from tests.support.rigs import info_of
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from gossip.api.directory.owner import Change, Owner, compare, is_redirected, successor
+from gossip.datadir.owner import Change, Owner, compare, is_redirected, successor
 
 WEB = Owner("web", "id", "dc1", keys=("k1",), configured=("k1",), seeds=("seed",))
 KEY = "its gossip key has changed"

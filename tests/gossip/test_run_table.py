@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from gossip.api.handlers.run_table import RunTable
+from gossip.handlers.run_table import RunTable
 from gossip.wire.receipt import ReceiptState
 from gossip.wire.report import Run
 

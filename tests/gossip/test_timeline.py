@@ -6,9 +6,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from gossip.api.timeline import Timeline
 from gossip.swim.evidence import Change, State
 from gossip.system.machine import Machine, sleep_clocks
+from gossip.view.timeline import Timeline
 
 
 class Member:

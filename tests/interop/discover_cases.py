@@ -146,7 +146,7 @@ async def test_members_that_start_together_form_one_pool_per_name_and_network(me
 
 
 async def test_pools_that_formed_apart_merge(member, monkeypatch):
-    monkeypatch.setattr("gossip.api.joining.seeking.CALM_INTERVAL", 1.0)
+    monkeypatch.setattr("gossip.joining.seeking.CALM_INTERVAL", 1.0)
     with monkeypatch.context() as outage:
         outage.setattr(mdns, "WAITS", ())
         a, b, c, d = await asyncio.gather(*map(member, "abcd"))

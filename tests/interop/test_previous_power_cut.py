@@ -14,7 +14,7 @@ WITHIN = 60
 ON_A_DISK = """
 import os, pathlib, sys
 from gossip.driver import event_log_file
-from gossip.api.handlers import cursors
+from gossip.handlers import cursors
 from gossip.system import syncs
 syncs.MAX_WAIT = cursors.MAX_WAIT = event_log_file.MAX_DELAY = 60  # the machine may be busy
 def keep(descriptor):

@@ -17,7 +17,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from agent.deploy.verdict import MISSING, NO_HANDLER, OUTCOMES, UNHEALTHY, DesiredState, judge
-from gossip.api.early_leavers import AWAY
+from gossip.delivery.early_leavers import AWAY
 from gossip.events import MemberStatus
 from gossip.wire.receipt import ReceiptState
 

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from agent.commands.setup import service
 from agent.commands.support.base import CommandError
 from agent.config.addresses import UNIX
-from gossip.api.directory.owner import Owner
+from gossip.datadir.owner import Owner
 from gossip.system.records import from_data, read_line
 
 if TYPE_CHECKING:

@@ -23,7 +23,7 @@ from agent.logs.lines import Value
 from gossip.wire.keyring import KeyringError, decode_key
 
 if TYPE_CHECKING:
-    from gossip.api.keys import KeyOperation
+    from gossip.keys.manager import KeyOperation
 
 __all__ = ["routes"]
 

@@ -11,7 +11,7 @@ from gossip.wire.query_outcome import QueryState
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Mapping, Sequence
 
-    from gossip.api.queries import QueryReplies
+    from gossip.calls.queries import QueryReplies
     from gossip.events import Member, QueryReply
     from gossip.wire.query_outcome import QueryOutcome
 

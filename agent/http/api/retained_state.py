@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
     from agent.agent import Agent
-    from gossip.api.retained.keeper import Keeper
+    from gossip.retained.keeper import Keeper
     from gossip.wire.retained import RetainedEvent
 
 __all__ = ["RetainedState", "doubt_of", "retained_state"]

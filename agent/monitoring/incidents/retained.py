@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from agent.monitoring.incidents.ledger import RETENTION
 from agent.monitoring.incidents.trial import try_reply
-from gossip.api.retained.damage import check_date
+from gossip.retained.damage import check_date
 from gossip.system.record_file import RecordFile
 from gossip.wire.retained import EventSelector
 

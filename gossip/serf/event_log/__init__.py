@@ -43,15 +43,15 @@ The states of an event at one member, in order:
                memory for local readers and receipts
 
 `agent/events/__init__.py` follows an event from the fire to the list, and
-`gossip/api/handlers/__init__.py` from there to its handlers. The path of its receipts:
+`gossip/handlers/__init__.py` from there to its handlers. The path of its receipts:
 
 1. With `?receipts`, the sender's `gossip/serf/event_log/receipts.py` asks each member until that
    member's receipt is final. Members only answer, so an event that needs no receipts causes no
    replies.
 2. At the member, `gossip/serf/event_log/log.py` finds the event. In an agent, it then asks
    `agent/events/screening.py`, which reads the handlers' outcomes from `agent/watches/watcher.py`.
-   In an application, it asks `gossip/api/handlers/functions.py`. In both cases, the outcomes come
-   from each handler's record, `gossip/api/handlers/record.py`.
+   In an application, it asks `gossip/handlers/functions.py`. In both cases, the outcomes come
+   from each handler's record, `gossip/handlers/record.py`.
 3. At the sender, `gossip/serf/event_log/verdict.py` decides whether the receipts are complete, and
    `agent/http/api/fire.py` sends the HTTP response.
 """

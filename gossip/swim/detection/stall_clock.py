@@ -136,7 +136,7 @@ class LocalClock:
     def driver_time(self, local: float) -> float:
         """The driver's time at which local time will be `local`, if nothing stalls.
 
-        It suits only deadlines; `gossip.api.timeline` converts past times.
+        It suits only deadlines; `gossip.view.timeline` converts past times.
         The result is rounded up. Otherwise the driver could wake just before the deadline and spin.
         """
         at = local + self._lost

@@ -1,4 +1,4 @@
 """Seeds that stand for a changing list of addresses: a command, SRV records and multicast DNS.
 
-`gossip.api.joining.sources` uses them.
+`gossip.joining.sources` uses them.
 """

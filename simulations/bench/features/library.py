@@ -10,7 +10,7 @@ from itertools import count
 from typing import TYPE_CHECKING
 
 from gossip import Cluster, Config, SyncCluster, UserEvent, Workers
-from gossip.api.workers import CHECK_INTERVAL
+from gossip.joining.workers import CHECK_INTERVAL
 from gossip.wire.address import join_host_port
 from simulations.bench.crowd.figures import AFTERMATH
 from simulations.bench.crowd.members import AGENT, SEED, Crowd, push_pull

@@ -73,7 +73,7 @@ MUTANTS = (
         "options._replace(healthy=stored.healthy)", "options", seed=21,
     ),
     Mutant(
-        "an interrupted run counts as handled", "gossip.api.handlers.run_table:RunTable.end_open_runs",
+        "an interrupted run counts as handled", "gossip.handlers.run_table:RunTable.end_open_runs",
         "state=ReceiptState.FAILED", "state=ReceiptState.HANDLED", seed=3,
     ),
     Mutant(

@@ -11,15 +11,15 @@ from agent.commands.rollout.turn import Turn
 from agent.deploy import last_runs
 from agent.deploy.verdict import Verdict, judge
 from agent.monitoring.notifications.notifier import Notifier
-from gossip.api.handlers.cursors import UNKNOWN
-from gossip.api.handlers.event_reader import EventReader
-from gossip.api.handlers.journal import RunJournal
-from gossip.api.handlers.record import RunRecord
-from gossip.api.handlers.run_table import RunTable
-from gossip.api.handlers.runner import HandlerOptions
-from gossip.api.retained import keeper
-from gossip.api.retained.keeper import Keeper
-from gossip.api.retained.table import Table
+from gossip.handlers.cursors import UNKNOWN
+from gossip.handlers.event_reader import EventReader
+from gossip.handlers.journal import RunJournal
+from gossip.handlers.record import RunRecord
+from gossip.handlers.run_table import RunTable
+from gossip.handlers.runner import HandlerOptions
+from gossip.retained import keeper
+from gossip.retained.keeper import Keeper
+from gossip.retained.table import Table
 from simulations.selftest.deployments import software
 from simulations.selftest.deployments.machines import FailOnce, Incident, Join, Kill, Stop, Wait
 from simulations.selftest.deployments.people import (

@@ -11,7 +11,7 @@ from unittest.mock import patch
 from agent.config.blocks import GossipTuning
 from agent.decode import Body
 from agent.model.definitions import service_definition
-from gossip.api.handlers.ids import part_id
+from gossip.handlers.ids import part_id
 from simulations.selftest.deployments.history import EVENT, NEWS_TIME, Health, Reading, Run
 from simulations.selftest.deployments.units import UNIT_INTERVAL, Unit, is_critical, unit_of
 from simulations.selftest.deployments.versions import BROKEN, GONE, HALTS, LATE, REAPED, is_ill

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from agent.commands.rollout.batches import AFTERMATH
-from gossip.api.reports import NoReport, Reply
+from gossip.calls.reports import NoReport, Reply
 from tests.agent.commands import test_rollout_health
 from tests.agent.commands.test_rollout_health import ALL
 

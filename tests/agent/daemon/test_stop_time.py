@@ -7,7 +7,7 @@ from logging.handlers import BufferingHandler
 
 import pytest
 
-from gossip.api.handlers.runner import GRACE
+from gossip.handlers.runner import GRACE
 from simulations.virtual import VirtualLoop
 from simulations.virtual_agent import VirtualAgent, config_from_flags, simulated_system
 

@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from agent.rpc.server import RpcServer
-from gossip.api import event_feed
 from gossip.consul_events import EVENT_PREFIX, FiredEvent, TagSelector, encode_event
+from gossip.delivery import event_feed
 from gossip.wire.receipt import ReceiptState
 from simulations.peers import SerfRpc
 from tests.agent.http.api.test_stream import watching

@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING
 import pytest
 
 from agent.logs.lines import MAX_BUFFERED, TRACE, LogHandler, RepeatFilter, Value, level_of, set_up
-from gossip.api import publishing
-from gossip.api.handlers import cursors, event_reader
+from gossip.delivery import publishing
 from gossip.driver.notices import NoticeLog
+from gossip.handlers import cursors, event_reader
 from gossip.swim.outbox import Routine
 from tests.support import internals
 

@@ -16,7 +16,7 @@ from agent.config.http_tokens import HttpToken
 from agent.model.fail_tag import FAIL_TAG
 from agent.monitoring import inquiries
 from agent.monitoring.metrics import sources
-from gossip.api.reports import REPORT_QUERY
+from gossip.calls.reports import REPORT_QUERY
 from gossip.wire.receipt import ReceiptState
 from gossip.wire.report import CriticalCheck, FailingCheck, PastTrouble, Rollout, Run
 from tests.support.agents import eventually, running

@@ -27,7 +27,7 @@ from agent.net.names import Names
 from agent.store.etcd.client import EtcdClient
 from agent.tls.contexts import load_tls
 from agent.watches.webhook import call_handler
-from gossip.api.handlers.outcomes import HANDLED
+from gossip.handlers.outcomes import HANDLED
 from tests.agent.check_runners.test_http_check import serving
 from tests.support.tls import PROVED, Certificates
 

@@ -63,7 +63,7 @@ async def test_no_request_runs_a_command(tmp_path, monkeypatch):
 @pytest.mark.slow
 @pytest.mark.promise("Logs and answers show the program of an `exec=` seed, not its arguments.")
 async def test_the_arguments_of_a_command_are_hidden(caplog, read, monkeypatch):
-    monkeypatch.setattr("gossip.api.joining.sources.COMMAND_PAUSE", 0)
+    monkeypatch.setattr("gossip.joining.sources.COMMAND_PAUSE", 0)
     seed = "exec=ls --key=s3cret"
     keys = ("start_join", "retry_join", "start_join_wan", "retry_join_wan")
     async with running("a", **WAN) as a:

@@ -6,7 +6,7 @@ import shutil
 import pytest
 
 from agent.config.blocks import Ports
-from gossip.api.directory.directory import Directory
+from gossip.datadir.directory import Directory
 from gossip.wire.keyring import encode_key
 from tests import ROOT
 from tests.agent.released.machines import SERVER, new_machines

@@ -12,8 +12,8 @@ import pytest
 
 from agent.pools import wan
 from gossip import Cluster, Config, JoinError
-from gossip.api.joining.retry import Joiner
 from gossip.events import Member, MemberStatus
+from gossip.joining.retry import Joiner
 from gossip.wire.address import join_host_port
 from tests.support import internals
 from tests.support.agents import HASTY, WAN, TestAgent, eventually, running

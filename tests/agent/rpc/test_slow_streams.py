@@ -23,7 +23,7 @@ WARNING = "client dropped, because its stream lost events"
 
 @pytest.fixture(autouse=True)
 def _unpaced(monkeypatch):
-    monkeypatch.setattr("gossip.api.firing.LARGE_LASTS", 0)
+    monkeypatch.setattr("gossip.delivery.firing.LARGE_LASTS", 0)
 
 
 async def fire(one, name, payload=b"", *, coalesce=False, large=False):

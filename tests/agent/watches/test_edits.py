@@ -11,7 +11,7 @@ import pytest
 
 from agent.model.watches import event_handler_plans
 from agent.watches.identity import describe, fingerprints_of, predecessors
-from gossip.api.handlers import runner
+from gossip.handlers import runner
 from tests.agent.watches.test_missed import busy, counts, fire, losses
 from tests.agent.watches.test_resume import cursor_files, idle, names
 from tests.agent.watches.test_watches import plan, receiving, shell, told
@@ -203,7 +203,7 @@ def test_a_description_has_no_secrets():
 
 # Processes
 
-PATIENT = "import gossip.api.handlers.runner as r\nr.GRACE = 60\n"
+PATIENT = "import gossip.handlers.runner as r\nr.GRACE = 60\n"
 
 
 @pytest.mark.slow

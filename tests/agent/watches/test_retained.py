@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from gossip.api.handlers import runner
-from gossip.api.handlers.event_reader import MAX_REPEATS
-from gossip.api.retained import keeper
+from gossip.handlers import runner
+from gossip.handlers.event_reader import MAX_REPEATS
+from gossip.retained import keeper
 from tests.support.agents import eventually, running
 from tests.support.firing import ID, fire, refused_id
 from tests.support.handlers import handling, query_watch

@@ -9,7 +9,7 @@ from itertools import pairwise
 import pytest
 
 from agent.net.dial import Dialer, DialError
-from gossip.api.handlers import runner
+from gossip.handlers import runner
 from tests.agent.watches.test_missed import counts, fire
 from tests.agent.watches.test_watches import plan, receiving, shell, told, watching
 from tests.support.agents import eventually, running

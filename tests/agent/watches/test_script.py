@@ -12,8 +12,8 @@ from agent.model.watches import PlanError, watch_definition
 from agent.process.captured import Tail
 from agent.watches.progress import News
 from agent.watches.script import run_handler, run_logged
-from gossip.api.handlers.outcomes import ONLY_STDOUT, worst
-from gossip.api.handlers.runner import NotStartedError
+from gossip.handlers.outcomes import ONLY_STDOUT, worst
+from gossip.handlers.runner import NotStartedError
 from gossip.wire.receipt import ReceiptState
 
 FAILED = ReceiptState.FAILED

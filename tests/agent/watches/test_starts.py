@@ -7,7 +7,7 @@ import shutil
 import pytest
 
 from gossip import MemberStatus
-from gossip.api.handlers.outcomes import HANDLED
+from gossip.handlers.outcomes import HANDLED
 from simulations.virtual_agent import VirtualAgent, config_from_flags
 from tests.support.machines import until
 

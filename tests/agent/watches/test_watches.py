@@ -16,7 +16,7 @@ from agent.decode import Body
 from agent.http.app import HttpServer
 from agent.model.watches import watch_definition
 from agent.watches.watcher import Watches
-from gossip.api.handlers import runner
+from gossip.handlers import runner
 from tests.support.agent_process import client, started
 from tests.support.agents import TestAgent, eventually, running
 from tests.support.forwarding import join, stats
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
     from agent.model.watches import Plan
 
-NO_GRACE = "import gossip.api.handlers.runner as r\nr.GRACE = 0\n"
+NO_GRACE = "import gossip.handlers.runner as r\nr.GRACE = 0\n"
 
 
 def plan(kind: str = "event", **keys: Any) -> Plan:

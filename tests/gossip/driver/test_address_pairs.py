@@ -3,7 +3,7 @@
 import pytest
 
 from gossip import Cluster, Config, ConfigError, SyncCluster
-from gossip.api.joining.addresses import checked_addresses
+from gossip.joining.addresses import checked_addresses
 
 
 def config(name):

@@ -199,7 +199,7 @@ async def test_failing_admit_callback_rejects_members_and_is_logged_once(
 
         assert [member.name for member in picky.members()] == ["one"]
     failures = [record for record in caplog.records if record.exc_info]
-    assert [record.name for record in failures] == ["gossip.api.joining.admission"]
+    assert [record.name for record in failures] == ["gossip.joining.admission"]
 
 
 @pytest.mark.parametrize("rounds", range(4))

@@ -9,7 +9,7 @@ import weakref
 import pytest
 
 from gossip import AskTimeoutError, Config, NoHandlerError, SyncCluster
-from gossip.api.queries import HANDLER_THREADS
+from gossip.calls.queries import HANDLER_THREADS
 from simulations.local.wait import eventually
 from tests.support.driver import address, pool
 

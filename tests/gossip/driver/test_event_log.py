@@ -24,7 +24,7 @@ from gossip import (
     SyncCluster,
     UserEvent,
 )
-from gossip.api.event_feed import EventFeed
+from gossip.delivery.event_feed import EventFeed
 from gossip.driver import event_log_file
 from gossip.serf.event_log import stored
 from gossip.system import locked_file

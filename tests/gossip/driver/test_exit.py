@@ -133,7 +133,7 @@ def test_a_flag_that_is_set_before_the_main_thread_returns_ends_the_wait():
 )
 def test_the_exit_waits_for_the_handlers_of_a_closed_cluster(kind, send):
     text = f"""
-        from gossip.api.handlers import runner
+        from gossip.handlers import runner
         runner.GRACE = 0
 
         async def main():
@@ -152,7 +152,7 @@ def test_the_exit_waits_for_the_handlers_of_a_closed_cluster(kind, send):
 @pytest.mark.parametrize("is_stored", [False, True])
 def test_a_handler_that_outlasts_close_is_not_logged_as_interrupted(tmp_path, is_stored):
     text = f"""
-        from gossip.api.handlers import runner
+        from gossip.handlers import runner
         runner.GRACE = 0
         log = {str(tmp_path / "log") if is_stored else None!r}
         busy(event_log=log).close()
@@ -201,7 +201,7 @@ def test_the_exit_waits_for_a_handler_that_began_after_the_main_thread():
 def test_a_worker_leaves_before_it_waits_and_closes_only_then(ports):
     port = take_range(ports, 1)[0]
     text = f"""
-        from gossip.api.handlers import runner
+        from gossip.handlers import runner
         runner.GRACE = 0
 
         def job(_):
@@ -237,7 +237,7 @@ def test_a_forked_child_does_not_wait_for_its_parents_handler():
 @pytest.mark.slow
 def test_the_limit_logs_an_error_and_keeps_the_status():
     text = """
-        from gossip.api.handlers import runner
+        from gossip.handlers import runner
         runner.GRACE = 0
         busy(exit_timeout=0.2)
         sys.exit(7)
@@ -251,7 +251,7 @@ def test_the_limit_logs_an_error_and_keeps_the_status():
 @pytest.mark.slow
 def test_one_ctrl_c_ends_the_wait():
     text = """
-        from gossip.api.handlers import runner
+        from gossip.handlers import runner
         runner.GRACE = 0
         busy()
     """

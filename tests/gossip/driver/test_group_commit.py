@@ -16,8 +16,8 @@ import pytest
 
 from agent.rpc.server import RpcServer
 from gossip import Cluster, Config
-from gossip.api.handlers.cursors import ProgressFiles, ReaderState
 from gossip.driver import snapshot_file
+from gossip.handlers.cursors import ProgressFiles, ReaderState
 from gossip.serf.event_log.stored import StoredLog
 from gossip.serf.snapshot import Snapshot
 from gossip.system import held_result, syncs, worker

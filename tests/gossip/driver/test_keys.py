@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from gossip import Cluster, Config, ConfigError, KeyResult, MemberStatus
-from gossip.api.rotation import rotate
 from gossip.driver import keyring_file
 from gossip.driver.keyring_file import read_keyring, write_keyring
+from gossip.keys.rotation import rotate
 from gossip.wire.keyring import encode_key, fingerprint
 from tests.support import internals
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from gossip import RotationStep
-    from gossip.api.keys import KeyOperation
+    from gossip.keys.manager import KeyOperation
 
     Start = Callable[..., Awaitable[Cluster]]
 

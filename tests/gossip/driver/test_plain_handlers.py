@@ -12,8 +12,8 @@ import pytest
 
 import gossip
 from gossip import Config, QueryReceived, QueryState, SyncCluster
-from gossip.api.calls import answering, asking
-from gossip.api.running import CURRENT_RUN
+from gossip.calls import answering, asking
+from gossip.calls.running import CURRENT_RUN
 from simulations.local.wait import eventually
 from tests.support.driver import address
 from tests.support.port_ranges import take_range

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from gossip import Cluster, Config
-from gossip.api.handlers import journal
+from gossip.handlers import journal
 from tests.support.agents import eventually
 from tests.support.driver import address
 

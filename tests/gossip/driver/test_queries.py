@@ -21,14 +21,14 @@ from gossip import (
     QueryError,
     QueryReceived,
 )
-from gossip.api.queries import HANDLER_THREADS, MAX_BUFFERED_BYTES, MAX_HANDLING, QueryReplies
+from gossip.calls.queries import HANDLER_THREADS, MAX_BUFFERED_BYTES, MAX_HANDLING, QueryReplies
 from simulations.local.wait import eventually
 from tests.support import internals
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable
 
-    from gossip.api.queries import QueryHandler
+    from gossip.calls.queries import QueryHandler
     from tests.gossip.driver.conftest import StartNode
 
 

@@ -20,7 +20,7 @@ pytestmark = pytest.mark.gossip_cluster(nodes=1)
 async def test_a_seed_that_starts_later_is_joined(
     gossip_cluster: VirtualCluster, caplog: pytest.LogCaptureFixture
 ) -> None:
-    caplog.set_level(logging.INFO, "gossip.api.joining.retry")
+    caplog.set_level(logging.INFO, "gossip.joining.retry")
     await gossip_cluster.kill("node1")
     async with Cluster(Config.lan("web")) as web:
         joining = asyncio.create_task(web.retry_join(["node1"]))

@@ -42,7 +42,7 @@ class InlineExecutor(ThreadPoolExecutor):
 
 @pytest.fixture(autouse=True)
 def _quick_retries(monkeypatch):
-    monkeypatch.setattr("gossip.api.handlers.runner.FIRST_PAUSE", 0.01)
+    monkeypatch.setattr("gossip.handlers.runner.FIRST_PAUSE", 0.01)
 
 
 async def test_a_coroutine_runs_although_its_records_get_no_thread(tmp_path):

@@ -4,8 +4,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gossip.api.retained.histories import Stop, date_for, interleaved, joint_id
-from gossip.api.retained.table import Table, tombstone
+from gossip.retained.histories import Stop, date_for, interleaved, joint_id
+from gossip.retained.table import Table, tombstone
 from gossip.wire.retained import EventSelector, RetainedEvent
 
 TIMES = st.lists(st.tuples(st.integers(1, 9), st.integers(1, 9)), min_size=1, max_size=4)

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gossip.api.retained import table as module
-from gossip.api.retained.table import Table, checksum_of, tombstone
+from gossip.retained import table as module
+from gossip.retained.table import Table, checksum_of, tombstone
 from gossip.wire.retained import RetainedEvent, decode_comparison
 from tests.support import strategies as wire
 

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from gossip import MemberFailed, MemberStatus, Workers
-from gossip.api.workers import FAILURE_SHOWN
+from gossip.joining.workers import FAILURE_SHOWN
 from tests.support.machines import machines, until
 
 pytestmark = pytest.mark.virtual_time

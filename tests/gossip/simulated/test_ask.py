@@ -9,7 +9,7 @@ import pytest
 
 import gossip
 from gossip import Cluster, Config, QueryReceived
-from gossip.api.calls import answering, asking
+from gossip.calls import answering, asking
 from gossip.recording.record import Record
 from gossip.wire.ask import AskRequest, AskState
 from gossip.wire.frames import HEAD_SIZE, decode_frame, encode_frame, frame_size

@@ -8,7 +8,7 @@ from itertools import count
 import pytest
 
 import gossip
-from gossip.api.calls import answering
+from gossip.calls import answering
 from gossip.wire.ask import AskAnswer, AskState
 from gossip.wire.frames import encode_frame
 from gossip.wire.stream import StreamReader

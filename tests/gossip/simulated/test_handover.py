@@ -7,8 +7,8 @@ import logging
 import pytest
 
 from gossip import Cluster, Config, GossipError, MemberStatus, UserEvent, Workers
-from gossip.api.handlers.runner import GRACE
-from gossip.api.last_events import HANDOVER_TIMEOUT, LEAST_WAIT
+from gossip.delivery.last_events import HANDOVER_TIMEOUT, LEAST_WAIT
+from gossip.handlers.runner import GRACE
 from gossip.serf.event_log.pulls import BUSY_INTERVAL
 from gossip.serf.user_events.handover import ROUND
 from gossip.wire.user_event import NEW_LEADER
@@ -85,7 +85,7 @@ class Pool:
 
 @pytest.fixture
 def pool(gossip_cluster, caplog):
-    caplog.set_level(logging.INFO, "gossip.api.last_events")
+    caplog.set_level(logging.INFO, "gossip.delivery.last_events")
     pool = Pool(gossip_cluster, caplog)
     yield pool
     gossip_cluster.run(pool.close(*pool.members))

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from gossip import Cluster, Config
-from gossip.api.handlers.runner import GRACE
+from gossip.handlers.runner import GRACE
 from gossip.serf.event_log.receipts import LAST_PAUSE, WORKER_SILENCE
 from tests.gossip.simulated.test_workers import service
 

@@ -14,8 +14,8 @@ from gossip import (
     MemberUpdated,
     TooLargeError,
 )
-from gossip.api.calls import member_data
-from gossip.api.calls.member_data import DATA_TAG, MAX_DATA, TAG_SIZE
+from gossip.calls import member_data
+from gossip.calls.member_data import DATA_TAG, MAX_DATA, TAG_SIZE
 from gossip.serf.tags import encode_own_tags
 from simulations.replay.replay import Replay
 

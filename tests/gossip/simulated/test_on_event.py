@@ -6,9 +6,9 @@ from uuid import uuid4
 import pytest
 
 from gossip import Cluster, Config, FiredEvent, GossipError, UserEvent
-from gossip.api.event_feed import TAG_WAIT
-from gossip.api.handlers.runner import GRACE
 from gossip.consul_events import EVENT_PREFIX, TagSelector, encode_event
+from gossip.delivery.event_feed import TAG_WAIT
+from gossip.handlers.runner import GRACE
 
 pytestmark = pytest.mark.gossip_cluster(nodes=1)
 

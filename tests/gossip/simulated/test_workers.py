@@ -8,7 +8,7 @@ from unittest.mock import patch
 import pytest
 
 from gossip import Cluster, Config, ConfigError, MemberStatus, Workers
-from gossip.api.workers import CHECK_INTERVAL, WorkerLife
+from gossip.joining.workers import CHECK_INTERVAL, WorkerLife
 from tests.gossip.simulated.test_ask import nothing_fails_in_the_background  # noqa: F401 - a fixture
 from tests.support.driver import alive
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from gossip.api.last_events import HANDOVER_TIMEOUT, LEAST_WAIT
+from gossip.delivery.last_events import HANDOVER_TIMEOUT, LEAST_WAIT
 from gossip.events import UserEvent
 from gossip.serf.user_events.handover import Handover
 from simulations.campaign.checkers.deliveries import Deliveries

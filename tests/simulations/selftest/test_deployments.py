@@ -7,7 +7,7 @@ from collections import Counter
 
 import pytest
 
-from gossip.api.retained.keeper import Keeper
+from gossip.retained.keeper import Keeper
 from simulations.selftest.deployments.__main__ import main
 from simulations.selftest.deployments.draw import CI_SEEDS, draw
 from simulations.selftest.deployments.machines import Join

@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from agent.deploy import last_runs
-from gossip.api.directory import directory
-from gossip.api.directory.owner import Change
-from gossip.api.handlers.event_reader import EventReader
-from gossip.api.retained import keeper
-from gossip.api.retained.aside import Aside
+from gossip.datadir import directory
+from gossip.datadir.owner import Change
+from gossip.handlers.event_reader import EventReader
+from gossip.retained import keeper
+from gossip.retained.aside import Aside
 from simulations.selftest.deployments.moves.steps import (
     Calm,
     ChangeKey,

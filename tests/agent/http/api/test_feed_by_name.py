@@ -5,8 +5,8 @@ import random
 import pytest
 
 from agent.http import log_reader
-from gossip.api import event_names
 from gossip.consul_events import EVENT_PREFIX, FiredEvent, encode_event
+from gossip.delivery import event_names
 from tests.agent.events.test_late_tags import RPC, fire_for_web_and_for_all, set_tags
 from tests.agent.http.api.test_event_feed import fire, names, page
 from tests.support.agents import running

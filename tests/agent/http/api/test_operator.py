@@ -15,8 +15,8 @@ import pytest
 
 from agent.commands.rotation import OUTDATED
 from agent.http.api.key_operations import PoolKeys, error_text
-from gossip.api.keys import KeyResult
 from gossip.events import MemberStatus
+from gossip.keys.manager import KeyResult
 from gossip.wire.keyring import decode_key, encode_key, fingerprint
 from tests import ROOT
 from tests.support.agents import HASTY, WAN, Answer, TestAgent, eventually, running

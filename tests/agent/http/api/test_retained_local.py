@@ -10,8 +10,8 @@ import pytest
 from agent.http.api import retained
 from agent.http.api.retained_state import retained_state
 from agent.pools.seeds import Seeds
-from gossip.api.retained import keeper
-from gossip.api.retained.spreading import Spreading
+from gossip.retained import keeper
+from gossip.retained.spreading import Spreading
 from tests.support.agents import eventually, running
 from tests.support.firing import fire
 from tests.support.forwarding import two_datacenters

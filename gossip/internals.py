@@ -1,0 +1,372 @@
+"""`Cluster.internals`: the parts of a member that the agent needs, and that are not stable."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from enum import Enum, auto
+from functools import cached_property
+from math import inf
+from pathlib import Path
+from typing import TYPE_CHECKING, NamedTuple
+
+from gossip.datadir.directory import Directory
+from gossip.events import Member, MemberStatus, UserEvent
+from gossip.retained.keeper import Keeper
+from gossip.serf.status.awaited import PRESUMED, RETURN_TIMEOUT
+from gossip.serf.status.members import describe_member
+from gossip.serf.tags import is_worker
+from gossip.system.waiters import Changes
+from gossip.view.participants import Participants
+from gossip.wire.serf import LeaveIntent
+lazy from gossip.view.member_index import MemberIndex
+
+if TYPE_CHECKING:
+    from collections import Counter
+    from collections.abc import Callable, Iterable, Iterator, Sequence
+
+    from gossip.calls.reports import Reports
+    from gossip.datadir.directory import Files
+    from gossip.delivery.last_events import LastEvents
+    from gossip.serf.status.failure_table import Entry
+    from gossip.serf.status.failures import SharedFailures
+    from gossip.swim.members import NodeInfo
+    from gossip.system.machine import Machine
+    from gossip.view.insight import PoolInsight
+    from gossip.view.timeline import Timeline
+    from gossip.wire.address import Address
+
+__all__ = ["Fate", "Internals"]
+
+FAILURES_WAIT = 2.0
+"""Seconds to wait for old failures. They take two round trips, unless their sender has just died."""
+
+
+class Fate(Enum):
+    """What became of a member that was alive before this start."""
+
+    ALIVE = auto()
+    FAILED = auto()
+    FAILED_AND_REAPED = auto()
+    LEFT = auto()
+    UNHEARD = auto()
+    """It has not left and is silent, but no witness has confirmed a failure."""
+    NO_TRACE = auto()
+    """It was pruned or reaped, or the members that we have met never knew it."""
+
+
+class Departure(NamedTuple):
+    """One of our members that left this many `seconds` ago. Only its name and tags are known."""
+
+    member: Member
+    seconds: float
+
+
+class LastSeen(NamedTuple):
+    """The monotonic time at which a member failed or left, and its encoded tags then."""
+
+    at: float
+    meta: bytes
+
+
+class Internals:
+    """The unstable parts of one `gossip.Cluster`.
+
+    Attributes:
+        reports: what members say about their runs, services and checks.
+        last_events: hands the member's last events over at its close.
+        participants: decides who must confirm a delivery or a key operation.
+        keeper: keeps the retained events.
+        directory: knows whose the files are. The agent adds its own before the start.
+        detours: counts the probes that were answered only through a relay or over TCP.
+        failure_fetch: is 1 while a newcomer fetches the old failures that it lacks, and else 0.
+        lost_address: returns a configured address that the machine no longer has, or "".
+        is_log_failing: returns whether the event log has a file that events do not reach.
+    """
+
+    def __init__(
+        self,
+        pool: PoolInsight,
+        reports: Reports,
+        files: Files,
+        stats: Counter[str],
+        machine: Callable[[], Machine],
+        *,
+        last_events: LastEvents,
+        timeline: Callable[[], Timeline],
+        lost_address: Callable[[], str],
+        is_log_failing: Callable[[], bool],
+        ended_siblings: Callable[[], set[str]],
+    ) -> None:
+        self._pool = pool
+        self._stats = stats
+        self._machine = machine
+        self._timeline = timeline
+        self.reports = reports
+        self.last_events = last_events
+        self.lost_address = lost_address
+        self.is_log_failing = is_log_failing
+        self.participants = Participants(pool, self.unlisted_suspects, ended_siblings)
+        retained = files.event_log and Path(f"{files.event_log}.retained")
+        self.keeper = Keeper(pool, self._capable, reports, retained, stats)
+        self.directory = Directory(pool, self.keeper, files)
+        self.detours = Changes(self._count_detours)
+        self.failure_fetch = Changes(lambda: int(self._failures.is_completing))
+
+    @property
+    def machine(self) -> Machine:
+        """The machine that the member runs on."""
+        return self._machine()
+
+    @property
+    def timeline(self) -> Timeline:
+        """Tells how long ago a past time of this member really was."""
+        return self._timeline()
+
+    @cached_property
+    def member_index(self) -> MemberIndex:
+        """Finds members by name, tag or address without a pass over the pool."""
+        return MemberIndex(self._pool.node.members)
+
+    def _capable(self) -> Sequence[str]:
+        return self.member_index.capable()
+
+    def _count_detours(self) -> int:
+        counters = self._pool.node.membership.meter.counters
+        return counters.get("probe_relayed", 0) + counters.get("probe_tcp", 0)
+
+    @property
+    def ignores_configured_key(self) -> bool:
+        """Whether the keyring in use lacks the configured key, as after a rotation."""
+        keys = self._pool.config.keys
+        return bool(keys) and keys[0] not in self._pool.gossip_keys()
+
+    @property
+    def has_joined(self) -> bool:
+        """Whether it has exchanged its state with another member since its start."""
+        return self._pool.node.has_joined
+
+    def failed_names(self) -> list[str]:
+        """Return the names of the failed members, in the order in which they failed."""
+        failed = self._pool.node.members.with_status(MemberStatus.FAILED)
+        return [member.info.name for member in sorted(failed, key=lambda one: one.gone_at)]
+
+    def name_held_at(self) -> Address | None:
+        """Return the failed address at which other members still list this member's name, if any."""
+        return self._pool.node.membership.transitions.held_name.address(self.machine.clock())
+
+    @property
+    def lacks_failures(self) -> bool:
+        """Whether the member list lacks members that may have failed before this one joined."""
+        return self._failures.is_incomplete
+
+    async def wait_for_failures(self, seconds: float = inf) -> None:
+        """Wait a while for the failures that are fetched after a join. Without any, do not yield.
+
+        The join itself must not wait: a subscription that follows it would miss each `OldFailure`.
+        """
+        if self._failures.is_completing:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(min(seconds, FAILURES_WAIT)):
+                    await self.failure_fetch.wait(1)
+
+    def undecryptable_callers(self, since: float) -> list[str]:
+        """Return a few hosts whose messages could not be decrypted since this monotonic time."""
+        callers = self._pool.node.membership.sender.undecryptable_callers
+        return sorted(host for host, at in callers if at >= since)
+
+    @property
+    def has_former_pool(self) -> bool:
+        """Whether it left a pool before this start, and has met none since."""
+        return self._failures.has_former_pool
+
+    def awaited(self) -> list[str]:
+        """Return the peers of the previous start that are neither back nor presumed failed yet."""
+        return self._failures.awaited
+
+    def is_awaited(self, name: str) -> bool:
+        """Whether a name is one of the `awaited` peers."""
+        return self._failures.is_awaited(name)
+
+    def suspects(self, name: str) -> bool:
+        """Whether this node holds a suspicion of a member, which may be listed as LEAVING."""
+        return name in self._pool.node.membership.suspicions
+
+    def unlisted_suspects(self) -> list[Member]:
+        """Return the members that the pool suspected at our join, and that we have no news of.
+
+        Their status is LEAVING, since they may be gone for good.
+        """
+        timeline = self.timeline
+        unheard = []
+        for info, noted_at in self._pool.node.members.unlisted_suspects():
+            entry = self._failures.table.get(info.name)
+            # An end from before the suspicion is that of an earlier start.
+            is_later = entry and timeline.since_entry(entry) <= timeline.since_local(noted_at)
+            if not (is_later or (entry and entry.departed)):
+                unheard.append(describe_member(info, MemberStatus.LEAVING))
+        return unheard
+
+    def fates(self, names: Iterable[str]) -> dict[str, Fate]:
+        """Say what became of former peers. Those of which news is still due are left out."""
+        suspects = {member.name for member in self.unlisted_suspects()}
+        lacks_failures = self.lacks_failures
+        fates = {}
+        for name in names:
+            fate = self._fate(name)
+            is_due = name in suspects or self.is_awaited(name)
+            may_be_fetched = lacks_failures and fate in {Fate.UNHEARD, Fate.NO_TRACE}
+            if not (is_due or may_be_fetched):
+                fates[name] = fate
+        return fates
+
+    def _fate(self, name: str) -> Fate:
+        member = self._pool.node.members.get(name)
+        entry = self._failures.table.get(name)
+        if member and member.status is not MemberStatus.FAILED:
+            return Fate.LEFT if member.status is MemberStatus.LEFT else Fate.ALIVE
+        if member:
+            is_presumed = entry is not None and entry.version.incarnation == PRESUMED
+            return Fate.UNHEARD if is_presumed else Fate.FAILED
+        # A peer's state leaves an intent for each name that it lists and we do not.
+        intent = self._pool.node.intents.early.get(name)
+        if isinstance(intent, LeaveIntent) or (entry and entry.departed):
+            return Fate.LEFT
+        if entry and entry.info:
+            return Fate.UNHEARD if entry.version.incarnation == PRESUMED else Fate.FAILED_AND_REAPED
+        # Serf and Consul show a failed member only by that intent.
+        return Fate.UNHEARD if intent and not entry else Fate.NO_TRACE
+
+    def awaited_members(self) -> list[Member]:
+        """Return the `awaited` peers. Their status is LEAVING, since they may be gone for good."""
+        peers = map(self._failures.awaited_info, self.awaited())
+        return [describe_member(info, MemberStatus.LEAVING) for info in peers if info]
+
+    def unheard_peers(self, *, presumed_within: float) -> list[NodeInfo]:
+        """Return the `awaited` peers, and the former peers presumed failed in the last seconds."""
+        failures = self._failures
+        peers = [info for info in map(failures.awaited_info, self.awaited()) if info]
+        age = RETURN_TIMEOUT + self._pool.config.silence_grace + presumed_within
+        if self.reports.uptime < age:
+            for name in sorted(failures.were_alive):
+                member = self._pool.node.members.get(name)
+                if member and self._fate(name) is Fate.UNHEARD:
+                    peers.append(member.info)
+        return peers
+
+    def unlisted_meta(self, name: str) -> bytes:
+        """Return the encoded tags of an unlisted suspect or an awaited peer; empty for any other."""
+        info = self._pool.node.members.unlisted_suspect(name) or self._failures.awaited_info(name)
+        return info.meta if info else b""
+
+    def departure(self, name: str) -> Departure | None:
+        """Return a member that is not listed, if it left before this one started or joined."""
+        entry = self._failures.table.get(name)
+        if entry is None or entry.departed is None or self._pool.member(name):
+            return None
+        seconds = self.left_for(name)
+        if seconds is None:
+            return None
+        return Departure(describe_member(entry.departed, MemberStatus.LEFT), seconds)
+
+    def left_for(self, name: str) -> float | None:
+        """Return the seconds since one of our members left by itself, whether it is listed or not.
+
+        None if it did not, has been back, or was forced to leave or reaped since.
+        """
+        entry = self._failures.table.get(name)
+        if entry is None or entry.departed is None:
+            return None
+        seconds = self.timeline.since_entry(entry)
+        return seconds if seconds <= self._pool.config.tombstone_timeout else None
+
+    def age_of_late_end(self, name: str) -> float:
+        """Return the seconds since a leave whose news waited during our stall; 0 for any other."""
+        entry = self._failures.table.get(name)
+        if entry is None or entry.info or name not in self._failures.late_ends:
+            return 0.0
+        return self.timeline.since_entry(entry)
+
+    def really_gone_for(self, name: str) -> float:
+        """Return `Cluster.gone_for` together with this member's stalls and suspensions."""
+        member = self._pool.node.members.get(name)
+        if member is None or member.status is MemberStatus.ALIVE:
+            return 0.0
+        return max(self.timeline.since_local(member.gone_at), 0.0)
+
+    def is_worker(self, name: str) -> bool:
+        """Whether a listed or departed member is a worker, whose name never returns."""
+        if member := self._pool.node.members.get(name):
+            return is_worker(member.info.meta)
+        entry = self._failures.table.get(name)
+        return bool(entry and entry.departed and is_worker(entry.departed.meta))
+
+    def departures(self) -> list[Departure]:
+        """Return each `departure`."""
+        table = self._failures.table
+        return [found for name, _ in table if (found := self.departure(name))]
+
+    def last_seen(self, name: str) -> LastSeen | None:
+        """Return the last state of a member that is listed as failed, or that `left_for` knows."""
+        entry = self._failures.table.get(name)
+        if entry and entry.info and self._pool.node.members.get(name):
+            return LastSeen(_monotonic_time(entry), entry.info.meta)
+        if entry and entry.departed and self.left_for(name) is not None:
+            return LastSeen(_monotonic_time(entry), entry.departed.meta)
+        return None
+
+    def last_seen_with(self, text: bytes) -> Iterator[tuple[str, LastSeen]]:
+        """Yield each `last_seen` whose encoded tags contain `text`. Live members cost nothing."""
+        for name, entry in self._failures.table:
+            info = entry.info or entry.departed
+            if info and text in info.meta and (seen := self.last_seen(name)):
+                yield name, seen
+
+    def was_removed(self, name: str) -> bool:
+        """Whether the failure or departure of an absent member was recently ended by a force-leave."""
+        entry = self._failures.table.get(name)
+        if entry is None or entry.info or entry.departed:
+            return False
+        # A reaped departure leaves the same entry, but is unlisted and about a tombstone timeout old.
+        member = self._pool.node.members.get(name)
+        if member and member.status is MemberStatus.LEFT:
+            return True
+        return self.timeline.since_entry(entry) < 0.9 * self._pool.config.tombstone_timeout
+
+    def age_of(self, series: bytes, seq: int, name: str | None = None) -> float:
+        """Return the seconds since an event was fired or arrived, whichever seems longer ago.
+
+        The sender's clock may be wrong, and the event may have come late. An expired one gives infinity.
+        With its gossiped `name`, the search skips the events of other names.
+        """
+        for number, (at, entry) in self._pool.feed.unexpired(name):
+            if isinstance(entry, UserEvent) and (entry.run, entry.seq) == (series, seq):
+                by_date = self._machine().wall() - (entry.fired_at or 0.0)
+                later_leavers = self._failures.late_ends.read_after(number)
+                by_leaves = map(self.age_of_late_end, later_leavers)
+                return max(self.timeline.since_local(at), by_date, *by_leaves)
+        return inf
+
+    def incarnation_of(self, name: str) -> int:
+        """Return the incarnation of a live member; 0 if it is unknown."""
+        record = self._pool.node.membership.table.get(name)
+        return record.incarnation if record else 0
+
+    @property
+    def event_time(self) -> int:
+        """The time of the Lamport clock for user events."""
+        return self._pool.node.event_clock.time
+
+    @property
+    def event_log_errors(self) -> int:
+        """The number of failed attempts to open or write the event log since the start."""
+        return self._stats["event_log_errors"]
+
+    @property
+    def _failures(self) -> SharedFailures:
+        return self._pool.node.failures
+
+
+def _monotonic_time(entry: Entry) -> float:
+    """Return an entry's time for timers. A suspension lengthens those, like all others."""
+    return entry.at + entry.slept

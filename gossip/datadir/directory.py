@@ -247,7 +247,7 @@ class Directory:
         if self._owner.in_quarantine:
             node.membership.quarantine.begin(node.local_time)
             self._tasks.spawn(self._note_end_of_quarantine())
-        if self._copied_at and node.witness(node.event_clock, self._copied_at):
+        if self._copied_at and node.state.witness(node.event_clock, self._copied_at):
             # A newcomer skips what its first peer has seen, but that may be a rebuilt, empty seed.
             node.user_events.ordering.copied_at = self._copied_at
         if self._old_peers:

@@ -10,7 +10,7 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING
 
-from gossip.serf.leave import Lifecycle
+from gossip.serf.state import Lifecycle
 from gossip.system.discovery.blocking import in_own_thread
 from gossip.system.log_values import Value
 from gossip.system.tasks import Tasks
@@ -99,7 +99,7 @@ class LocalNetwork:
         from gossip.system.discovery.mdns import Responder  # noqa: PLC0415 - `_link` has loaded it
 
         def is_member() -> bool:
-            return pool in self._pools and self._node.lifecycle is Lifecycle.ALIVE
+            return pool in self._pools and self._node.state.lifecycle is Lifecycle.ALIVE
 
         address = self._node.membership.own.info.address
         try:

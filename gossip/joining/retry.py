@@ -24,7 +24,7 @@ from gossip.errors import JoinError, LimitError, listed
 from gossip.joining.isolation import Isolation
 from gossip.joining.seeking import WAVE_INTERVAL, Seeker
 from gossip.joining.sources import Sources
-from gossip.serf.leave import Lifecycle
+from gossip.serf.state import Lifecycle
 from gossip.swim.addresses.reclaim_name import name_in_use
 from gossip.swim.detection.tcp_only import some_of
 from gossip.system.discovery.forms import Source, check_seed, shown_seed, split_seed
@@ -432,7 +432,7 @@ class Joiner:
         return name_in_use(rival) if rival and membership.table.alive == 1 else ""
 
     def _check_alive(self) -> None:
-        if self._usable().lifecycle is not Lifecycle.ALIVE:
+        if self._usable().state.lifecycle is not Lifecycle.ALIVE:
             raise JoinError("the node has left and cannot join again; start another one")
 
     def _skips_past(self, *, ignore_old_events: bool, at_start: bool) -> bool:

@@ -26,7 +26,7 @@ from math import inf
 from typing import TYPE_CHECKING
 
 from gossip.events import MemberStatus
-from gossip.serf.leave import Lifecycle
+from gossip.serf.state import Lifecycle
 from gossip.swim.members import Status
 from gossip.wire.address import join_host_port
 
@@ -176,7 +176,7 @@ class Seeker:
 
     def step(self, now: float) -> bool:
         """Dial the wave that is due. Return whether to look up the seeds and call `found`."""
-        if not self._seeds or self._node.lifecycle is not Lifecycle.ALIVE:
+        if not self._seeds or self._node.state.lifecycle is not Lifecycle.ALIVE:
             self.due = inf
             return False
         self._review(now)
@@ -219,7 +219,7 @@ class Seeker:
 
     def join(self, addresses: Sequence[Address], now: float, *, ignore_old: bool) -> list[Exchange]:
         """Dial these addresses now, whatever is known about them, and remember the outcome."""
-        if not addresses or self._node.lifecycle is not Lifecycle.ALIVE:
+        if not addresses or self._node.state.lifecycle is not Lifecycle.ALIVE:
             return []
         exchanges = self._node.join(addresses, now, ignore_old=ignore_old)
         self._in_flight += len(exchanges)

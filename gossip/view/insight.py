@@ -44,7 +44,7 @@ class PoolInsight(PoolView):
     def view_digest(self) -> bytes:
         """Return a hash of the alive members' names. Members that agree have the same one."""
         # Not the node's own instance: only recorded inputs may change the node's state.
-        self._views = self._views or Views(self.node)
+        self._views = self._views or Views(self.node.state, self.node.queries)
         return self._views.digest()
 
     def gossip_keys(self) -> tuple[bytes, ...]:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from gossip.errors import GossipError, MembersTimeoutError
 from gossip.events import MemberStatus
-from gossip.serf.leave import Lifecycle
+from gossip.serf.state import Lifecycle
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -63,7 +63,7 @@ class MemberWaits:
 
     def _has_enough(self, wanted: int, tags: _Tags) -> bool:
         """Raise `GossipError` if this member closes or leaves. Its list is then out of date."""
-        if self._usable().lifecycle is not Lifecycle.ALIVE:
+        if self._usable().state.lifecycle is not Lifecycle.ALIVE:
             raise GossipError("this member is leaving the pool, or has left it")
         return self._members.counts[MemberStatus.ALIVE] >= wanted and self._count(tags) >= wanted
 

@@ -97,7 +97,7 @@ class PoolView:
     def node(self) -> Node:
         """The state machine inside. Change it only through the `Cluster`.
 
-        Its methods are stable. The objects behind it, such as `membership`, are internal.
+        It is internal: its methods, and the objects behind it, may change in any release.
         """
         if self._node is None:
             raise GossipError("the cluster has not been started")

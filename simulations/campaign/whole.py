@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from gossip.events import MemberStatus
-from gossip.serf.leave import Lifecycle
+from gossip.serf.state import Lifecycle
 
 if TYPE_CHECKING:
     from simulations.world.host import Host
@@ -42,7 +42,7 @@ class BecomesWhole:
         hosts = [
             host
             for host in self._world.running()
-            if host.pool == self._pool and host.node.lifecycle is Lifecycle.ALIVE
+            if host.pool == self._pool and host.node.state.lifecycle is Lifecycle.ALIVE
         ]
         if not (apart := _cut_off(hosts)):
             self._times["L12"] = now - self._began

@@ -27,7 +27,7 @@ async def miss(agent, origin, first, last):
     cluster = agent.agent.cluster
     node = cluster.node
     now = node.enter(internals.clock(cluster)())
-    node.notify(node.event_log.add_notice(origin, b"\x07" * 8, first, last, now), now)
+    node.state.notify(node.event_log.add_notice(origin, b"\x07" * 8, first, last, now), now)
     node.stats["events_missed"] += last - first + 1
     await _released(cluster)
 

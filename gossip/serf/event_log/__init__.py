@@ -54,4 +54,7 @@ The states of an event at one member, in order:
    from each handler's record, `gossip/handlers/record.py`.
 3. At the sender, `gossip/serf/event_log/verdict.py` decides whether the receipts are complete, and
    `agent/http/api/fire.py` sends the HTTP response.
+
+It may import `gossip/serf/state.py` and the files below it, `status/`, `queries/`, `survivors.py`,
+and the lower files of `user_events/`. `gossip/serf/__init__.py` orders the files of the two folders.
 """

@@ -19,7 +19,8 @@ from typing import TYPE_CHECKING
 from gossip.events import MemberStatus
 
 if TYPE_CHECKING:
-    from gossip.serf.node import Node
+    from gossip.serf.queries.incoming import Queries
+    from gossip.serf.state import SerfState
     from gossip.wire.serf import Query
 
 __all__ = ["ANSWER", "COUNTED", "MARK", "VIEW_QUERY", "Views", "is_view_payload", "ticket"]
@@ -46,16 +47,17 @@ def _hash(data: bytes) -> bytes:
 
 
 class Views:
-    """Summarizes the view of a `Node` for other members."""
+    """Summarizes the view of a node for other members."""
 
-    def __init__(self, node: Node) -> None:
-        self._node = node
+    def __init__(self, serf: SerfState, queries: Queries) -> None:
+        self._serf = serf
+        self._queries = queries
         self._version = 0
         self._digest = b""
 
     def digest(self) -> bytes:
         """Return the hash of the alive members' names, computed once per change."""
-        members = self._node.members
+        members = self._serf.members
         if self._version != members.version:
             names = "\0".join(sorted(members.names(MemberStatus.ALIVE)))
             self._digest = _hash(names.encode("utf-8", "surrogateescape"))
@@ -64,7 +66,7 @@ class Views:
 
     def answer(self, query: Query, now: float) -> None:
         """Answer the query if this member is in its sample."""
-        node, request = self._node, query.payload.removeprefix(MARK)
-        if ticket(request[:8], node.config.name) <= request[8:16]:
-            counts = (node.members.counts[status] for status in COUNTED)
-            node.queries.answer(query, ANSWER.pack(MARK, self.digest(), *counts), now)
+        serf, request = self._serf, query.payload.removeprefix(MARK)
+        if ticket(request[:8], serf.config.name) <= request[8:16]:
+            counts = (serf.members.counts[status] for status in COUNTED)
+            self._queries.answer(query, ANSWER.pack(MARK, self.digest(), *counts), now)

@@ -21,7 +21,7 @@ from gossip.swim.members import Status
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from gossip.serf.node import Node
+    from gossip.serf.state import SerfState
     from gossip.serf.status.failure_table import Entry
     from gossip.swim.members import Record
 
@@ -32,11 +32,26 @@ ATTEMPTS = 3
 
 
 class LateEnds:
-    """The ends that one node has read from its backlog. `fetch` asks a member for its entries."""
+    """The ends that one node has read from its backlog.
 
-    def __init__(self, node: Node, fetch: Callable[[str, float], None]) -> None:
-        self._node = node
+    Args:
+        fetch: asks a member for its entries.
+        is_fetching: says whether such a fetch is under way.
+        is_backlog: says whether news at a local time may have waited during a stall.
+    """
+
+    def __init__(
+        self,
+        serf: SerfState,
+        *,
+        fetch: Callable[[str, float], None],
+        is_fetching: Callable[[], bool],
+        is_backlog: Callable[[float], bool],
+    ) -> None:
+        self._serf = serf
         self._fetch = fetch
+        self._is_fetching = is_fetching
+        self._is_backlog = is_backlog
         self._attempts_left: dict[str, int] = {}
         self._logged_before: dict[str, int] = {}  # `Entries.appended` when the end was read
         self._is_timed = False
@@ -58,14 +73,14 @@ class LateEnds:
         is_new_end = entry.info is None and (held is None or held.version != entry.version)
         if is_new_end and self._is_from_waiting_packet(entry, now):
             self._attempts_left[name] = ATTEMPTS
-            self._logged_before[name] = self._node.event_log.entries.appended
+            self._logged_before[name] = self._serf.event_log.entries.appended
             self._ask_later(now)
 
     def _is_from_waiting_packet(self, end: Entry, now: float) -> bool:
-        node = self._node
-        way, _ = node.journal.origin
-        is_dated_now = end.at >= node.driver_time(now)
-        return is_dated_now and node.judge.is_backlog(now) and way is not Way.EXCHANGE
+        serf = self._serf
+        way, _ = serf.journal.origin
+        is_dated_now = end.at >= serf.driver_time(now)
+        return is_dated_now and self._is_backlog(now) and way is not Way.EXCHANGE
 
     def forget(self, name: str) -> None:
         """Note that a name has no entry any more."""
@@ -87,20 +102,20 @@ class LateEnds:
     def _ask_later(self, now: float) -> None:
         if not self._is_timed:
             self._is_timed = True
-            self._node.membership.timers.call_at(now + BACKLOG_TIME, self._ask)
+            self._serf.membership.timers.call_at(now + BACKLOG_TIME, self._ask)
 
     def _ask(self, now: float) -> None:
         self._is_timed = False
         if not self._attempts_left:
             return
         self._ask_later(now)
-        if self._node.failures.is_fetching:
+        if self._is_fetching():
             return
         self._attempts_left = {name: left - 1 for name, left in self._attempts_left.items() if left}
         if self._attempts_left:
-            for witness in self._node.membership.table.choose(1, self._is_witness):
+            for witness in self._serf.membership.table.choose(1, self._is_witness):
                 self._fetch(witness.info.name, now)
 
     def _is_witness(self, record: Record) -> bool:
-        is_other = record is not self._node.membership.own
+        is_other = record is not self._serf.membership.own
         return is_other and record.status is Status.ALIVE and is_capable(record.info.meta)

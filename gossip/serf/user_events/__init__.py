@@ -14,4 +14,7 @@ decides which events a newcomer skips.
     handover       gives the others to a peer at our close
     takeover       that peer's side, which passes them on
     last_changes   sends new tags or a force-leave at our close
+
+It may import `gossip/serf/state.py` and the files below it, `status/`, `queries/`, `survivors.py`,
+and the lower files of `event_log/`. `gossip/serf/__init__.py` orders the files of the two folders.
 """

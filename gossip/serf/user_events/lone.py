@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from gossip.events import UserEvent
-    from gossip.serf.node import Node
+    from gossip.serf.state import SerfState
 
 __all__ = ["LoneEvents"]
 
@@ -24,18 +24,18 @@ class LoneEvents:
     """The events that one node fired alone.
 
     Args:
-        node: has the members and the queue.
+        serf: has the members and the queue.
         spread: gossips events, and has members pull from us.
         needs_gossip: says whether a live member cannot pull.
     """
 
     def __init__(
         self,
-        node: Node,
+        serf: SerfState,
         spread: Callable[[list[UserEvent], float], None],
         needs_gossip: Callable[[], bool],
     ) -> None:
-        self._node = node
+        self._serf = serf
         self._spread = spread
         self._needs_gossip = needs_gossip
         self._queued: list[UserEvent] = []
@@ -43,9 +43,9 @@ class LoneEvents:
 
     def note_fired(self, event: UserEvent, now: float) -> None:
         """Note an event of ours that was queued for gossip."""
-        if len(self._node.members) == 1:
+        if len(self._serf.members) == 1:
             if not self._queued:
-                self._node.membership.timers.call_at(now + QUEUE_TIME, self._withdraw)
+                self._serf.membership.timers.call_at(now + QUEUE_TIME, self._withdraw)
             self._queued.append(event)
 
     def note_contact(self, now: float) -> None:
@@ -55,8 +55,8 @@ class LoneEvents:
             self._spread(events if self._needs_gossip() else [], now)
 
     def _withdraw(self, now: float) -> None:
-        node = self._node
+        serf = self._serf
         events, self._queued = self._queued, []
-        if len(node.members) == 1:
-            node.membership.dissemination.events.prune(0, now)
-            self._withdrawn = (self._withdrawn + events)[-node.config.event_buffer :]
+        if len(serf.members) == 1:
+            serf.membership.dissemination.events.prune(0, now)
+            self._withdrawn = (self._withdrawn + events)[-serf.config.event_buffer :]

@@ -41,7 +41,11 @@ class BriefStatesSuffice(Checker):
             if brief:
                 current = {*node.event_log.runs.advertised, *node.user_events.ordering.holes}
                 self._sent.pop(data, None)
-                self._sent[data] = host.name, [event for _, event in node.ring.stamped()], current
+                self._sent[data] = (
+                    host.name,
+                    [event for _, event in node.ring.stamped()],
+                    current,
+                )
                 if len(self._sent) > MAX_STATES:
                     del self._sent[next(iter(self._sent))]
             return data

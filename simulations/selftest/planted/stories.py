@@ -43,10 +43,10 @@ def _counts_from_contact(self: Past, state: StateSync, at: float, **how: bool) -
 
 
 def _takes_silence_for_an_answer(self: Upkeep, now: float) -> None:
-    node = self._node
-    for name in node.members.names(MemberStatus.LEAVING):
-        if record := node.membership.table.get(name):
-            node.membership.delegate.notify_answered(record, now)
+    serf = self._serf
+    for name in serf.members.names(MemberStatus.LEAVING):
+        if record := serf.membership.table.get(name):
+            serf.membership.delegate.notify_answered(record, now)
 
 
 async def _does_not_wait(*_syncs: Syncs, **_options: float) -> None:

@@ -8,7 +8,7 @@ import pytest
 
 from gossip.events import MemberStatus, NameConflictLost
 from gossip.serf.conflict import VOTE_INTERVAL
-from gossip.serf.leave import Lifecycle
+from gossip.serf.state import Lifecycle
 from gossip.wire.messages import Dead
 from gossip.wire.serf import ConflictResponse, MemberInfo, Query, QueryResponse
 from tests.support.rigs import PORT, VSN, NodeRig, alive, info_of, ip_of
@@ -45,7 +45,7 @@ class Vote:
 
     def end(self) -> Lifecycle:
         self.rig.advance(4)
-        return self.rig.node.lifecycle
+        return self.rig.node.state.lifecycle
 
 
 def test_r14_a_conflict_about_our_name_asks_everybody() -> None:
@@ -215,5 +215,5 @@ def test_r14_a_vote_cut_short_decides_nothing() -> None:
 
     vote.rig.node.close_queries(vote.rig.now)
 
-    assert vote.rig.node.lifecycle is Lifecycle.ALIVE
+    assert vote.rig.node.state.lifecycle is Lifecycle.ALIVE
     assert vote.rig.events() == []

@@ -7,7 +7,8 @@ from typing import Any
 import pytest
 
 from gossip.events import MemberStatus
-from gossip.serf.leave import INTENT_LEAD, Lifecycle
+from gossip.serf.leave import INTENT_LEAD
+from gossip.serf.state import Lifecycle
 from gossip.serf.tags import encode_own_tags
 from gossip.wire.messages import Ack, Dead, Ping, UserMessage
 from gossip.wire.serf import LeaveIntent, decode_serf, encode_tags
@@ -40,7 +41,7 @@ def story(rig: NodeRig, seconds: float = 20.0) -> dict[str, Any]:
             elif isinstance(message, UserMessage):
                 assert isinstance(decode_serf(message.payload), LeaveIntent)
                 told["intent"].append(rig.now - start)
-        if rig.node.lifecycle is Lifecycle.LEFT:
+        if rig.node.state.lifecycle is Lifecycle.LEFT:
             told["left"].append(rig.now - start)
             break
         due = rig.node.next_timeout()
@@ -99,7 +100,7 @@ def test_alone_a_leave_is_done_at_once() -> None:
     rig.node.leave(rig.now)
     rig.node.handle_timeout(rig.now)
 
-    assert rig.node.lifecycle is Lifecycle.LEFT
+    assert rig.node.state.lifecycle is Lifecycle.LEFT
 
 
 def test_last_alive_member_leaves_immediately() -> None:
@@ -110,7 +111,7 @@ def test_last_alive_member_leaves_immediately() -> None:
     rig.node.leave(rig.now)
     rig.node.handle_timeout(rig.now)
 
-    assert rig.node.lifecycle is Lifecycle.LEFT
+    assert rig.node.state.lifecycle is Lifecycle.LEFT
 
 
 @pytest.mark.parametrize("meta", [OURS, GENUINE])

@@ -64,7 +64,7 @@ def test_only_a_worker_that_has_just_left_gets_the_senders_alive_message():
 
 def test_a_worker_that_has_left_does_not_answer_a_stranger():
     rig = NodeRig()
-    rig.node.worker = True
+    rig.node.state.worker = True
     rig.node.leave(rig.now)
     rig.sent()
 

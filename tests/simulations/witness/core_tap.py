@@ -4,7 +4,7 @@ import json
 from contextlib import ExitStack, contextmanager
 
 from gossip.events import UserEvent
-from gossip.serf.leave import Lifecycle
+from gossip.serf.state import Lifecycle
 from simulations.campaign.faults import Faults
 from simulations.world.world import World
 from tests.simulations.witness.history import Event, Process
@@ -76,7 +76,7 @@ class CoreTap:
         return {
             "tables": {"": {member.info.name: int(member.status) for member in members}},
             "addresses": {member.info.name: member.info.addr for member in members},
-            "is_leaving": host.node.lifecycle in {Lifecycle.LEAVING, Lifecycle.LEFT},
+            "is_leaving": host.node.state.lifecycle in {Lifecycle.LEAVING, Lifecycle.LEFT},
         }
 
     def _new_events(self, host):

@@ -45,8 +45,8 @@ ON_BOTH_ENGINES = {
 WITH_DATACENTERS = {"detection in the WAN pool", "expectation in the WAN pool"}
 ENGINES = {
     "gossip.events",
-    "gossip.serf.leave",
     "gossip.serf.node",
+    "gossip.serf.state",
     "simulations.campaign.faults",
     "simulations.cluster.faults",
     "simulations.cluster.virtual_process",

@@ -8,4 +8,7 @@ reused. This folder does not know Serf, and does no I/O.
     held_name        the pool still lists this node's name at a failed member's address
     recipient_check  withholds broadcasts from another node that now has a member's address
     quarantine       keeps a node that changed its datacenter from bridging two pools
+
+It may import `gossip/wire/`, and the files of `gossip/swim/` that rank below `transitions.py`.
+`gossip/swim/__init__.py` gives that order.
 """

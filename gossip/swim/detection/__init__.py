@@ -12,4 +12,7 @@ It does not know Serf, and does no I/O.
     stall_clock     keeps a pause of this process from counting against others
     false_accusers  counts refuted accusations, for diagnosis only
     tcp_only        lists members that answer only over TCP, for diagnosis and for a leave
+
+It may import `gossip/wire/`, and the files of `gossip/swim/` that rank below `transitions.py`.
+`gossip/swim/__init__.py` gives that order.
 """

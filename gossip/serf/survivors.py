@@ -52,7 +52,7 @@ from gossip.wire.pull import Announce
 if TYPE_CHECKING:
     from collections.abc import Hashable, Iterable
 
-    from gossip.serf.event_log.runs import Runs
+    from gossip.serf.event_log.series_heads import SeriesHeads
     from gossip.serf.queries.outgoing import QueryManager
     from gossip.swim.members import Record
     from gossip.swim.membership import Membership
@@ -91,13 +91,13 @@ class Survivors:
     """The survivors that one node knows. It sends nothing unless there is an outage."""
 
     def __init__(
-        self, membership: Membership, runs: Runs, queries: QueryManager, now: float
+        self, membership: Membership, heads: SeriesHeads, queries: QueryManager, now: float
     ) -> None:
         self._local = membership.local
         self._sender = membership.sender
         self._interval = membership.config.probe_interval
         self._longest = LASTS * self._interval + membership.config.silence_grace
-        self._runs = runs
+        self._heads = heads
         self._queries = queries
         self._transitions = membership.transitions
         self._joined_at = now  # when this process was last alone
@@ -300,7 +300,7 @@ class Survivors:
 
     def _announce(self, record: Record, outage: int, now: float) -> None:
         uptime = min(max(floor(1000 * (now - self._joined_at)), 1), U32_MAX)
-        message = Announce(self._local.config.name, self._runs.digest, outage, uptime)
+        message = Announce(self._local.config.name, self._heads.digest, outage, uptime)
         parts = [addressed_to(record.info.name), UserMessage(message.encode()).encode()]
         self._sender.send_to(record, parts)
 

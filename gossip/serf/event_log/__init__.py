@@ -5,8 +5,9 @@ that readers get (`entries`). Gossip and Serf's ring, the fast path, are in `gos
 
 These words have one meaning on the whole path of an event, also in the driver and the agent:
 
-    series     the numbered events of one process. Stored and public names call it a run: `Run`,
-               `Runs`, `UserEvent.run`. Everywhere else, a run is one execution of a handler
+    series     the numbered events of one process. Stored and public names call it a run, as do
+               those on the wire: `UserEvent.run`, `RunState`. Everywhere else, a run is one
+               execution of a handler
     old series one that is no longer in the digest, usually 72 hours after its last event
     origin     the member that fired an event
     stamp      an event's series, number, time and origin. Events of Serf and Consul have none

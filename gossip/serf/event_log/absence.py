@@ -24,7 +24,7 @@ from math import inf
 from typing import TYPE_CHECKING
 
 from gossip.serf.event_log.holes import ANSWERS
-from gossip.serf.event_log.runs import ADVERTISED_FOR
+from gossip.serf.event_log.series_heads import ADVERTISED_FOR
 
 if TYPE_CHECKING:
     from gossip.serf.event_log.log import EventLog

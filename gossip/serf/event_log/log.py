@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from gossip.events import EventsMissed, UserEvent
 from gossip.serf.event_log.entries import Entries
-from gossip.serf.event_log.runs import Runs
+from gossip.serf.event_log.series_heads import SeriesHeads
 from gossip.wire.receipt import Receipt, ReceiptState
 from gossip.wire.user_event import RUN_SIZE
 
@@ -57,7 +57,7 @@ class EventLog:
         self._seed = blake2b(nonce + config.name.encode("utf-8", "surrogateescape")).digest()
         self._ids = 0
         self.entries = Entries(self.new_id().hex())
-        self.runs = Runs()
+        self.heads = SeriesHeads()
         self.floor: int | None = None
         self.settled = False
         self.highest = 0
@@ -96,7 +96,7 @@ class EventLog:
     def receipt(self, subject: Subject) -> Receipt:
         """Return what became of an event here."""
         ident, seq, handled = subject
-        series = self.runs.get(ident)
+        series = self.heads.get(ident)
         if series is None or seq > series.head:
             return Receipt(ReceiptState.PENDING)
         found = (one for one in self.entries.events() if one.seq == seq and one.run == ident)
@@ -116,5 +116,5 @@ class EventLog:
         room = config.event_log_size - self.reserved
         for entry in self.entries.trim(now - config.event_retention, room):
             if type(entry) is UserEvent and entry.run is not None:
-                self.runs.expire(entry.run, entry.seq or 0)
-        self.runs.trim(now)
+                self.heads.expire(entry.run, entry.seq or 0)
+        self.heads.trim(now)

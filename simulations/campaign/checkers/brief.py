@@ -39,7 +39,7 @@ class BriefStatesSuffice(Checker):
         def sending(*, join: bool, brief: bool = False) -> bytes:
             data = local_state(join=join, brief=brief)
             if brief:
-                current = {*node.event_log.runs.advertised, *node.user_events.ordering.holes}
+                current = {*node.event_log.heads.advertised, *node.user_events.ordering.holes}
                 self._sent.pop(data, None)
                 self._sent[data] = (
                     host.name,
@@ -68,7 +68,7 @@ def _lacking(node: Node, events: list[UserEvent], current: set[bytes]) -> Iterat
     log = node.event_log
     in_ring = {(ltime, *key) for ltime, keys in node.ring.snapshot() for key in keys}
     for event in events:
-        head = log.runs.head(event.run or b"")
+        head = log.heads.head(event.run or b"")
         is_past = not (head or log.settled) and event.ltime < (log.floor or 0)
         if (event.seq or 0) <= head or is_past:
             continue

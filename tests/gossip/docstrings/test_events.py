@@ -51,7 +51,7 @@ def test_twins():
         row("nothing for 5 s", times(a.events()))
         a.hear_serf(from_b(1, 2))
         row("B's stamped twin of event 2", times(a.events()))
-    assert a.node.event_log.runs.head(stamp_of("B", 1).series) == 1
+    assert a.node.event_log.heads.head(stamp_of("B", 1).series) == 1
 
 
 def test_ring():

@@ -60,7 +60,7 @@ def test_confirmations():
     state.stamps = {slot: found for slot, found in state.stamps.items() if found[0].seq in {1, 3}}
 
     def hear_own_digest(peer):
-        rig.m.delegate.notify_digest(rig.m.table.get(peer), node.event_log.runs.digest, rig.now)
+        rig.m.delegate.notify_digest(rig.m.table.get(peer), node.event_log.heads.digest, rig.now)
 
     def unconfirmed():
         return ", ".join(map(str, node.user_events.confirmations.unconfirmed)) or "none"

@@ -1,7 +1,7 @@
 """Plays the histories of the modules that order events and fetch missing ones."""
 
 from gossip.events import EventsMissed, UserEvent
-from gossip.serf.event_log import answers, holes, ordering, pulls, runs
+from gossip.serf.event_log import answers, holes, ordering, pulls, series_heads
 from gossip.swim.exchange import RequestExchange
 from gossip.wire.messages import UserMessage
 from gossip.wire.pull import PullAnswer, PullRequest
@@ -109,14 +109,14 @@ def test_answers():
         row("no head, floor 12", a.answer_to({}, floor=12))
 
 
-def test_runs():
-    known, series = runs.Runs(), series_of("B")
+def test_series_heads():
+    known, series = series_heads.SeriesHeads(), series_of("B")
 
     def state_at(hour):
         known.trim(hour * HOUR)
         return known.head(series), series in known.advertised
 
-    with history(runs) as row:
+    with history(series_heads) as row:
         for seq, hour in (1, 0), (2, 10):
             known.advance(series, "B", seq, hour * HOUR)
             row(f"B's event {seq} at hour {hour}", *state_at(hour))

@@ -34,7 +34,7 @@ def test_survivors():
         ]
 
     def answer():
-        rig.hear_serf(Announce("B", node.event_log.runs.digest, uptime=60_000))
+        rig.hear_serf(Announce("B", node.event_log.heads.digest, uptime=60_000))
 
     with history(survivors) as row:
         node.survivors.search(rig.now)

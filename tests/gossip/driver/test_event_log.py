@@ -401,7 +401,7 @@ async def test_a_file_of_format_1_opens(tmp_path, monkeypatch, caplog):
         plain, stamped, notice, last = member.feed.read()
 
         assert member.feed.read(stamped.cursor) == [notice, last]
-        assert member.node.event_log.runs.head(b"some run") == 6
+        assert member.node.event_log.heads.head(b"some run") == 6
     assert (plain, plain.origin) == (UserEvent(1, "plain", b"", coalesce=False), None)
     assert stamped == UserEvent(2, "deploy", b"v1", coalesce=True)
     assert stamped.stamp == (b"some run", 1, 1_800_000_000.5, "web-1")

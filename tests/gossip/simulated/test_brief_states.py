@@ -5,7 +5,7 @@ import random
 import pytest
 
 from gossip.serf.delegate import SerfDelegate
-from gossip.serf.event_log.runs import ADVERTISED_FOR
+from gossip.serf.event_log.series_heads import ADVERTISED_FOR
 from gossip.wire.serf import decode_serf
 from gossip.wire.user_event import Stamp, stamped
 from simulations.campaign.checkers.brief import BriefStatesSuffice

@@ -332,7 +332,7 @@ def test_a_member_without_its_log_does_not_get_its_own_last_event_again():
     pool.run(10)
 
     run = sender.told(UserEvent)[0].run
-    assert back.node.event_log.runs.head(run) == 2
+    assert back.node.event_log.heads.head(run) == 2
     assert (numbers(back, sender), missed(back)) == ([], [])
 
 

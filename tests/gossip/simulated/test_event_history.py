@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from gossip.events import Gap, UserEvent
-from gossip.serf.event_log.runs import MAX_ADVERTISED
+from gossip.serf.event_log.series_heads import MAX_ADVERTISED
 from gossip.wire.user_event import Stamp, stamped
 from simulations.world.network import Rejection
 from tests.support.event_pools import EventPool, Host, missed, numbers, payloads
@@ -50,7 +50,7 @@ def test_an_event_that_came_stripped_is_not_delivered_again_with_its_stamp() -> 
 
     pool.run(10)
     assert (numbers(back, sender), payloads(again)) == (list(range(5)), [])
-    assert again.node.event_log.runs.digest == pool[sender.name].node.event_log.runs.digest
+    assert again.node.event_log.heads.digest == pool[sender.name].node.event_log.heads.digest
 
 
 @pytest.mark.slow
@@ -99,7 +99,7 @@ def test_a_restart_after_seven_quiet_days_brings_no_old_event_back() -> None:
     sender, other = pool.members(2)
     pool.burst(sender, 5)
     pool.run(7 * DAY)
-    assert not sender.node.event_log.runs.advertised
+    assert not sender.node.event_log.heads.advertised
     assert sender.node.ring.snapshot()
 
     back = pool.bring_back(other, sender)
@@ -175,5 +175,5 @@ def test_twenty_thousand_runs_stay_within_the_bounds_and_bring_no_old_event_back
     assert (numbers(busy, busy), numbers(back, busy)) == ([0, 1, 2, 3], [3])
     assert missed(busy) == missed(back) == []
     assert len(payloads(back)) == MAX_ADVERTISED + 1
-    assert len(busy.node.event_log.runs) == 2 * MAX_ADVERTISED
-    assert busy.node.event_log.runs.digest == back.node.event_log.runs.digest
+    assert len(busy.node.event_log.heads) == 2 * MAX_ADVERTISED
+    assert busy.node.event_log.heads.digest == back.node.event_log.heads.digest

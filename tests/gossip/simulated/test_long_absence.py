@@ -5,7 +5,7 @@ import pytest
 from gossip.serf.event_log import absence as module
 from gossip.serf.event_log.absence import ASK_FOR, MAX_ANSWERS, Absence
 from gossip.serf.event_log.log import EventLog
-from gossip.serf.event_log.runs import Runs
+from gossip.serf.event_log.series_heads import SeriesHeads
 from gossip.serf.event_log.stored import StoredLog
 from tests.gossip.docstrings.history import history
 from tests.support.event_pools import EventPool, missed, payloads
@@ -191,10 +191,10 @@ def test_quiet_days_report_no_loss_and_the_pulls_end(has_head, monkeypatch):
     pool.run(1)
     pool.kill(away)
     pool.pass_days(DAYS)
-    advance, old = Runs.advance, next(iter(sender.node.event_log.runs))[0]
+    advance, old = SeriesHeads.advance, next(iter(sender.node.event_log.heads))[0]
     with monkeypatch.context() as patch:
         if not has_head:  # as if newer series had left no room for it
-            patch.setattr(Runs, "advance", lambda *a: a[1] == old or advance(*a))
+            patch.setattr(SeriesHeads, "advance", lambda *a: a[1] == old or advance(*a))
         back = pool.bring_back(away, sender)
     pool.run(10)
     pulls = back.node.stats["pulls"]

@@ -22,7 +22,7 @@ def test_memory_levels_off_once_the_histories_are_full(monkeypatch) -> None:
     monkeypatch.setattr("gossip.swim.broadcast.MAX_TOLD", 8)
     monkeypatch.setattr("gossip.swim.meter.RECENT_VALUES", 4)
     monkeypatch.setattr("gossip.serf.event_log.entries.LINGERING", 8)
-    monkeypatch.setattr("gossip.serf.event_log.runs.KNOWN_DIGESTS", 8)
+    monkeypatch.setattr("gossip.serf.event_log.series_heads.KNOWN_DIGESTS", 8)
 
     async def start(number: int) -> Cluster:
         settings = {"event_buffer": 8, "event_retention": 30.0}

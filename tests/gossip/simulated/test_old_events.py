@@ -3,7 +3,7 @@
 import pytest
 
 from gossip.events import UserEvent
-from gossip.serf.event_log.runs import ADVERTISED_FOR, MAX_ANCIENT, Runs
+from gossip.serf.event_log.series_heads import ADVERTISED_FOR, MAX_ANCIENT, SeriesHeads
 from gossip.wire.receipt import ReceiptState
 from gossip.wire.serf import decode_serf
 from tests.support.event_pools import EventPool, missed, numbers, payloads
@@ -111,7 +111,7 @@ def test_a_member_is_not_told_that_it_lost_old_events_that_it_got(lacks, monkeyp
     if lacks == "its log":
         away.disk.events.clear()
     with monkeypatch.context() as patch:  # load no heads, as if release 0.9.0 had forgotten them
-        patch.setattr(Runs, "advance", lambda *_: None)
+        patch.setattr(SeriesHeads, "advance", lambda *_: None)
         back = pool.restart(away, with_memory=True)
 
     pool.join(back, sender)
@@ -145,14 +145,14 @@ def test_an_old_stamp_is_not_where_earlier_releases_would_read_it():
 
 
 def test_beyond_six_days_only_the_newest_1024_heads_are_kept():
-    runs = Runs()
+    heads = SeriesHeads()
     for second in range(3000):
-        runs.advance(second.to_bytes(8), "job", 1, second)
+        heads.advance(second.to_bytes(8), "job", 1, second)
 
     for ancient in (0, MAX_ANCIENT, MAX_ANCIENT + 1, 2000, 3000):
-        runs.trim(2 * ADVERTISED_FOR + ancient - 1)
+        heads.trim(2 * ADVERTISED_FOR + ancient - 1)
 
-        kept = [int.from_bytes(ident) for ident, _ in runs]
+        kept = [int.from_bytes(ident) for ident, _ in heads]
         assert kept == list(range(max(ancient - 1024, 0), 3000))
 
 
@@ -166,12 +166,12 @@ def test_an_event_whose_head_found_no_room_repeats_only_with_a_stale_clock(is_st
     if is_stale:
         pool.kill(other)
     pool.pass_days(7)
-    runs = sender.node.event_log.runs
-    ((ident, first),) = runs
+    heads = sender.node.event_log.heads
+    ((ident, first),) = heads
     for number in range(MAX_ANCIENT):
-        runs.advance(number.to_bytes(8), "job", 1, first.last_at + 1)
-    runs.trim(sender.node.local_time)
-    assert runs.get(ident) is None
+        heads.advance(number.to_bytes(8), "job", 1, first.last_at + 1)
+    heads.trim(sender.node.local_time)
+    assert heads.get(ident) is None
 
     pool.join(pool.restart(other, with_memory=True) if is_stale else other, sender)
 

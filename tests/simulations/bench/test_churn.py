@@ -16,7 +16,7 @@ SMALL = {
     "agent.pools.names.MIN_PURGE": 8,
     "agent.store.watch.MAX_TOPICS": 16,
     "gossip.serf.event_log.entries.LINGERING": 8,
-    "gossip.serf.event_log.runs.MAX_ADVERTISED": 8,
+    "gossip.serf.event_log.series_heads.MAX_ADVERTISED": 8,
     "gossip.serf.status.failure_table.MAX_CANCELLATIONS": 8,
     "gossip.serf.status.failure_table.MAX_ENDS": 8,
     "gossip.swim.broadcast.MAX_TOLD": 8,

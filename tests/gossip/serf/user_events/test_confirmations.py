@@ -39,7 +39,7 @@ def test_a_state_confirms_up_to_its_first_gap(sender, numbers, left):
 
 def test_only_our_own_digest_confirms(sender):
     confirmations = sender.user_events.confirmations
-    own = sender.event_log.runs.digest
+    own = sender.event_log.heads.digest
     (peer,) = {member.info.name for member in sender.members} - {sender.config.name}
 
     for other in (0, own ^ 1):

@@ -26,7 +26,14 @@ from typing import TYPE_CHECKING, NamedTuple
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-__all__ = ["ADVERTISED_FOR", "MAX_ADVERTISED", "MAX_ANCIENT", "Run", "Runs", "hash_number"]
+__all__ = [
+    "ADVERTISED_FOR",
+    "MAX_ADVERTISED",
+    "MAX_ANCIENT",
+    "Series",
+    "SeriesHeads",
+    "hash_number",
+]
 
 ADVERTISED_FOR = 72 * 3600.0
 """Seconds after a series' last event for which it is in the digest. Later, a member must ask for it."""
@@ -39,7 +46,7 @@ KNOWN_DIGESTS = 1024
 """Digests kept that need no pull."""
 
 
-class Run(NamedTuple):
+class Series(NamedTuple):
     """The state of one series. It is a tuple because a flight record can hold only so many objects.
 
     Attributes:
@@ -53,7 +60,7 @@ class Run(NamedTuple):
     last_at: float
 
 
-class Runs:
+class SeriesHeads:
     """The series that this member knows, by their IDs.
 
     Attributes:
@@ -63,11 +70,11 @@ class Runs:
     """
 
     def __init__(self) -> None:
-        self.advertised: dict[bytes, Run] = {}
+        self.advertised: dict[bytes, Series] = {}
         self.changed: dict[bytes, None] = {}
         self.digest = 0
         self.updates = 0
-        self._remembered: dict[bytes, Run] = {}  # oldest first
+        self._remembered: dict[bytes, Series] = {}  # oldest first
         # A heap. A series may be younger than its item there.
         self._by_age: list[tuple[float, bytes]] = []
         self._known_digests: dict[int, None] = {}
@@ -75,11 +82,11 @@ class Runs:
     def __len__(self) -> int:
         return len(self.advertised) + len(self._remembered)
 
-    def __iter__(self) -> Iterator[tuple[bytes, Run]]:
+    def __iter__(self) -> Iterator[tuple[bytes, Series]]:
         yield from self._remembered.items()
         yield from self.advertised.items()
 
-    def get(self, ident: bytes) -> Run | None:
+    def get(self, ident: bytes) -> Series | None:
         """Return a series, whether advertised or only remembered."""
         return self.advertised.get(ident) or self._remembered.get(ident)
 
@@ -109,7 +116,7 @@ class Runs:
             heappush(self._by_age, (last_at, ident))
         if series:
             origin, expired, last_at = series.origin, series.expired, max(last_at, series.last_at)
-        self.advertised[ident] = Run(origin, head, expired, last_at)
+        self.advertised[ident] = Series(origin, head, expired, last_at)
         self.changed[ident] = None
         self.updates += 1
         self.digest ^= hash_number(ident, head)
@@ -119,7 +126,7 @@ class Runs:
         """Note that an event has expired."""
         table = self.advertised if ident in self.advertised else self._remembered
         if (series := table.get(ident)) and seq > series.expired:
-            table[ident] = Run(series.origin, series.head, seq, series.last_at)
+            table[ident] = Series(series.origin, series.head, seq, series.last_at)
             self.changed[ident] = None
 
     def stalled(self, seconds: float, now: float) -> None:

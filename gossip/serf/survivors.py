@@ -2,38 +2,42 @@
 
 The dead count as alive until probes have met them, which can take minutes, and meanwhile they get
 most copies of each broadcast. So a node that sees signs of an outage (`gossip.swim.detection.outage`)
-*calls* up to 64 members, and each that answers is a *survivor*. Calls and answers are an `Announce`,
-whose digest makes the receiver pull the events that it lacks. For up to two minutes, a node calls some
-survivors again whenever it has news. Here only B still runs:
+sends an *announcement* to up to 64 members, and each that answers is a *survivor*. Announcements and
+answers are an `Announce`, whose digest makes the receiver pull the events that it lacks. For up to two
+minutes, a node sends some survivors another whenever it has news. Here only B still runs:
 
-    A sees                       A sends to B    A sends to C
-    signs of an outage           a call          a call
-    B's answer                   a call          nothing
-    B's answer                   nothing         nothing
-    its own new tags             a call          nothing
-    B's answer                   A's tags        nothing
-    an event                     a call          nothing
-    an event, 2 minutes later    nothing         nothing
+    A sees                       A sends to B      A sends to C
+    signs of an outage           an announcement   an announcement
+    B's answer                   an announcement   nothing
+    B's answer                   nothing           nothing
+    its own new tags             an announcement   nothing
+    B's answer                   A's tags          nothing
+    an event                     an announcement   nothing
+    an event, 2 minutes later    nothing           nothing
 
-The second call tells B of the outage. The first does not, because A may be the one that is cut off or
-overloaded. It would then have the whole pool call it, and lose the refutations that it needs in that flood.
+The second announcement tells B of the outage. The first does not, because A may be the one that is cut
+off or overloaded. It would then get announcements from the whole pool, and lose the refutations that it
+needs in that flood.
 
-Gossip goes on as ever, also for news that a call has brought first, since Serf depends on it. Silence
-here accuses nobody. These rules keep the news from doing harm:
+Gossip goes on as ever, also for news that an announcement has brought first, since Serf depends on it.
+Silence here accuses nobody. These rules keep the news from doing harm:
 
-* A call has no news. That follows only a message that has just come from the member, which sends none
-  unless it lists us. So neither another pool at its address gets any, nor a process that has not joined.
+* An announcement has no news. That follows only a message that has just come from the member, which
+  sends none unless it lists us. So neither another pool at its address gets any, nor a process that has
+  not joined.
 * No suspicion and no verdict is passed on. From inside, a few members that are cut off look like
   survivors, and would confirm each other's suspicions.
 * A member's alive message is passed on only if that member has answered too, so nobody is revived.
 * A query is repeated only to a process that was in the pool when it was asked. A later one is not
   meant, and may have run it before a restart.
-* A call says how long the outage still lasts, and never renews it. So calls cannot keep each other going.
+* An announcement says how long the outage still lasts, and never renews it. So announcements cannot
+  keep each other going.
 
-Serf and Consul answer no call. Intents are not passed on, so a force-leave
+Serf and Consul answer no announcement. Intents are not passed on, so a force-leave
 spreads only by gossip and push/pull. A survivor that misses a short-lived member's join never lists it.
 
-The statistics count ``survivor_searches`` and ``survivor_calls``.
+The statistics count ``survivor_searches``, and the announcements as ``survivor_calls``.
+`docs/reference/wire.md` also names them calls, to tell them from other uses of `Announce`.
 """
 
 from __future__ import annotations
@@ -60,19 +64,19 @@ if TYPE_CHECKING:
 __all__ = ["Survivors"]
 
 SEARCHED = 64
-"""Members that a search calls. If nine in ten are dead, about six answer, and as many call us."""
+"""Members that a search tries. If nine in ten are dead, about six answer, and as many find us."""
 FEW = 4
 """With fewer survivors than this, a node may be in a group that knows no others."""
 SEARCHED_WIDELY = 1024
-"""Members that are then called. So are they for a query, which only its sender can repeat."""
+"""Members that are then tried. So are they for a query, which only its sender can repeat."""
 FANOUT = 12
-"""Survivors that are called for news."""
+"""Survivors that get an announcement when there is news."""
 MAX_CHANGES = 64
 """The latest changes of members that are passed on."""
 MAX_EARLY = 512
 """Events and queries that are remembered until their gossip arrives."""
 NO_OUTAGE = 1
-"""The seconds in the call of a node that knows of no outage. It only asks for an answer."""
+"""The seconds in the announcement of a node that knows of no outage. It only asks for an answer."""
 
 # These durations are multiples of the probe interval.
 LASTS = 120
@@ -82,9 +86,9 @@ QUIET = 20
 RECENT = 10
 """How long a change of a member is news, and the pause between two searches for queries."""
 GOSSIP_FIRST = 0.05
-"""The wait between news and its calls, in which gossip may bring it and spare a pull."""
-CALL_PAUSE = 0.2
-"""The pause between two rounds of calls."""
+"""The wait between news and its announcements, in which gossip may bring it and spare a pull."""
+ROUND_PAUSE = 0.2
+"""The pause between two rounds of announcements."""
 
 
 class Survivors:
@@ -102,40 +106,40 @@ class Survivors:
         self._transitions = membership.transitions
         self._joined_at = now  # when this process was last alone
         self._searched_at = -inf
-        self._has_announced = False  # the calls of that search said that there is an outage
+        self._has_told_outage = False  # by the announcements of that search
         self._ends_at = -inf
         self._shared_at: dict[str, float] = {}  # when each survivor was last sent the changes
         self._changed_at: dict[str, float] = {}  # by member, the latest last
         self._early: dict[Hashable, None] = {}
-        self._heard_at = self._called_at = -inf
+        self._heard_at = self._announced_at = -inf
         self._searched_for_query_at = -inf
         self._is_round_due = self._has_news = False
 
     def known(self, now: float) -> list[Record]:
         """Return the survivors that are still listed as running. Without an outage, there are none."""
-        return self._callable(self._shared_at) if now < self._ends_at else []
+        return self._able_to_answer(self._shared_at) if now < self._ends_at else []
 
     # The outage
 
     def search(self, now: float) -> None:
-        """Call some members. A prompt answer begins or prolongs an outage."""
+        """Send some members an announcement. A prompt answer begins or prolongs an outage."""
         if not is_capable(self._local.own.info.meta):
             return
         self._local.stats["survivor_searches"] += 1
         former = self.known(now)
         self._shared_at.clear()  # they may have died since
         self._searched_at = now
-        self._has_announced = self._remaining(now) > NO_OUTAGE
-        called = [*former, *self._local.table.choose(SEARCHED, self._may_answer)]
-        self._call(called, now)
+        self._has_told_outage = self._remaining(now) > NO_OUTAGE
+        targets = [*former, *self._local.table.choose(SEARCHED, self._may_answer)]
+        self._announce(targets, now)
         if len(self._local.table) > SEARCHED:
-            widen = partial(self._widen, {record.info.name for record in called})
-            self._local.timers.call_at(now + CALL_PAUSE * self._interval, widen)
+            widen = partial(self._widen, {record.info.name for record in targets})
+            self._local.timers.call_at(now + ROUND_PAUSE * self._interval, widen)
 
-    def _widen(self, called: set[str], now: float) -> None:
+    def _widen(self, tried: set[str], now: float) -> None:
         if len(self.known(now)) < FEW:
             chosen = self._local.table.choose(SEARCHED_WIDELY, self._may_answer)
-            self._call((record for record in chosen if record.info.name not in called), now)
+            self._announce((record for record in chosen if record.info.name not in tried), now)
 
     def _prolong(self, seconds: float, now: float) -> None:
         is_new = now >= self._ends_at
@@ -155,7 +159,7 @@ class Survivors:
         return floor(max(self._ends_at - now, NO_OUTAGE))
 
     def hear(self, message: Announce, now: float) -> None:
-        """Note a call or an answer, and send its sender the news."""
+        """Note an announcement or an answer, and send its sender the news."""
         record = self._local.table.get(message.sender)
         if not message.uptime or record is None or not self._may_answer(record):
             return
@@ -163,7 +167,7 @@ class Survivors:
         if now < self._searched_at + self._interval:
             self._hear_in_search(record, now, is_answer=not message.outage)
         if message.outage:
-            self._hear_call(record, message.outage, now)
+            self._hear_announcement(record, message.outage, now)
         if now >= self._ends_at:
             return
         is_new = message.sender not in self._shared_at
@@ -172,27 +176,27 @@ class Survivors:
         if is_new and message.sender in self._changes(now):
             self.note_change(record, now)  # only now may its alive message be passed on
 
-    def _hear_call(self, caller: Record, outage: int, now: float) -> None:
+    def _hear_announcement(self, sender: Record, outage: int, now: float) -> None:
         if outage > NO_OUTAGE:
             self._prolong(outage, now)
-        self._announce(caller, 0, now)
+        self._send(sender, 0, now)
 
     def _hear_in_search(self, survivor: Record, now: float, *, is_answer: bool) -> None:
         """The silent members are not explained by a fault of our own, so there is an outage.
 
-        A member that calls us has seen the signs itself, and any other is told.
+        A member that sends an announcement has seen the signs itself, and any other is told.
         """
         self._transitions.outage_watch.note_contact()
         self._prolong(inf, now)
-        if is_answer and not self._has_announced and survivor.info.name not in self._shared_at:
-            self._call([survivor], now)
+        if is_answer and not self._has_told_outage and survivor.info.name not in self._shared_at:
+            self._announce([survivor], now)
 
     # News
 
     def note_join(self, record: Record, now: float, *, is_return: bool) -> None:
         """Note that a member has joined or returned. No earlier query is meant for it.
 
-        A return is news only at the member's seed. Otherwise all would call all when a partition heals.
+        A return is news only at the member's seed. Otherwise all would send to all when a partition heals.
         """
         if self._local.table.alive <= 2:
             self._joined_at = now
@@ -202,7 +206,7 @@ class Survivors:
 
     def note_join_request(self, name: str, now: float) -> None:
         """Note that a member has joined through this node."""
-        for record in self._callable([name]):
+        for record in self._able_to_answer([name]):
             self.note_change(record, now)
 
     def note_change(self, record: Record, now: float) -> None:
@@ -221,37 +225,37 @@ class Survivors:
         self._queries.stop_repeats()
 
     def note_news(self, now: float) -> None:
-        """Call some survivors soon, if there is an outage."""
+        """Send some survivors an announcement soon, if there is an outage."""
         self._has_news = now < self._ends_at
         self._plan_round(now)
 
     def _plan_round(self, now: float) -> None:
         if now < self._ends_at and not self._is_round_due:
             self._is_round_due = True
-            after_pause = self._called_at + CALL_PAUSE * self._interval
+            after_pause = self._announced_at + ROUND_PAUSE * self._interval
             at = max(now + GOSSIP_FIRST * self._interval, after_pause)
-            self._local.timers.call_at(at, self._call_for_news)
+            self._local.timers.call_at(at, self._announce_news)
 
-    def _call_for_news(self, now: float) -> None:
+    def _announce_news(self, now: float) -> None:
         self._is_round_due = False
         if self._is_over(now):
             self._ends_at = -inf
             return
         known = self.known(now)
-        called = self._local.rng.sample(known, min(FANOUT, len(known))) if self._has_news else []
+        targets = self._local.rng.sample(known, min(FANOUT, len(known))) if self._has_news else []
         self._has_news = False
         unheard = (
             name
             for name, changed_at in self._changes(now).items()
-            if name not in self._shared_at and changed_at >= self._called_at
+            if name not in self._shared_at and changed_at >= self._announced_at
         )
-        called += self._callable(unheard)
-        called += self._lacking_queries(known, now)
-        self._called_at = now
-        self._call(called, now)
+        targets += self._able_to_answer(unheard)
+        targets += self._lacking_queries(known, now)
+        self._announced_at = now
+        self._announce(targets, now)
 
     def _lacking_queries(self, known: list[Record], now: float) -> list[Record]:
-        """Return the members to call because they may lack a query of ours."""
+        """Return the members that get an announcement because they may lack a query of ours."""
         owes_ack = self._queries.owes_ack
         if (
             self._queries.awaits_acks
@@ -268,11 +272,11 @@ class Survivors:
     # News that has overtaken its gossip
 
     def has_heard(self, now: float) -> bool:
-        """Whether a call or an answer has come lately."""
+        """Whether an announcement or an answer has come lately."""
         return now < self._heard_at + RECENT * self._interval
 
     def note_early(self, news: Hashable, now: float) -> None:
-        """Note an event or a query that did not come by gossip, if a call may have brought it."""
+        """Note an event or a query that did not come by gossip, if an announcement may have brought it."""
         if self.has_heard(now):
             self._early[news] = None
             if len(self._early) > MAX_EARLY:
@@ -289,16 +293,16 @@ class Survivors:
     def _may_answer(self, record: Record) -> bool:
         return not record.gone and record is not self._local.own and is_capable(record.info.meta)
 
-    def _callable(self, names: Iterable[str]) -> list[Record]:
+    def _able_to_answer(self, names: Iterable[str]) -> list[Record]:
         records = map(self._local.table.get, names)
         return [record for record in records if record and self._may_answer(record)]
 
-    def _call(self, records: Iterable[Record], now: float) -> None:
+    def _announce(self, records: Iterable[Record], now: float) -> None:
         for record in dict.fromkeys(records):
             self._local.stats["survivor_calls"] += 1
-            self._announce(record, self._remaining(now), now)
+            self._send(record, self._remaining(now), now)
 
-    def _announce(self, record: Record, outage: int, now: float) -> None:
+    def _send(self, record: Record, outage: int, now: float) -> None:
         uptime = min(max(floor(1000 * (now - self._joined_at)), 1), U32_MAX)
         message = Announce(self._local.config.name, self._heads.digest, outage, uptime)
         parts = [addressed_to(record.info.name), UserMessage(message.encode()).encode()]

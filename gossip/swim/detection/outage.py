@@ -32,7 +32,7 @@ REFUTATION_TIME = 0.5
 PAUSE = 10
 """Probe intervals between two reports."""
 LONELY_PAUSE = 30
-"""The same while nobody has answered since. The calls of a stalled network would pile up."""
+"""The same while nobody has answered since. The announcements of a stalled network would pile up."""
 SHARE = 10
 """Gossip needs no help while under 1/SHARE of its targets are silent."""
 

@@ -22,7 +22,7 @@ def test_survivors():
         if isinstance(message, Alive) and message.node == "me":
             return "A's tags"
         if isinstance(message, UserMessage) and isinstance(decode_serf(message.payload), Announce):
-            return "a call"
+            return "an announcement"
         return None
 
     def sent():

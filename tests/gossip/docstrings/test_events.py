@@ -1,7 +1,7 @@
 """Plays the histories in the docstrings about user events. The rig's node is A."""
 
 from gossip.events import UserEvent
-from gossip.serf.event_log import past, receipts, twins
+from gossip.serf.event_log import past, receipts, unstamped_copies
 from gossip.serf.tags import encode_own_tags
 from gossip.serf.user_events import ring, user_events
 from gossip.wire.messages import Dead
@@ -36,10 +36,10 @@ def times(events):
     return ", ".join(str(one.ltime) for one in events if isinstance(one, UserEvent)) or "nothing"
 
 
-def test_twins():
+def test_unstamped_copies():
     a = NodeRig()
     a.learn("serf")
-    with history(twins) as row:
+    with history(unstamped_copies) as row:
         a.merge(state("", 2, events=[1]))
         row("event 1 unstamped, by push/pull", times(a.events()))
         a.learn("B", meta=CAPABLE)
@@ -50,7 +50,7 @@ def test_twins():
         a.advance(0.25)
         row("nothing for 5 s", times(a.events()))
         a.hear_serf(from_b(1, 2))
-        row("B's stamped twin of event 2", times(a.events()))
+        row("B's stamped copy of event 2", times(a.events()))
     assert a.node.event_log.heads.head(stamp_of("B", 1).series) == 1
 
 

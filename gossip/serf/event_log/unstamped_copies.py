@@ -1,17 +1,18 @@
 """Keeps an event from being delivered twice: once with its stamp, and once without.
 
 Serf and Consul strip the *stamp* (sequence number) from their push/pulls, so the
-event looks like one of theirs. It waits 5 s for its stamped *twin*, which has the same Lamport time,
+event looks like one of theirs. It waits 5 s for its *stamped copy*, which has the same Lamport time,
 name and payload. It waits only if another member, even a failed one, can answer a pull:
 
     A hears                                      A delivers   why
     event 1 unstamped, by push/pull              1            all others run Serf
     B join, then event 2 unstamped by push/pull  nothing      B answers pulls
     nothing for 5 s                              2
-    B's stamped twin of event 2                  nothing      logged as hidden
+    B's stamped copy of event 2                  nothing      logged as hidden
 
-A twin that arrives during the wait replaces the waiting event. A gossiped event never waits here.
-An event is delivered twice if its twin arrives after it has expired and the member has restarted.
+A stamped copy that arrives during the wait replaces the waiting event. A gossiped event never waits
+here. An event is delivered twice if its stamped copy arrives after it has expired and the member has
+restarted.
 """
 
 from __future__ import annotations
@@ -27,11 +28,11 @@ if TYPE_CHECKING:
 
     from gossip.swim.runtime.timers import Timers
 
-__all__ = ["MAX_TWINS", "Twins", "digest_of", "payload_size"]
+__all__ = ["MAX_DIGESTS", "UnstampedCopies", "digest_of", "payload_size"]
 
 WAIT = 5.0
-"""Seconds that an event without a stamp from a push/pull waits for its twin."""
-MAX_TWINS = 16384
+"""Seconds that an event without a stamp from a push/pull waits for its stamped copy."""
+MAX_DIGESTS = 16384
 """Delivered events without a stamp that are remembered, by digest to save memory."""
 
 type _Key = tuple[int, str, bytes]
@@ -49,7 +50,7 @@ def payload_size(digest: bytes) -> int:
     return int.from_bytes(digest[:_SIZE_BYTES])
 
 
-class Twins:
+class UnstampedCopies:
     """The events without a stamp that wait or were delivered. `deliver` gets those that waited."""
 
     def __init__(self, timers: Timers, deliver: Callable[[UserEvent, float], None]) -> None:
@@ -80,14 +81,14 @@ class Twins:
         return bool(self._waiting) and self._waiting.pop(key, None) is not None
 
     def is_repeat(self, event: UserEvent) -> bool:
-        """Record a delivery. Return True for the first twin of an event delivered without a stamp."""
+        """Record a delivery. Return True for the first stamped copy of an event delivered unstamped."""
         delivered = self._digests
         if event.run is not None and not delivered:
             return False  # a pool without Serf and Consul hashes nothing
         key = event.ltime, event.name, digest_of(event.payload)
         if event.run is None:
             delivered[key] = None
-            if len(delivered) > MAX_TWINS:
+            if len(delivered) > MAX_DIGESTS:
                 del delivered[next(iter(delivered))]
         elif key in delivered:
             del delivered[key]  # a second one is from another sender

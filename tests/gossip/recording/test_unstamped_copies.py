@@ -7,7 +7,7 @@ import pytest
 from gossip.recording.export import export
 from gossip.recording.format import MAGIC, packer
 from gossip.recording.recorder import Recorder
-from gossip.serf.event_log import twins
+from gossip.serf.event_log import unstamped_copies
 from gossip.wire.user_event import Stamp, UserEvent, stamped
 from simulations.replay.player import Player
 from simulations.replay.replay import Replay
@@ -16,7 +16,7 @@ from tests.support.rigs import NodeRig
 SECRET, OTHER = b"pin 1234", b"pin 5678"
 
 
-def twin(payload, seq=1):
+def stamped_copy(payload, seq=1):
     return stamped(2, "deploy", payload, False, Stamp(b"a series", seq, 0.0, "ann"))
 
 
@@ -41,7 +41,7 @@ def recorded(rig, *events, **option):
 
 
 def test_the_table_holds_no_payload():
-    table = has_delivered(SECRET).node.user_events.twins
+    table = has_delivered(SECRET).node.user_events.unstamped_copies
     kept = packer()([value for value in vars(table).values() if isinstance(value, dict)])
 
     assert b"deploy" in kept
@@ -53,13 +53,13 @@ def test_a_record_cannot_confirm_a_guessed_payload(option):
     one, other = (recorded(has_delivered(payload), **option) for payload in (SECRET, OTHER))
 
     assert one == other
-    assert twins.digest_of(SECRET) not in zlib.decompress(one[len(MAGIC) + 1 :])
+    assert unstamped_copies.digest_of(SECRET) not in zlib.decompress(one[len(MAGIC) + 1 :])
 
 
 @pytest.mark.parametrize("option", [{}, {"payloads": True}, {"anonymous": True}])
-def test_a_replay_hides_the_same_twin(option):
+def test_a_replay_hides_the_same_stamped_copy(option):
     rig = has_delivered(SECRET)
-    replay = Replay(recorded(rig, twin(OTHER), twin(SECRET, 2), **option))
+    replay = Replay(recorded(rig, stamped_copy(OTHER), stamped_copy(SECRET, 2), **option))
     player = Player(replay.record.checkpoint, {})
 
     for step in replay.record.steps():

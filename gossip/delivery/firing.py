@@ -209,7 +209,7 @@ class Firing:
         *,
         leavers: EarlyLeavers | None = None,
     ) -> Collection:
-        """Begin to collect the receipts of an event; see `ReceiptDesk.begin`.
+        """Begin to collect the receipts of an event; see `ReceiptCollector.begin`.
 
         The members that have left since its firing count too, unless they are `excluded`.
         """

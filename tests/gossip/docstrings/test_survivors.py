@@ -22,7 +22,7 @@ def test_survivors():
         if isinstance(message, Alive) and message.node == "me":
             return "A's tags"
         if isinstance(message, UserMessage) and isinstance(decode_serf(message.payload), Announce):
-            return "a call"
+            return "an announcement"
         return None
 
     def sent():
@@ -34,7 +34,7 @@ def test_survivors():
         ]
 
     def answer():
-        rig.hear_serf(Announce("B", node.event_log.runs.digest, uptime=60_000))
+        rig.hear_serf(Announce("B", node.event_log.heads.digest, uptime=60_000))
 
     with history(survivors) as row:
         node.survivors.search(rig.now)

@@ -55,7 +55,7 @@ class Fate(Enum):
     """It was pruned or reaped, or the members that we have met never knew it."""
 
 
-class Departure(NamedTuple):
+class DepartedMember(NamedTuple):
     """One of our members that left this many `seconds` ago. Only its name and tags are known."""
 
     member: Member
@@ -259,7 +259,7 @@ class Internals:
         info = self._pool.node.members.unlisted_suspect(name) or self._failures.awaited_info(name)
         return info.meta if info else b""
 
-    def departure(self, name: str) -> Departure | None:
+    def departure(self, name: str) -> DepartedMember | None:
         """Return a member that is not listed, if it left before this one started or joined."""
         entry = self._failures.table.get(name)
         if entry is None or entry.departed is None or self._pool.member(name):
@@ -267,7 +267,7 @@ class Internals:
         seconds = self.left_for(name)
         if seconds is None:
             return None
-        return Departure(describe_member(entry.departed, MemberStatus.LEFT), seconds)
+        return DepartedMember(describe_member(entry.departed, MemberStatus.LEFT), seconds)
 
     def left_for(self, name: str) -> float | None:
         """Return the seconds since one of our members left by itself, whether it is listed or not.
@@ -287,7 +287,7 @@ class Internals:
             return 0.0
         return self.timeline.since_entry(entry)
 
-    def really_gone_for(self, name: str) -> float:
+    def seconds_since_gone(self, name: str) -> float:
         """Return `Cluster.gone_for` together with this member's stalls and suspensions."""
         member = self._pool.node.members.get(name)
         if member is None or member.status is MemberStatus.ALIVE:
@@ -301,7 +301,7 @@ class Internals:
         entry = self._failures.table.get(name)
         return bool(entry and entry.departed and is_worker(entry.departed.meta))
 
-    def departures(self) -> list[Departure]:
+    def departures(self) -> list[DepartedMember]:
         """Return each `departure`."""
         table = self._failures.table
         return [found for name, _ in table if (found := self.departure(name))]

@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from agent.pools.owner import unseen_servers
-from agent.pools.roster import AWAY
 from agent.pools.servers import server_of
+from gossip.roster.roster import AWAY
 
 if TYPE_CHECKING:
     from agent.pools.pool import Pool
-    from agent.pools.roster import Roster
+    from gossip.roster.roster import Roster
 
 __all__ = ["is_serverless", "remaining_servers"]
 

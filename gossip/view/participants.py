@@ -14,7 +14,7 @@ leave just before our join still counts, because the join's state does not show 
 then incomplete, which is the safe side. That ends with the push/pull that brings the leave, and at
 the latest when the member list forgets the suspect.
 
-An agent asks other members about such suspects instead; see `agent.pools.roster`.
+An agent asks other members about such suspects instead; see `gossip.roster.roll_call`.
 """
 
 from __future__ import annotations

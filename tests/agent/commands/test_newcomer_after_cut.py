@@ -5,8 +5,8 @@ import json
 
 import pytest
 
-from agent.pools.awaited_elsewhere import AWAITED_CALL, NEW_FOR, SPREAD_TIME
 from gossip.calls.reports import Reports
+from gossip.roster.awaited_elsewhere import AWAITED_CALL, NEW_FOR, SPREAD_TIME
 from gossip.serf.status.awaited import RETURN_TIMEOUT
 from tests.agent.released.machines import WEB, new_machines
 

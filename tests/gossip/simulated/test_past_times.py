@@ -6,8 +6,8 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from agent.pools.roster import left_within
 from gossip import Cluster, Config, MemberStatus, UserEvent
+from gossip.roster.roster import left_within
 from gossip.serf.status import late_ends
 from simulations.fixture.base import Options
 from simulations.fixture.virtual import VirtualCluster

@@ -20,29 +20,15 @@ member. But the snapshot does not show whether its machine is slow or was replac
 selects it can be confirmed: see `Roster.not_back`. That ends with news of it, or when it is presumed
 failed (`gossip.serf.status.awaited`).
 
-The state received in a join includes the suspects, but does not show which of them were forced to
-leave. The *roll call* therefore asks other members, the *witnesses*, for their record of each
-suspect. If the witnesses do not answer, or the roll call times out, their last answer applies.
-Without one, the suspect counts: the member that sent the state has vouched for it, and no member
-has contradicted that. If there are no unlisted suspects, the roll call asks about none.
-
-Right after a join, it also waits for the members that had failed before, which are fetched then.
-`Roster.lacks_failures` tells if they have not come.
-
-`SuspectRollCall.take` is the only source of a `Roster`.
+`roll_call` finds out who vouches for a suspect, and is the only source of a `Roster`.
 """
 
 from __future__ import annotations
 
-import asyncio
-from contextlib import suppress
 from dataclasses import replace
-from math import inf
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
-from agent.pools.look_up import look_up
 from gossip.delivery.early_leavers import AWAY
-from gossip.errors import LimitError
 from gossip.events import MemberStatus
 from gossip.serf.status.members import describe_member
 from gossip.serf.tags import is_capable, is_our_kind
@@ -50,19 +36,16 @@ from gossip.swim.addresses.claims import ID_TAG
 from gossip.swim.evidence import State
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+    from collections.abc import Callable, Collection, Iterable, Mapping
 
-    from agent.pools.awaited_elsewhere import AwaitedElsewhere
-    from gossip.aio import Cluster
     from gossip.events import Member
+    from gossip.roster.pool import Pool
     from gossip.swim.members import NodeInfo
-    from gossip.wire.serf import MemberInfo
 
 __all__ = [
     "AWAY",
     "SUSPECTED",
     "Roster",
-    "SuspectRollCall",
     "in_pool_since",
     "left_within",
     "recorded_members",
@@ -71,20 +54,10 @@ __all__ = [
 
 ROUNDING = 2.0
 """Seconds by which the age of a departure may be too high. It is stored and sent in whole seconds."""
-FIRST_WITNESSES = 8
-"""How many witnesses are asked first. The others are asked only if none of these knows the suspect."""
-MAX_QUESTIONS = 16
-"""Limit on the suspects that are looked up concurrently."""
-QUESTION_TIME = 1.0
-"""Seconds to wait for a witness to answer."""
-ROLL_CALL_TIME = 2.0
-"""The longest time, in seconds, by which a roll call delays a request."""
-ANSWER_LIFETIME = 1.0
-"""Seconds for which an answer is reused, so that concurrent requests share their questions."""
 SUSPECTED = "the pool has suspected it since before this agent joined"
 
 
-def in_pool_since(cluster: Cluster, members: Iterable[Member], seconds: float) -> list[str]:
+def in_pool_since(cluster: Pool, members: Iterable[Member], seconds: float) -> list[str]:
     """Return those of the members that are in the pool, or have left it in the last `seconds`.
 
     The latter owe a receipt too, because the event may be what stopped them.
@@ -96,7 +69,7 @@ def in_pool_since(cluster: Cluster, members: Iterable[Member], seconds: float) -
     ]
 
 
-def left_within(cluster: Cluster, name: str, seconds: float) -> bool:
+def left_within(cluster: Pool, name: str, seconds: float) -> bool:
     """Whether a member that is away began to leave in the last `seconds`, of its own accord."""
     if departure := cluster.internals.departure(name):
         return departure.seconds - ROUNDING <= seconds
@@ -112,7 +85,7 @@ def left_within(cluster: Cluster, name: str, seconds: float) -> bool:
 
 
 def recorded_members(
-    cluster: Cluster, counts_worker: Callable[[str], bool] = lambda _name: False
+    cluster: Pool, counts_worker: Callable[[str], bool] = lambda _name: False
 ) -> list[Member]:
     """Return the listed members, and those that left before this agent started.
 
@@ -128,14 +101,14 @@ def recorded_members(
     ]
 
 
-def _is_over(cluster: Cluster, left: Member, counts_worker: Callable[[str], bool]) -> bool:
+def _is_over(cluster: Pool, left: Member, counts_worker: Callable[[str], bool]) -> bool:
     """Whether a member that has left is none of the `recorded_members`."""
     if cluster.internals.member_index.has_live_node_id(left.tags.get(ID_TAG)):  # it was renamed
         return True
     return cluster.internals.is_worker(left.name) and not counts_worker(left.name)
 
 
-def recorded_status(cluster: Cluster, name: str) -> MemberStatus:
+def recorded_status(cluster: Pool, name: str) -> MemberStatus:
     """Return the status of one of the `recorded_members`, or `NONE` for any other name."""
     if member := cluster.member(name):
         return member.status
@@ -154,7 +127,7 @@ class Roster:
     """
 
     def __init__(
-        self, cluster: Cluster, vouched: Iterable[Member], told: Iterable[NodeInfo] = ()
+        self, cluster: Pool, vouched: Iterable[Member], told: Iterable[NodeInfo] = ()
     ) -> None:
         self._cluster = cluster
         self._told = {one.name: one for one in told}
@@ -265,105 +238,6 @@ class Roster:
             for one in unlisted
             if not self.status_of(one.name) and one.tags.get(ID_TAG) not in listed_ids
         ]
-
-
-class _Answer(NamedTuple):
-    """Whether a suspect counts, and the loop's time at which the witnesses said so."""
-
-    counts: bool
-    at: float
-
-
-_UNASKED = _Answer(counts=True, at=-inf)
-
-
-class SuspectRollCall:
-    """Asks the witnesses of one pool which unlisted suspects still count, and whom they await."""
-
-    def __init__(self, cluster: Cluster, elsewhere: AwaitedElsewhere | None = None) -> None:
-        self._cluster = cluster
-        self._elsewhere = elsewhere
-        self._answers: dict[str, _Answer] = {}
-        self._turn = asyncio.Lock()
-
-    async def take(self) -> Roster:
-        """Return the members as of now. Call this after any wait for the agent's join.
-
-        Raises:
-            GossipError: the cluster is closed.
-        """
-        deadline = asyncio.get_running_loop().time() + ROLL_CALL_TIME
-        await self._cluster.internals.wait_for_failures(ROLL_CALL_TIME)
-        elsewhere = self._elsewhere
-        if elsewhere and elsewhere.is_due():
-            with suppress(TimeoutError):
-                async with asyncio.timeout_at(deadline):
-                    await elsewhere.renew()
-        if self._suspects():
-            with suppress(TimeoutError):
-                async with asyncio.timeout_at(deadline), self._turn:
-                    await self._renew_answers()
-        vouched = (one for one in self._suspects() if self._answer(one.name).counts)
-        return Roster(self._cluster, vouched, elsewhere.peers() if elsewhere else ())
-
-    def _suspects(self) -> list[Member]:
-        """Return the unlisted suspects, except those that have left or were renamed since."""
-        cluster = self._cluster
-        suspects = cluster.internals.unlisted_suspects()
-        return [
-            one
-            for one in suspects
-            if not cluster.leave_announced(one.name)
-            and not cluster.internals.member_index.has_live_node_id(one.tags.get(ID_TAG))
-        ]
-
-    def _answer(self, name: str) -> _Answer:
-        return self._answers.get(name, _UNASKED)
-
-    async def _renew_answers(self) -> None:
-        """Renew the expired answers, oldest first, so that a roll call resumes one that timed out."""
-        self._answers = {one.name: self._answer(one.name) for one in self._suspects()}
-        expired_at = asyncio.get_running_loop().time() - ANSWER_LIFETIME
-        expired = [name for name, answer in self._answers.items() if answer.at < expired_at]
-        waiting = iter(sorted(expired, key=lambda name: self._answers[name].at))
-        await asyncio.gather(*(self._ask_about(waiting) for _ in expired[:MAX_QUESTIONS]))
-
-    async def _ask_about(self, names: Iterator[str]) -> None:
-        for name in names:
-            counts = await self._is_vouched_for(name)
-            if counts is None:
-                counts = self._answer(name).counts
-            self._answers[name] = _Answer(counts, asyncio.get_running_loop().time())
-
-    async def _is_vouched_for(self, name: str) -> bool | None:
-        """Return the witnesses' answer, or None if those that may know the suspect are silent."""
-        cluster = self._cluster
-        alive = (one.name for one in cluster.members() if one.status is MemberStatus.ALIVE)
-        witnesses = [one for one in alive if one != cluster.config.name]
-        if not witnesses:
-            return False
-        try:
-            records = await self._records(name, witnesses[:FIRST_WITNESSES])
-            if len(witnesses) > FIRST_WITNESSES and not any(records.values()):
-                records |= await self._records(name, [])  # they may all be newcomers too
-        except LimitError:  # too many queries are open
-            return None
-        if known := [record for record in records.values() if record]:
-            return any(map(_is_present, known))
-        return False if records.keys() >= set(witnesses) else None
-
-    async def _records(self, name: str, witnesses: list[str]) -> dict[str, MemberInfo | None]:
-        return await look_up(
-            self._cluster, name, by=witnesses, until=_is_present, within=QUESTION_TIME
-        )
-
-
-def _is_present(record: MemberInfo) -> bool:
-    """Whether a witness's record shows a member that is not away.
-
-    This includes a failed member, because an agent that lists it reports it as down.
-    """
-    return record.status not in AWAY
 
 
 def _node_ids(members: Iterable[Member]) -> set[str]:

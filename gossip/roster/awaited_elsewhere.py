@@ -24,8 +24,8 @@ from gossip.wire.limits import LIST_MAX
 from gossip.wire.serf import decode_serf
 
 if TYPE_CHECKING:
-    from gossip.aio import Cluster
     from gossip.events import QueryReceived
+    from gossip.roster.pool import Pool
     from gossip.system.tasks import Tasks
 
 __all__ = ["AWAITED_CALL", "AwaitedElsewhere"]
@@ -50,7 +50,7 @@ _IP_SIZES = (4, 16)
 class AwaitedElsewhere:
     """Both sides of `AWAITED_CALL` in one pool."""
 
-    def __init__(self, cluster: Cluster, tasks: Tasks) -> None:
+    def __init__(self, cluster: Pool, tasks: Tasks) -> None:
         self._cluster = cluster
         self._tasks = tasks
         self._calls: dict[str, asyncio.Task[None]] = {}

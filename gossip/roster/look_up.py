@@ -11,7 +11,7 @@ from gossip.wire.serf import ConflictResponse, decode_serf
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from gossip.aio import Cluster
+    from gossip.roster.pool import Pool
     from gossip.wire.serf import MemberInfo
 
 __all__ = ["is_listed", "look_up"]
@@ -21,7 +21,7 @@ LOOK_UP = "_serf_conflict"
 
 
 async def is_listed(
-    cluster: Cluster,
+    cluster: Pool,
     name: str,
     *,
     by: Sequence[str] = (),
@@ -34,7 +34,7 @@ async def is_listed(
 
 
 async def look_up(
-    cluster: Cluster,
+    cluster: Pool,
     name: str,
     *,
     by: Sequence[str],

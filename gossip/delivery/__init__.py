@@ -1,6 +1,7 @@
 """Takes user events from the program to the core, and all events from the core to the program.
 
     firing         fires user events at the pool's pace, and collects their receipts
+    deliverer      carries out `Cluster.deliver`: its waits, and when its receipts are incomplete
     early_leavers  asks the members that leave between a firing and that collection
     last_events    at a close, waits until a peer has this member's last events
     publishing     has new events written to the log's file, and then passes them on

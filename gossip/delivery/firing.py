@@ -20,10 +20,12 @@ if TYPE_CHECKING:
     from gossip.system.machine import Machine
     from gossip.wire.receipt import Receipt, Subject
 
-__all__ = ["Collection", "Firing", "Sent"]
+__all__ = ["NOT_JOINED", "Collection", "Firing", "Sent"]
 
 LARGE_LASTS = 8.0
 """Seconds in which one sender's large events may fill the log. Members must fetch them meanwhile."""
+NOT_JOINED = "this member has not joined its pool yet"
+"""The reason of receipts that cannot cover the pool."""
 
 
 class Sent(NamedTuple):
@@ -93,7 +95,7 @@ class Collection:
 
 
 class Firing:
-    """Carries out `Cluster.fire` and `Cluster.deliver`.
+    """Carries out `Cluster.fire`, and collects receipts for `Cluster.deliver` and the agent.
 
     Args:
         usable: returns the node, or raises `GossipError`.

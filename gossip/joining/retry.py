@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING
 
 from gossip.arguments import checked_names
 from gossip.config import DEFAULT_PORT
+from gossip.delivery.firing import NOT_JOINED
 from gossip.errors import JoinError, LimitError, listed
 from gossip.joining.isolation import Isolation
 from gossip.joining.seeking import WAVE_INTERVAL, Seeker
@@ -44,7 +45,7 @@ if TYPE_CHECKING:
     from gossip.system.resolve import Lookup
     from gossip.wire.address import Address
 
-__all__ = ["FIRST_PAUSE", "NOT_JOINED", "Joiner"]
+__all__ = ["FIRST_PAUSE", "Joiner"]
 
 logger = logging.getLogger(__name__)
 
@@ -62,7 +63,6 @@ WARNING_INTERVAL = 900.0
 """Seconds between the warnings of a member that stays alone."""
 LISTED = 3
 """Seeds or errors in one log line. The rest are counted."""
-NOT_JOINED = "this member has not joined its pool yet"
 
 
 class _AnswerTimes:

@@ -1,0 +1,126 @@
+"""Carries out `Cluster.deliver`: what it waits for, and when its receipts cannot be complete.
+
+    fire --> wait for a slow seed --> wait for old failures --> collect receipts --> judge
+
+Both waits come after the fire, which so keeps its place in the order of events. Each takes at most
+half of the time that is left. `gossip/roster/` decides whom to ask, and `gossip.joining.isolation`
+whether a member that has met nobody is a pool of one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Protocol
+
+from gossip.delivery.firing import NOT_JOINED
+from gossip.serf.event_log.receipts import Receipts
+from gossip.serf.event_log.verdict import FAILURES_UNKNOWN
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from gossip.delivery.early_leavers import EarlyLeavers
+    from gossip.delivery.firing import Firing, Sent
+
+__all__ = ["Deliverer"]
+
+
+class _Isolation(Protocol):
+    """What a delivery needs from `gossip.joining.isolation.Isolation`."""
+
+    @property
+    def is_in_doubt(self) -> bool: ...
+
+    @property
+    def awaits_slow_seed(self) -> bool: ...
+
+    async def wait_for_slow_seed(self, seconds: float) -> None: ...
+
+
+class _Joiner(Protocol):
+    """What a delivery needs from `gossip.joining.retry.Joiner`."""
+
+    @property
+    def isolation(self) -> _Isolation: ...
+
+    def why_not_joined(self) -> str: ...
+
+    async def wait_for_lookups(self, within: float) -> None: ...
+
+
+class _Internals(Protocol):
+    """What a delivery needs from `gossip.internals.Internals`."""
+
+    @property
+    def has_joined(self) -> bool: ...
+
+    @property
+    def lacks_failures(self) -> bool: ...
+
+    async def wait_for_failures(self, seconds: float) -> None: ...
+
+
+@dataclass(slots=True, kw_only=True)
+class Deliverer:
+    """Fires the events of one member, and returns their receipts.
+
+    Attributes:
+        ended_siblings: returns the workers of this host whose process is known to have ended.
+        owing_receipts: returns whom to ask, given the siblings that had ended before the fire.
+    """
+
+    firing: Firing
+    joiner: _Joiner
+    internals: _Internals
+    clock: Callable[[], float]
+    is_closed: Callable[[], bool]
+    is_worker: bool
+    ended_siblings: Callable[[], set[str]]
+    owing_receipts: Callable[[set[str]], list[str] | None]
+
+    async def deliver(
+        self, send: Callable[[EarlyLeavers], Awaitable[Sent]], seconds: float, *, handled: bool
+    ) -> Receipts:
+        """Fire an event with `send`, and collect its receipts for at most `seconds`."""
+        isolation = self.joiner.isolation
+        with self.firing.receipt_slots(1, handled=handled) as leavers:
+            ended_at_firing = self.ended_siblings()
+            sent = await send(leavers)
+            if self.is_worker and isolation.awaits_slow_seed:
+                seconds = await self._spend_half(seconds, isolation.wait_for_slow_seed)
+                if self.is_closed():
+                    return Receipts(complete=False, members={}, reason=NOT_JOINED)
+            if self.internals.lacks_failures:
+                seconds = await self._spend_half(seconds, self.internals.wait_for_failures)
+                if self.is_closed():
+                    return Receipts(complete=False, members={}, reason=FAILURES_UNKNOWN)
+            doubt = FAILURES_UNKNOWN if self.internals.lacks_failures else ""
+            subject = sent.series, sent.seq, handled
+            asked = self.owing_receipts(ended_at_firing)
+            collection = self.firing.collect(subject, seconds, asked=asked, leavers=leavers)
+        with collection:
+            reason, is_isolated = await self._isolation(seconds)
+            await collection.wait()
+            receipts = collection.receipts()
+        reason = reason or doubt or receipts.reason
+        return replace(receipts, complete=not reason, reason=reason, isolated=is_isolated)
+
+    async def _spend_half(self, seconds: float, wait: Callable[[float], Awaitable[None]]) -> float:
+        """Let `wait` take at most half of `seconds`, and return the rest."""
+        began = self.clock()
+        await wait(seconds / 2)
+        return max(seconds - (self.clock() - began), seconds / 2)
+
+    async def _isolation(self, within: float) -> tuple[str, bool]:
+        """Return why receipts that begin now cannot be complete, and `Receipts.isolated`."""
+        if self.internals.has_joined:
+            return "", False
+        if not (reason := self.joiner.why_not_joined()):
+            await asyncio.sleep(0)  # the caller may just have created a task for `retry_join`
+            reason = self.joiner.why_not_joined()
+        if reason:
+            await self.joiner.wait_for_lookups(within)
+            if not self.internals.has_joined:  # a join meanwhile has not added to these receipts
+                reason = self.joiner.why_not_joined()
+        return reason, bool(reason) or self.joiner.isolation.is_in_doubt

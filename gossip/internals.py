@@ -17,7 +17,6 @@ from gossip.serf.status.awaited import PRESUMED, RETURN_TIMEOUT
 from gossip.serf.status.members import describe_member
 from gossip.serf.tags import is_worker
 from gossip.system.waiters import Changes
-from gossip.view.participants import Participants
 from gossip.wire.serf import LeaveIntent
 lazy from gossip.view.member_index import MemberIndex
 
@@ -75,7 +74,7 @@ class Internals:
     Attributes:
         reports: what members say about their runs, services and checks.
         last_events: hands the member's last events over at its close.
-        participants: decides who must confirm a delivery or a key operation.
+        ended_siblings: returns the workers of this host whose process is known to have ended.
         keeper: keeps the retained events.
         directory: knows whose the files are. The agent adds its own before the start.
         detours: counts the probes that were answered only through a relay or over TCP.
@@ -106,7 +105,7 @@ class Internals:
         self.last_events = last_events
         self.lost_address = lost_address
         self.is_log_failing = is_log_failing
-        self.participants = Participants(pool, self.unlisted_suspects, ended_siblings)
+        self.ended_siblings = ended_siblings
         retained = files.event_log and Path(f"{files.event_log}.retained")
         self.keeper = Keeper(pool, self._capable, reports, retained, stats)
         self.directory = Directory(pool, self.keeper, files)
@@ -150,6 +149,11 @@ class Internals:
         """Return the names of the failed members, in the order in which they failed."""
         failed = self._pool.node.members.with_status(MemberStatus.FAILED)
         return [member.info.name for member in sorted(failed, key=lambda one: one.gone_at)]
+
+    def old_failures(self) -> set[str]:
+        """Return the names of the failed members whose failure this process did not witness."""
+        failed = self._pool.node.members.with_status(MemberStatus.FAILED)
+        return {one.info.name for one in failed if self._failures.is_old(one.info.name)}
 
     def name_held_at(self) -> Address | None:
         """Return the failed address at which other members still list this member's name, if any."""

@@ -58,7 +58,18 @@ class _Internals(Protocol):
     @property
     def lacks_failures(self) -> bool: ...
 
+    @property
+    def ended_siblings(self) -> Callable[[], set[str]]: ...
+
     async def wait_for_failures(self, seconds: float) -> None: ...
+
+
+class _Roster(Protocol):
+    """What a delivery needs from `gossip.roster.roster.Roster`."""
+
+    lacks_failures: bool
+
+    def owing_receipts(self) -> list[str] | None: ...
 
 
 @dataclass(slots=True, kw_only=True)
@@ -66,8 +77,7 @@ class Deliverer:
     """Fires the events of one member, and returns their receipts.
 
     Attributes:
-        ended_siblings: returns the workers of this host whose process is known to have ended.
-        owing_receipts: returns whom to ask, given the siblings that had ended before the fire.
+        take_roster: returns who counts now, given the siblings that had ended before the fire.
     """
 
     firing: Firing
@@ -76,8 +86,7 @@ class Deliverer:
     clock: Callable[[], float]
     is_closed: Callable[[], bool]
     is_worker: bool
-    ended_siblings: Callable[[], set[str]]
-    owing_receipts: Callable[[set[str]], list[str] | None]
+    take_roster: Callable[[set[str]], _Roster]
 
     async def deliver(
         self, send: Callable[[EarlyLeavers], Awaitable[Sent]], seconds: float, *, handled: bool
@@ -85,7 +94,7 @@ class Deliverer:
         """Fire an event with `send`, and collect its receipts for at most `seconds`."""
         isolation = self.joiner.isolation
         with self.firing.receipt_slots(1, handled=handled) as leavers:
-            ended_at_firing = self.ended_siblings()
+            ended_at_firing = self.internals.ended_siblings()
             sent = await send(leavers)
             if self.is_worker and isolation.awaits_slow_seed:
                 seconds = await self._spend_half(seconds, isolation.wait_for_slow_seed)
@@ -95,14 +104,15 @@ class Deliverer:
                 seconds = await self._spend_half(seconds, self.internals.wait_for_failures)
                 if self.is_closed():
                     return Receipts(complete=False, members={}, reason=FAILURES_UNKNOWN)
-            doubt = FAILURES_UNKNOWN if self.internals.lacks_failures else ""
+            roster = self.take_roster(ended_at_firing)
             subject = sent.series, sent.seq, handled
-            asked = self.owing_receipts(ended_at_firing)
+            asked = roster.owing_receipts()
             collection = self.firing.collect(subject, seconds, asked=asked, leavers=leavers)
         with collection:
             reason, is_isolated = await self._isolation(seconds)
             await collection.wait()
             receipts = collection.receipts()
+        doubt = FAILURES_UNKNOWN if roster.lacks_failures else ""
         reason = reason or doubt or receipts.reason
         return replace(receipts, complete=not reason, reason=reason, isolated=is_isolated)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from dataclasses import dataclass
 from itertools import islice
-from typing import TYPE_CHECKING, Literal, Protocol
+from typing import TYPE_CHECKING, Literal
 
 from gossip.arguments import checked_payload
 from gossip.errors import GossipError, LimitError, WireError
@@ -16,13 +16,13 @@ from gossip.serf.event_log.verdict import FAILURES_UNKNOWN
 from gossip.wire.keyring import KeyringError, decode_key, encode_key, is_key_text
 from gossip.wire.limits import KEY_SIZES
 from gossip.wire.serf import KeyRequest, KeyResponse, decode_serf
+lazy from gossip.roster.roster import own_roster
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Mapping
 
-    from gossip.calls.queries import QueryReplies
-    from gossip.internals import Internals
     from gossip.keys.rotation import RotationAction
+    from gossip.roster.pool import Pool
 
 __all__ = ["KeyManager", "KeyOperation", "KeyResult", "RotationStep", "key_counts"]
 
@@ -38,14 +38,6 @@ MAX_KEYS_LISTED = 1024
 """Most distinct keys counted in a listing, in case a member reports bogus ones."""
 
 
-class _Pool(Protocol):
-    """What key management needs from a `gossip.Cluster`."""
-
-    internals: Internals
-
-    def query(self, name: str, payload: bytes, *, relay_factor: int) -> QueryReplies: ...
-
-
 class KeyManager:
     """Manages the keys of a pool. Available as `gossip.Cluster.keys`.
 
@@ -53,7 +45,7 @@ class KeyManager:
     default query timeout.
     """
 
-    def __init__(self, cluster: _Pool) -> None:
+    def __init__(self, cluster: Pool) -> None:
         self._cluster = cluster
         self._turn = asyncio.Lock()
 
@@ -128,7 +120,7 @@ class KeyManager:
             raise LimitError(f"a key of {len(body)} bytes is not 16, 24 or 32 bytes long{advice}")
         async with self._turn:
             result = KeyResult()
-            waiting = self._cluster.internals.participants.listed_as(MemberStatus.ALIVE)
+            waiting = own_roster(self._cluster).listed_as(MemberStatus.ALIVE)
             result.num_nodes = len(waiting)
             async with self._cluster.query(
                 query, KeyRequest(body).encode(), relay_factor=relay_factor
@@ -148,7 +140,7 @@ class _Rotated:
     """The keys of one pool for `gossip.keys.rotation`."""
 
     keys: KeyManager
-    cluster: _Pool
+    cluster: Pool
     relay_factor: int
     ignore_failed: bool
 
@@ -166,19 +158,19 @@ class _Rotated:
         Raises:
             RotationError: a newcomer lacks some of them, or cannot ask a suspect.
         """
-        internals = self.cluster.internals
         if not self.ignore_failed:
-            await internals.wait_for_failures()
+            await self.cluster.internals.wait_for_failures()
+        roster = own_roster(self.cluster)
         # A listed suspect stops a step by its silence. No step waits for an unlisted one.
-        if suspects := internals.participants.suspects():
+        if suspects := sorted(one.name for one in roster.suspects()):
             raise RotationError(
-                f"{', '.join(sorted(suspects))} is suspected and would come back without the new "
+                f"{', '.join(suspects)} is suspected and would come back without the new "
                 "key: wait for it, or force it to leave"
             )
         if self.ignore_failed:
             return []
-        names = sorted(internals.participants.listed_as(MemberStatus.FAILED))
-        if not names and internals.lacks_failures:
+        names = sorted(roster.listed_as(MemberStatus.FAILED))
+        if not names and roster.lacks_failures:
             raise RotationError(f"{FAILURES_UNKNOWN}: rotate again later")
         return names
 

@@ -6,7 +6,8 @@
     look_up            asks other members for their record of a name
     pool               what all of these need from a `gossip.Cluster`
 
-The core collects the receipts (`gossip/serf/event_log/`), and `gossip/keys/` changes the keys.
+The agent takes a roll call for each request. `Cluster.deliver` and `Cluster.keys` use `roster` alone,
+and send no question. The core collects the receipts (`gossip/serf/event_log/`).
 
 It may import the core, `system/`, `driver/` and every part of `Cluster` but `keys/`. It knows neither
 `Cluster` itself nor the agent.

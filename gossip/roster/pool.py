@@ -41,6 +41,12 @@ class Pool(Protocol):
         """Whether a listed member runs this software."""
 
     def query(
-        self, name: str, payload: bytes, *, nodes: Sequence[str], timeout: float | None
+        self,
+        name: str,
+        payload: bytes,
+        *,
+        nodes: Sequence[str] = (),
+        relay_factor: int = 0,
+        timeout: float | None = None,
     ) -> QueryReplies:
         """Send a query to these members, or to all if there are none."""

@@ -4,7 +4,8 @@ The state received in a join includes the suspects, but does not show which of t
 leave. The *roll call* therefore asks other members, the *witnesses*, for their record of each
 suspect. If the witnesses do not answer, or the roll call times out, their last answer applies.
 Without one, the suspect counts: the member that sent the state has vouched for it, and no member
-has contradicted that. If there are no unlisted suspects, the roll call asks about none.
+has contradicted that. A suspect whose node ID is alive under another name was renamed, and is not
+vouched for. If there are no unlisted suspects, the roll call asks about none.
 
 Right after a join, it also waits for the members that had failed before, which are fetched then.
 `Roster.lacks_failures` tells if they have not come.
@@ -21,7 +22,7 @@ from gossip.delivery.early_leavers import AWAY
 from gossip.errors import LimitError
 from gossip.events import MemberStatus
 from gossip.roster.look_up import look_up
-from gossip.roster.roster import Roster
+from gossip.roster.roster import Roster, remaining_suspects
 from gossip.swim.addresses.claims import ID_TAG
 
 if TYPE_CHECKING:
@@ -87,13 +88,11 @@ class SuspectRollCall:
 
     def _suspects(self) -> list[Member]:
         """Return the unlisted suspects, except those that have left or were renamed since."""
-        cluster = self._cluster
-        suspects = cluster.internals.unlisted_suspects()
+        internals = self._cluster.internals
         return [
             one
-            for one in suspects
-            if not cluster.leave_announced(one.name)
-            and not cluster.internals.member_index.has_live_node_id(one.tags.get(ID_TAG))
+            for one in remaining_suspects(self._cluster)
+            if not internals.member_index.has_live_node_id(one.tags.get(ID_TAG))
         ]
 
     def _answer(self, name: str) -> _Answer:

@@ -1,26 +1,36 @@
 """Decides who counts as a member now, for events, rollouts, receipts and key operations.
 
-The member list is not enough, because an agent knows of members that it does not list:
+The member list is not enough. It lacks some members that may run, and has some that cannot:
 
-    the member                                        counts as
-    ------------------------------------------------  ------------------------------------------
-    is listed                                         its status in the list
-    left before this agent started or joined          away
-    is a worker that has left                         no member, since it never returns; but away
-                                                      for a request that names or repeats it
-    was suspected by the pool when this agent joined  alive if a running member vouches for it,
-                                                      and otherwise away
-    is a peer that only this agent's disk remembers   away, and *awaited*
-    is awaited by another member, and this is new     the same; see `awaited_elsewhere`
+    the member                                    counts as                      input
+    --------------------------------------------  -----------------------------  ---------
+    is listed                                     its status in the list
+    left before this one started or joined        away
+    is a worker that has left                     no member, as it never
+                                                  returns; away for a request
+                                                  that names or repeats it
+    is a sibling worker whose process has ended   no member, however listed      `ended`
+    was suspected by the pool at this one's join  alive if it is vouched for,    `vouched`
+                                                  and otherwise away
+    is a peer that only this one's disk recalls   away, and *awaited*
+    is awaited by another, and this one is new    away, and *awaited*            `told`
 
-So an unlisted member counts only if a running member vouches for it. It is then treated as a member
-that does not answer, just as an agent that lists it would treat it. An away member owes no receipt,
-but receives an event that selects by tag when it returns. An awaited peer is sent events like an away
-member. But the snapshot does not show whether its machine is slow or was replaced, so nothing that
-selects it can be confirmed: see `Roster.not_back`. That ends with news of it, or when it is presumed
-failed (`gossip.serf.status.awaited`).
+A member that is alive or failed owes a receipt, and an away one does not. But one that leaves after
+the firing still does (`gossip.delivery.early_leavers`), and an away member receives an event that
+selects by tag when it returns. A suspect that is vouched for is treated as a member that does not
+answer, just as a member that lists it would treat it.
 
-`roll_call` finds out who vouches for a suspect, and is the only source of a `Roster`.
+An awaited peer is sent events like an away member. But the snapshot does not show whether its machine
+is slow or was replaced, so nothing that selects it can be confirmed: see `Roster.not_back`. That ends
+with news of it, or when it is presumed failed (`gossip.serf.status.awaited`).
+
+The agent and the library differ only in the inputs:
+
+* An agent asks other members first (`roll_call`). They vouch for suspects, and tell whom they await.
+* A library member may live for less than a second, so it asks nobody (`own_roster`). The member that
+  sent the join's state vouches for every suspect. One that was forced to leave just before the join
+  therefore counts until a push/pull brings that news, which is the safe side.
+* Only a worker has siblings, whose ports show it that they have ended.
 """
 
 from __future__ import annotations
@@ -46,10 +56,11 @@ __all__ = [
     "AWAY",
     "SUSPECTED",
     "Roster",
-    "in_pool_since",
     "left_within",
+    "own_roster",
     "recorded_members",
     "recorded_status",
+    "remaining_suspects",
 ]
 
 ROUNDING = 2.0
@@ -57,16 +68,29 @@ ROUNDING = 2.0
 SUSPECTED = "the pool has suspected it since before this agent joined"
 
 
-def in_pool_since(cluster: Pool, members: Iterable[Member], seconds: float) -> list[str]:
-    """Return those of the members that are in the pool, or have left it in the last `seconds`.
+def own_roster(cluster: Pool, ended_at_firing: set[str] | None = None) -> Roster:
+    """Return the members as this one knows them, without a question or a wait.
 
-    The latter owe a receipt too, because the event may be what stopped them.
+    For an event, pass the siblings that had ended before it was fired. One that has ended since then
+    counts, because the event's handler may have crashed it.
     """
-    return [
-        member.name
-        for member in members
-        if member.status not in AWAY or left_within(cluster, member.name, seconds)
-    ]
+    if ended_at_firing is None:
+        ended = cluster.internals.ended_siblings()
+    else:
+        ended = ended_at_firing | _ended_before_join(cluster)
+    return Roster(cluster, remaining_suspects(cluster), ended=ended)
+
+
+def _ended_before_join(cluster: Pool) -> set[str]:
+    """Return the ended siblings among the old failures, which may arrive after a firing."""
+    old = cluster.internals.old_failures()
+    return old & cluster.internals.ended_siblings() if old else set()
+
+
+def remaining_suspects(cluster: Pool) -> list[Member]:
+    """Return the unlisted suspects, except those whose leave was announced since."""
+    suspects = cluster.internals.unlisted_suspects()
+    return [one for one in suspects if not cluster.leave_announced(one.name)]
 
 
 def left_within(cluster: Pool, name: str, seconds: float) -> bool:
@@ -87,7 +111,7 @@ def left_within(cluster: Pool, name: str, seconds: float) -> bool:
 def recorded_members(
     cluster: Pool, counts_worker: Callable[[str], bool] = lambda _name: False
 ) -> list[Member]:
-    """Return the listed members, and those that left before this agent started.
+    """Return the listed members, and those that left before this one started.
 
     The former name of a renamed member is left out, since that member answers under its new one.
     So is a worker that has left, unless `counts_worker` is true for its name.
@@ -118,22 +142,35 @@ def recorded_status(cluster: Pool, name: str) -> MemberStatus:
 class Roster:
     """The members for one request. It tracks the member list, but does not repeat the roll call.
 
-    `vouched` are the unlisted suspects that counted at the roll call, and `told` are the peers that
-    other members awaited then.
+    Args:
+        cluster: the member that judges.
+        vouched: the unlisted suspects that count.
+        told: the peers that other members await.
+        ended: the workers of this host whose process is known to have ended.
 
     Attributes:
-        lacks_failures: members that failed before the join were unknown at the roll call, so no
+        lacks_failures: members that failed before the join were unknown at its creation, so no
             result covers the whole pool.
     """
 
     def __init__(
-        self, cluster: Pool, vouched: Iterable[Member], told: Iterable[NodeInfo] = ()
+        self,
+        cluster: Pool,
+        vouched: Iterable[Member],
+        told: Iterable[NodeInfo] = (),
+        *,
+        ended: Collection[str] = (),
     ) -> None:
         self._cluster = cluster
+        self._ended = ended
         self._told = {one.name: one for one in told}
         self.lacks_failures = cluster.internals.lacks_failures
         self._first_fired: tuple[bytes, int] | None = None
-        self._vouched = {one.name: replace(one, status=MemberStatus.ALIVE) for one in vouched}
+        self._vouched = {
+            one.name: replace(one, status=MemberStatus.ALIVE)
+            for one in vouched
+            if one.name not in ended
+        }
         self._metas = {name: cluster.internals.unlisted_meta(name) for name in self._vouched}
 
     def note_repeat(self, series: bytes, seq: int) -> None:
@@ -142,11 +179,14 @@ class Roster:
 
     def members(self, named: Collection[str] = ()) -> list[Member]:
         """Return the `recorded_members` and the `suspects`. A `named` worker counts even if it has left."""
-        return recorded_members(self._cluster, self._worker_test(named)) + self.suspects()
+        recorded = recorded_members(self._cluster, self._worker_test(named))
+        return [one for one in recorded if one.name not in self._ended] + self.suspects()
 
     def member(self, name: str, named: Collection[str] = ()) -> Member | None:
         """Return one of the `members` without a walk over the others, or None."""
         cluster = self._cluster
+        if name in self._ended:
+            return None
         if self.is_suspect(name):
             return self._vouched[name]
         departure = cluster.internals.departure(name)
@@ -171,9 +211,40 @@ class Roster:
 
     def status_of(self, name: str) -> MemberStatus:
         """Return the status of one of the `members`, or `NONE` for any other name."""
+        if name in self._ended:
+            return MemberStatus.NONE
         if self.is_suspect(name):
             return MemberStatus.ALIVE
         return recorded_status(self._cluster, name)
+
+    def listed_as(self, status: MemberStatus) -> set[str]:
+        """Return the names of the `members` that the member list has with this status."""
+        names = {one.name for one in self._cluster.members() if one.status is status}
+        return names.difference(self._ended)
+
+    def owing_receipts(self) -> list[str] | None:
+        """Return the `members` to ask about a new event: all that are not away.
+
+        None means the listed ones, which the core asks by itself. That saves a pass over the pool.
+        """
+        suspects = sorted(one.name for one in self.suspects())
+        if not suspects and not self._ended:
+            return None
+        listed = [one.name for one in self._cluster.members() if one.status not in AWAY]
+        return [name for name in listed if name not in self._ended] + suspects
+
+    def owing_since(self, series: bytes, seq: int) -> list[str]:
+        """Return the `members` to ask about an earlier event, which the request repeats.
+
+        Those that have left since its firing owe a receipt too, because it may have stopped them.
+        """
+        self.note_repeat(series, seq)
+        age = self._cluster.internals.age_of(series, seq)
+        return [
+            one.name
+            for one in self.members()
+            if one.status not in AWAY or left_within(self._cluster, one.name, age)
+        ]
 
     def awaited(self) -> list[Member]:
         """Return the peers from before a restart that are not in `members`, as after a power cut."""

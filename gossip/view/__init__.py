@@ -7,7 +7,6 @@
     owners        chooses the member that owns a key
     own_failures  finds out that others have declared this member failed
     timeline      tells how long ago something happened, across stalls and suspensions
-    participants  decides who must confirm a delivery or a key operation
 
 It may import the core, `system/`, `driver/` and `delivery/`.
 """

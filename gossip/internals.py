@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
-from enum import Enum, auto
+from enum import Enum, IntEnum, auto
 from functools import cached_property
 from math import inf
 from pathlib import Path
@@ -54,6 +54,14 @@ class Fate(Enum):
     """It was pruned or reaped, or the members that we have met never knew it."""
 
 
+class _Fetch(IntEnum):
+    """What a running fetch of old failures may bring."""
+
+    NOTHING = 0
+    MISSING_FAILURES = 1
+    NEWS_OF_AWAITED = 2
+
+
 class DepartedMember(NamedTuple):
     """One of our members that left this many `seconds` ago. Only its name and tags are known."""
 
@@ -78,7 +86,7 @@ class Internals:
         keeper: keeps the retained events.
         directory: knows whose the files are. The agent adds its own before the start.
         detours: counts the probes that were answered only through a relay or over TCP.
-        failure_fetch: is 1 while a newcomer fetches the old failures that it lacks, and else 0.
+        failure_fetch: tells what a running fetch of old failures may bring; see `_Fetch`.
         lost_address: returns a configured address that the machine no longer has, or "".
         is_log_failing: returns whether the event log has a file that events do not reach.
     """
@@ -110,7 +118,7 @@ class Internals:
         self.keeper = Keeper(pool, self._capable, reports, retained, stats)
         self.directory = Directory(pool, self.keeper, files)
         self.detours = Changes(self._count_detours)
-        self.failure_fetch = Changes(lambda: int(self._failures.is_completing))
+        self.failure_fetch = Changes(self._fetch_state)
 
     @property
     def machine(self) -> Machine:
@@ -170,9 +178,27 @@ class Internals:
         The join itself must not wait: a subscription that follows it would miss each `OldFailure`.
         """
         if self._failures.is_completing:
-            with suppress(TimeoutError):
-                async with asyncio.timeout(min(seconds, FAILURES_WAIT)):
-                    await self.failure_fetch.wait(1)
+            await self._wait_for_fetch(_Fetch.MISSING_FAILURES, seconds)
+
+    @property
+    def expects_news_of_awaited(self) -> bool:
+        """Whether a running fetch may show that an `awaited` peer has left while this one was down."""
+        return self._failures.is_fetching and bool(self._failures.awaited)
+
+    async def wait_for_news_of_awaited(self, seconds: float = inf) -> None:
+        """Wait a while if it `expects_news_of_awaited`. Call `wait_for_failures` first."""
+        if self.expects_news_of_awaited:
+            await self._wait_for_fetch(_Fetch.NEWS_OF_AWAITED, seconds)
+
+    async def _wait_for_fetch(self, state: _Fetch, seconds: float) -> None:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(min(seconds, FAILURES_WAIT)):
+                await self.failure_fetch.wait(state)
+
+    def _fetch_state(self) -> _Fetch:
+        if self._failures.is_completing:
+            return _Fetch.MISSING_FAILURES
+        return _Fetch.NEWS_OF_AWAITED if self.expects_news_of_awaited else _Fetch.NOTHING
 
     def undecryptable_callers(self, since: float) -> list[str]:
         """Return a few hosts whose messages could not be decrypted since this monotonic time."""

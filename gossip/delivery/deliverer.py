@@ -2,9 +2,12 @@
 
     fire --> wait for a slow seed --> wait for old failures --> collect receipts --> judge
 
-Both waits come after the fire, which so keeps its place in the order of events. Each takes at most
-half of the time that is left. `gossip/roster/` decides whom to ask, and `gossip.joining.isolation`
-whether a member that has met nobody is a pool of one.
+The waits come after the fire, which so keeps its place in the order of events. Each takes at most
+half of the time that is left. After a restart, the old failures also show which awaited peers have
+left meanwhile.
+
+`gossip/roster/` decides whom to ask, and `gossip.joining.isolation` whether a member that has met
+nobody is a pool of one.
 """
 
 from __future__ import annotations
@@ -15,7 +18,8 @@ from typing import TYPE_CHECKING, Protocol
 
 from gossip.delivery.firing import NOT_JOINED
 from gossip.serf.event_log.receipts import Receipts
-from gossip.serf.event_log.verdict import FAILURES_UNKNOWN
+from gossip.serf.event_log.verdict import FAILURES_UNKNOWN, NO_EVIDENCE
+from gossip.wire.receipt import Receipt, ReceiptState
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -23,7 +27,9 @@ if TYPE_CHECKING:
     from gossip.delivery.early_leavers import EarlyLeavers
     from gossip.delivery.firing import Firing, Sent
 
-__all__ = ["Deliverer"]
+__all__ = ["NOT_BACK", "Deliverer"]
+
+NOT_BACK = "some members have not been seen since this member started"
 
 
 class _Isolation(Protocol):
@@ -61,7 +67,12 @@ class _Internals(Protocol):
     @property
     def ended_siblings(self) -> Callable[[], set[str]]: ...
 
+    @property
+    def expects_news_of_awaited(self) -> bool: ...
+
     async def wait_for_failures(self, seconds: float) -> None: ...
+
+    async def wait_for_news_of_awaited(self, seconds: float) -> None: ...
 
 
 class _Roster(Protocol):
@@ -70,6 +81,8 @@ class _Roster(Protocol):
     lacks_failures: bool
 
     def owing_receipts(self) -> list[str] | None: ...
+
+    def not_back(self) -> list[str]: ...
 
 
 @dataclass(slots=True, kw_only=True)
@@ -104,14 +117,19 @@ class Deliverer:
                 seconds = await self._spend_half(seconds, self.internals.wait_for_failures)
                 if self.is_closed():
                     return Receipts(complete=False, members={}, reason=FAILURES_UNKNOWN)
+            if self.internals.expects_news_of_awaited:
+                seconds = await self._spend_half(seconds, self.internals.wait_for_news_of_awaited)
+                if self.is_closed():
+                    return Receipts(complete=False, members={}, reason=NOT_BACK)
             roster = self.take_roster(ended_at_firing)
             subject = sent.series, sent.seq, handled
             asked = roster.owing_receipts()
+            not_back = roster.not_back()  # at the same instant, since one may return at any wait
             collection = self.firing.collect(subject, seconds, asked=asked, leavers=leavers)
         with collection:
             reason, is_isolated = await self._isolation(seconds)
             await collection.wait()
-            receipts = collection.receipts()
+            receipts = _with_awaited(collection.receipts(), not_back)
         doubt = FAILURES_UNKNOWN if roster.lacks_failures else ""
         reason = reason or doubt or receipts.reason
         return replace(receipts, complete=not reason, reason=reason, isolated=is_isolated)
@@ -134,3 +152,14 @@ class Deliverer:
             if not self.internals.has_joined:  # a join meanwhile has not added to these receipts
                 reason = self.joiner.why_not_joined()
         return reason, bool(reason) or self.joiner.isolation.is_in_doubt
+
+
+def _with_awaited(receipts: Receipts, not_back: list[str]) -> Receipts:
+    """Add the awaited peers as `silent`. Nothing waits for them, because they may be gone for good."""
+    unheard = [name for name in not_back if name not in receipts.members]
+    if not unheard:
+        return receipts
+    silent = dict.fromkeys(unheard, Receipt(ReceiptState.SILENT))
+    members = dict(sorted((receipts.members | silent).items()))
+    reason = NOT_BACK if receipts.reason in {"", *NO_EVIDENCE} else receipts.reason
+    return Receipts(complete=False, members=members, reason=reason)

@@ -12,7 +12,8 @@ The member list is not enough. It lacks some members that may run, and has some 
     is a sibling worker whose process has ended   no member, however listed      `ended`
     was suspected by the pool at this one's join  alive if it is vouched for,    `vouched`
                                                   and otherwise away
-    is a peer that only this one's disk recalls   away, and *awaited*
+    is a peer that only this one's disk recalls   away, and *awaited* unless     `excused`
+                                                  it is excused
     is awaited by another, and this one is new    away, and *awaited*            `told`
 
 A member that is alive or failed owes a receipt, and an away one does not. But one that leaves after
@@ -30,6 +31,9 @@ The agent and the library differ only in the inputs:
 * A library member may live for less than a second, so it asks nobody (`own_roster`). The member that
   sent the join's state vouches for every suspect. One that was forced to leave just before the join
   therefore counts until a push/pull brings that news, which is the safe side.
+* A library member excuses a former peer that the join's state lists as left. Serf and Consul tell no
+  more than that, and a short job would never outlast the wait. An agent awaits that peer too, since
+  the report may be from before its last return.
 * Only a worker has siblings, whose ports show it that they have ended.
 """
 
@@ -78,7 +82,8 @@ def own_roster(cluster: Pool, ended_at_firing: set[str] | None = None) -> Roster
         ended = cluster.internals.ended_siblings()
     else:
         ended = ended_at_firing | _ended_before_join(cluster)
-    return Roster(cluster, remaining_suspects(cluster), ended=ended)
+    excused = {name for name in cluster.internals.awaited() if cluster.leave_announced(name)}
+    return Roster(cluster, remaining_suspects(cluster), ended=ended, excused=excused)
 
 
 def _ended_before_join(cluster: Pool) -> set[str]:
@@ -147,6 +152,7 @@ class Roster:
         vouched: the unlisted suspects that count.
         told: the peers that other members await.
         ended: the workers of this host whose process is known to have ended.
+        excused: the peers from before a restart that are not to be awaited.
 
     Attributes:
         lacks_failures: members that failed before the join were unknown at its creation, so no
@@ -160,9 +166,11 @@ class Roster:
         told: Iterable[NodeInfo] = (),
         *,
         ended: Collection[str] = (),
+        excused: Collection[str] = (),
     ) -> None:
         self._cluster = cluster
         self._ended = ended
+        self._excused = excused
         self._told = {one.name: one for one in told}
         self.lacks_failures = cluster.internals.lacks_failures
         self._first_fired: tuple[bytes, int] | None = None
@@ -250,10 +258,14 @@ class Roster:
         """Return the peers from before a restart that are not in `members`, as after a power cut."""
         told = [describe_member(one, MemberStatus.LEAVING) for one in self._told.values()]
         peers = {one.name: one for one in told + self._cluster.internals.awaited_members()}
-        return self._not_among_members(list(peers.values()))
+        return self._not_among_members(
+            [one for one in peers.values() if one.name not in self._excused]
+        )
 
-    def not_back(self, selects: Callable[[str, Mapping[str, str]], bool]) -> list[str]:
-        """Return the `awaited` peers that a deployment `selects`, by their last names and tags.
+    def not_back(
+        self, selects: Callable[[str, Mapping[str, str]], bool] = lambda _name, _tags: True
+    ) -> list[str]:
+        """Return the `awaited` peers that a deployment `selects` by their last names and tags, or all.
 
         While there is one, receipts are incomplete, a rollout waits, and ``-expect`` fails.
         """
@@ -301,15 +313,11 @@ class Roster:
         return name in self._vouched and not recorded_status(self._cluster, name)
 
     def _not_among_members(self, unlisted: list[Member]) -> list[Member]:
-        if not unlisted:
-            return []
-        listed_ids = _node_ids(self._cluster.members())  # a member may have been renamed
-        return [
-            one
-            for one in unlisted
-            if not self.status_of(one.name) and one.tags.get(ID_TAG) not in listed_ids
-        ]
+        return [one for one in unlisted if not self._is_accounted_for(one)]
 
-
-def _node_ids(members: Iterable[Member]) -> set[str]:
-    return {node_id for one in members if (node_id := one.tags.get(ID_TAG))}
+    def _is_accounted_for(self, unlisted: Member) -> bool:
+        """Whether it has ended, is one of the `members`, or is listed under a new name."""
+        if unlisted.name in self._ended or self.status_of(unlisted.name):
+            return True
+        node_id = unlisted.tags.get(ID_TAG)
+        return bool(node_id and self._cluster.internals.member_index.has_node_id(node_id))

@@ -99,6 +99,10 @@ class MemberIndex:
         """Return the members that have an IP address."""
         return self._group(None, ip)
 
+    def has_node_id(self, node_id: str) -> bool:
+        """Whether a member of any status has this node ID."""
+        return bool(self._group(ID_TAG, node_id))
+
     def has_live_node_id(self, node_id: str | None) -> bool:
         """Whether a live member has this node ID."""
         holders = self._group(ID_TAG, node_id) if node_id else ()

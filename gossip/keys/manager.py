@@ -93,7 +93,8 @@ class KeyManager:
         at a time, because two can remove each other's keys.
 
         A member that the pool has suspected since before this one joined stops the rotation, also
-        with `ignore_failed`, because it may still run.
+        with `ignore_failed`, because it may still run. After a restart with ``snapshot``, a former peer
+        of which there is no news yet stops it like a failed member.
 
         Args:
             key: the new key.
@@ -156,10 +157,12 @@ class _Rotated:
         """Return the names of the failed members.
 
         Raises:
-            RotationError: a newcomer lacks some of them, or cannot ask a suspect.
+            RotationError: a newcomer lacks some of them or cannot ask a suspect, or a former peer
+                is awaited.
         """
         if not self.ignore_failed:
             await self.cluster.internals.wait_for_failures()
+            await self.cluster.internals.wait_for_news_of_awaited()
         roster = own_roster(self.cluster)
         # A listed suspect stops a step by its silence. No step waits for an unlisted one.
         if suspects := sorted(one.name for one in roster.suspects()):
@@ -172,6 +175,11 @@ class _Rotated:
         names = sorted(roster.listed_as(MemberStatus.FAILED))
         if not names and roster.lacks_failures:
             raise RotationError(f"{FAILURES_UNKNOWN}: rotate again later")
+        if not names and (not_back := roster.not_back()):
+            raise RotationError(
+                f"{', '.join(not_back)} has not been seen since this member started, and would "
+                "come back without the new key: wait for it, or force it to leave"
+            )
         return names
 
 

@@ -9,7 +9,7 @@ from gossip.delivery.deliverer import NOT_BACK
 from gossip.serf.event_log.verdict import BAD_STATE
 from gossip.serf.status.awaited import RETURN_TIMEOUT
 from gossip.serf.status.failures import SharedFailures
-from tests.gossip.short_lives.test_verdicts import HOST, KEYED, PORTS
+from tests.gossip.short_lives.test_verdicts import HOST, KEY, KEYED, NEW_KEY, PORTS, rotate
 from tests.support.machines import machines, until
 
 pytestmark = pytest.mark.virtual_time
@@ -166,3 +166,19 @@ async def test_a_close_ends_the_wait_for_news_with_a_result(pool, start_job, mon
     await pool.call("job", "close")
 
     assert (await delivery).reason == NOT_BACK
+
+
+@pytest.mark.usefixtures("db_stays_off")
+async def test_a_rotation_stops_for_an_awaited_peer(pool):
+    assert (await rotate(pool, "job")).startswith("db has not been seen")
+    assert pool["seed"].gossip_keys()[0] == KEY
+
+    await pool.start("db", settings=KEYED)
+    await until(lambda: pool["job"].member("db"))
+    assert await rotate(pool, "job") == ""
+    assert list(pool["db"].gossip_keys()) == [NEW_KEY]
+
+
+@pytest.mark.usefixtures("db_stays_off")
+async def test_a_rotation_that_ignores_failed_members_ignores_an_awaited_peer(pool):
+    assert await rotate(pool, "job", ignore_failed=True) == ""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
-from enum import Enum, auto
+from enum import Enum, IntEnum, auto
 from functools import cached_property
 from math import inf
 from pathlib import Path
@@ -17,7 +17,6 @@ from gossip.serf.status.awaited import PRESUMED, RETURN_TIMEOUT
 from gossip.serf.status.members import describe_member
 from gossip.serf.tags import is_worker
 from gossip.system.waiters import Changes
-from gossip.view.participants import Participants
 from gossip.wire.serf import LeaveIntent
 lazy from gossip.view.member_index import MemberIndex
 
@@ -55,7 +54,15 @@ class Fate(Enum):
     """It was pruned or reaped, or the members that we have met never knew it."""
 
 
-class Departure(NamedTuple):
+class _Fetch(IntEnum):
+    """What a running fetch of old failures may bring."""
+
+    NOTHING = 0
+    MISSING_FAILURES = 1
+    NEWS_OF_AWAITED = 2
+
+
+class DepartedMember(NamedTuple):
     """One of our members that left this many `seconds` ago. Only its name and tags are known."""
 
     member: Member
@@ -75,11 +82,11 @@ class Internals:
     Attributes:
         reports: what members say about their runs, services and checks.
         last_events: hands the member's last events over at its close.
-        participants: decides who must confirm a delivery or a key operation.
+        ended_siblings: returns the workers of this host whose process is known to have ended.
         keeper: keeps the retained events.
         directory: knows whose the files are. The agent adds its own before the start.
         detours: counts the probes that were answered only through a relay or over TCP.
-        failure_fetch: is 1 while a newcomer fetches the old failures that it lacks, and else 0.
+        failure_fetch: tells what a running fetch of old failures may bring; see `_Fetch`.
         lost_address: returns a configured address that the machine no longer has, or "".
         is_log_failing: returns whether the event log has a file that events do not reach.
     """
@@ -106,12 +113,12 @@ class Internals:
         self.last_events = last_events
         self.lost_address = lost_address
         self.is_log_failing = is_log_failing
-        self.participants = Participants(pool, self.unlisted_suspects, ended_siblings)
+        self.ended_siblings = ended_siblings
         retained = files.event_log and Path(f"{files.event_log}.retained")
         self.keeper = Keeper(pool, self._capable, reports, retained, stats)
         self.directory = Directory(pool, self.keeper, files)
         self.detours = Changes(self._count_detours)
-        self.failure_fetch = Changes(lambda: int(self._failures.is_completing))
+        self.failure_fetch = Changes(self._fetch_state)
 
     @property
     def machine(self) -> Machine:
@@ -151,6 +158,11 @@ class Internals:
         failed = self._pool.node.members.with_status(MemberStatus.FAILED)
         return [member.info.name for member in sorted(failed, key=lambda one: one.gone_at)]
 
+    def old_failures(self) -> set[str]:
+        """Return the names of the failed members whose failure this process did not witness."""
+        failed = self._pool.node.members.with_status(MemberStatus.FAILED)
+        return {one.info.name for one in failed if self._failures.is_old(one.info.name)}
+
     def name_held_at(self) -> Address | None:
         """Return the failed address at which other members still list this member's name, if any."""
         return self._pool.node.membership.transitions.held_name.address(self.machine.clock())
@@ -166,9 +178,27 @@ class Internals:
         The join itself must not wait: a subscription that follows it would miss each `OldFailure`.
         """
         if self._failures.is_completing:
-            with suppress(TimeoutError):
-                async with asyncio.timeout(min(seconds, FAILURES_WAIT)):
-                    await self.failure_fetch.wait(1)
+            await self._wait_for_fetch(_Fetch.MISSING_FAILURES, seconds)
+
+    @property
+    def expects_news_of_awaited(self) -> bool:
+        """Whether a running fetch may show that an `awaited` peer has left while this one was down."""
+        return self._failures.is_fetching() and bool(self._failures.awaited)
+
+    async def wait_for_news_of_awaited(self, seconds: float = inf) -> None:
+        """Wait a while if it `expects_news_of_awaited`. Call `wait_for_failures` first."""
+        if self.expects_news_of_awaited:
+            await self._wait_for_fetch(_Fetch.NEWS_OF_AWAITED, seconds)
+
+    async def _wait_for_fetch(self, state: _Fetch, seconds: float) -> None:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(min(seconds, FAILURES_WAIT)):
+                await self.failure_fetch.wait(state)
+
+    def _fetch_state(self) -> _Fetch:
+        if self._failures.is_completing:
+            return _Fetch.MISSING_FAILURES
+        return _Fetch.NEWS_OF_AWAITED if self.expects_news_of_awaited else _Fetch.NOTHING
 
     def undecryptable_callers(self, since: float) -> list[str]:
         """Return a few hosts whose messages could not be decrypted since this monotonic time."""
@@ -259,7 +289,7 @@ class Internals:
         info = self._pool.node.members.unlisted_suspect(name) or self._failures.awaited_info(name)
         return info.meta if info else b""
 
-    def departure(self, name: str) -> Departure | None:
+    def departure(self, name: str) -> DepartedMember | None:
         """Return a member that is not listed, if it left before this one started or joined."""
         entry = self._failures.table.get(name)
         if entry is None or entry.departed is None or self._pool.member(name):
@@ -267,7 +297,7 @@ class Internals:
         seconds = self.left_for(name)
         if seconds is None:
             return None
-        return Departure(describe_member(entry.departed, MemberStatus.LEFT), seconds)
+        return DepartedMember(describe_member(entry.departed, MemberStatus.LEFT), seconds)
 
     def left_for(self, name: str) -> float | None:
         """Return the seconds since one of our members left by itself, whether it is listed or not.
@@ -287,7 +317,7 @@ class Internals:
             return 0.0
         return self.timeline.since_entry(entry)
 
-    def really_gone_for(self, name: str) -> float:
+    def seconds_since_gone(self, name: str) -> float:
         """Return `Cluster.gone_for` together with this member's stalls and suspensions."""
         member = self._pool.node.members.get(name)
         if member is None or member.status is MemberStatus.ALIVE:
@@ -301,7 +331,7 @@ class Internals:
         entry = self._failures.table.get(name)
         return bool(entry and entry.departed and is_worker(entry.departed.meta))
 
-    def departures(self) -> list[Departure]:
+    def departures(self) -> list[DepartedMember]:
         """Return each `departure`."""
         table = self._failures.table
         return [found for name, _ in table if (found := self.departure(name))]

@@ -13,8 +13,8 @@ SEARCHES = {
     "deployments-retry": ("simulations.selftest.deployments", "-with=retry"),
     "deployments-days": ("simulations.selftest.deployments", "-with=days"),
     "deployments-graces": ("simulations.selftest.deployments", "-with=graces"),
-    "datacenters": ("simulations.selftest.datacenters",),
-    "datacenters-graces": ("simulations.selftest.datacenters", "-with=graces"),
+    "datacenters": ("tests.agent.datacenters",),
+    "datacenters-graces": ("tests.agent.datacenters", "-with=graces"),
 }
 SEEDS_PER_DAY = 200
 """Of each search."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from simulations.world.hooks import assign, named
 from simulations.world.watch import Checker
 
 if TYPE_CHECKING:
@@ -56,7 +57,8 @@ class BriefStatesSuffice(Checker):
                     self.violated(f"{text}, which {sender} left out", host.name, sender)
             return suffices
 
-        vars(delegate).update(local_state=sending, brief_suffices=judging)
+        assign(named(delegate).local_state, sending)
+        assign(named(delegate).brief_suffices, judging)
 
 
 def _lacking(node: Node, events: list[UserEvent], current: set[bytes]) -> Iterator[UserEvent]:

@@ -11,7 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from gossip.events import MemberStatus
-from simulations.world.watch import call_before
+from simulations.world.hooks import call_before, named
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -30,7 +30,7 @@ class Departure:
         self._observers = [host for host in hosts if host.name != name]
         self._expired_as: dict[Host, MemberStatus] = {}
         for host in self._observers:
-            call_before(host.node.members, "erase", partial(self._note_reap, host))
+            call_before(named(host.node.members).erase, partial(self._note_reap, host))
 
     def listing(self) -> list[Host]:
         """Return the nodes that still list the member."""

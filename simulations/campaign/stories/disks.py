@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections import deque
 from contextvars import copy_context
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, override
 
 from gossip.system.worker import Done, Worker
 
@@ -86,12 +86,14 @@ class DiskWorker(Worker):
         self._disk = disk
         self._jobs: deque[tuple[Callable[[], None], Done | None]] = deque()
 
+    @override
     def submit(self, work: Callable[[], None], done: Done | None) -> None:
         """Queue `work`. `done` then gets its OSError, or None."""
         self._jobs.append((work, done))
         if len(self._jobs) == 1:
             self._virtual.call_soon(self._begin_job)
 
+    @override
     def end(self, last: Callable[[], None]) -> None:
         """Run `last` after the queued jobs."""
         if self._jobs:

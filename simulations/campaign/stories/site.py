@@ -17,6 +17,7 @@ from simulations.campaign.stories.disks import Disk, DiskWorker
 from simulations.campaign.stories.witness import Witness
 from simulations.plans.shrink import Shortening
 from simulations.virtual import VirtualLoop, VirtualMachine
+from simulations.world.hooks import named, replaced
 
 if TYPE_CHECKING:
     from collections import Counter
@@ -66,7 +67,8 @@ def play(story: Story, seed: int) -> Outcome:
         def wall(machine: VirtualMachine) -> float:
             return loop.wall() + site.clock_error(machine.name)
 
-        stack.enter_context(patch.multiple(VirtualMachine, worker=worker, wall=wall))
+        stack.enter_context(replaced(named(VirtualMachine).worker, worker))
+        stack.enter_context(replaced(named(VirtualMachine).wall, wall))
         stack.enter_context(patch("os.fsync", site.fsync))
         loop.run_until_complete(site.play())
     return Outcome(site.witness.violations, site.witness.covered, site.log)

@@ -1,3 +1,4 @@
+# ruff: noqa: SLF001 - many of the replaced methods are private
 """A planted bug for each rule about deployments, with a story that shows it."""
 
 from __future__ import annotations
@@ -35,7 +36,8 @@ from simulations.selftest.deployments.story import Step, Story, play
 from simulations.selftest.deployments.units import Unit, unit_of
 from simulations.selftest.planted import Planted
 from simulations.selftest.planted.experiments import CALM
-from simulations.selftest.planted.mistakes import nothing, replacing
+from simulations.selftest.planted.mistakes import nothing, replacing, replacing_globals
+from simulations.world.hooks import named
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -63,88 +65,88 @@ _RETAIN = Deploy("v1", to="web", retain=True), AwaitCommands(), Wait(6)
 BUGS = (
     _bug(
         "receipts are always complete", "D1",
-        replacing(last_runs.LastRuns, reason=""), Deploy("v1-broken"),
+        replacing(named(last_runs.LastRuns).reason, ""), Deploy("v1-broken"),
     ),
     _bug(
         "receipts are never complete", "D1",
-        replacing(last_runs.LastRuns, reason="planted"), Deploy("v1"),
+        replacing(named(last_runs.LastRuns).reason, "planted"), Deploy("v1"),
     ),
     _bug(
         "a rollout ignores its selector", "D2",
-        replacing(Remote, _selectors=lambda _: {}), Deploy("v1", to="m1", batch=1),
+        replacing(named(Remote)._selectors, lambda _: {}), Deploy("v1", to="m1", batch=1),
     ),
     _bug(
         "failures do not stop a rollout", "D3",
-        replacing(Batches, _stop_if_too_many=nothing), Deploy("v1-broken", batch=1),
+        replacing(named(Batches)._stop_if_too_many, nothing), Deploy("v1-broken", batch=1),
     ),
     _bug(
         "receipts call every member right", "D4",
-        replacing(last_runs, judge=lambda *_: Verdict("handled", is_right=True)),
+        replacing_globals(last_runs, judge=lambda *_: Verdict("handled", is_right=True)),
         *_RETAIN, Join("m3", handler="none"),
     ),
     _bug(
         "no notification is queued", "D5",
-        replacing(Notifier, _add=nothing), Deploy("v1", batch=1), Incident("m1", "kill", 46),
+        replacing(named(Notifier)._add, nothing), Deploy("v1", batch=1), Incident("m1", "kill", 46),
     ),
     _bug(
         "a handler is not told what it missed during a rotation", "D11",
-        replacing(EventReader, _lose=nothing),
+        replacing(named(EventReader)._lose, nothing),
         Stop("m1"), Wait(6), Deploy("v1"), AwaitCommands(), Rotate(),
     ),
     _bug(
         "a rollout finishes in spite of a failure", "D12",
-        replacing(batches, BAD=frozenset()), FailOnce("m1"), Deploy("v1", retain=True, batch=1),
+        replacing_globals(batches, BAD=frozenset()), FailOnce("m1"), Deploy("v1", retain=True, batch=1),
     ),
     _bug(
         "a rollout leaves no event for away members", "D13",
-        replacing(Batches, _address_away=lambda _: iter(())),
+        replacing(named(Batches)._address_away, lambda _: iter(())),
         Wait(15), Stop("m1"), Wait(6), Deploy("v1", batch=1), AwaitCommands(),
     ),
     _bug(
         "a member need not return after its turn", "D14",
-        replacing(turn, judge=lambda seen, want: judge(seen, want._replace(must_return=False))),
+        replacing_globals(turn, judge=lambda seen, want: judge(seen, want._replace(must_return=False))),
         Deploy("v1", batch=1, healthy=3), AwaitRun("m1"), Stop("m1"), AwaitCommands(),
     ),
     _bug(
         "earlier batches stay passed", "D15",
-        replacing(Turn, see_again=nothing), Deploy("v1-later", batch=1, healthy=3),
+        replacing(named(Turn).see_again, nothing), Deploy("v1-later", batch=1, healthy=3),
     ),
     _bug(
         "a unit check only asks whether it is active", "D15",
-        replacing(software, is_critical=lambda unit: not unit.is_active),
+        replacing_globals(software, is_critical=lambda unit: not unit.is_active),
         CheckUnits(), Deploy("v1-crashes", batch=3, healthy=3),
     ),
     _bug(
         "a unit check holds old crashes against a good version", "D1",
-        replacing(software.Software, _unit=_first_unit),
+        replacing(named(software.Software)._unit, _first_unit),
         CheckUnits(), Deploy("v1-crashes", batch=1, healthy=3), AwaitCommands(), Wait(6),
         Deploy("v2", batch=1, healthy=3),
     ),
     _bug(
         "handlers are not told of retained events", "E9",
-        replacing(Keeper, recheck=nothing), Retag("m1", "api"), Wait(6), *_RETAIN, Retag("m1", "web"),
+        replacing(named(Keeper).recheck, nothing), Retag("m1", "api"), Wait(6), *_RETAIN, Retag("m1", "web"),
     ),
     _bug(
         "a restart forgets which retained event has run", "E10",
-        replacing(RunJournal, record_for=lambda *_: RunRecord(RunTable(), "", UNKNOWN)),
+        replacing(named(RunJournal).record_for, lambda *_: RunRecord(RunTable(), "", UNKNOWN)),
         *_RETAIN, Stop("m1"),
     ),
     _bug(
         "stored retained events are not loaded", "E11",
-        replacing(Keeper, _take_line=nothing), *_RETAIN, Kill("m0"), Kill("m1"), Kill("m2"),
+        replacing(named(Keeper)._take_line, nothing), *_RETAIN, Kill("m0"), Kill("m1"), Kill("m2"),
     ),
     _bug(
         "tombstones of retained events are not passed on", "E12",
-        replacing(Table, missing_from=lambda self, _known: tuple(self.events())),
+        replacing(named(Table).missing_from, lambda self, _known: tuple(self.events())),
         *_RETAIN, Stop("m1"), Forget("m0", "web"),
     ),
     _bug(
         "a retained event selects every member", "E13",
-        replacing(keeper, selects=lambda *_: True), *_RETAIN, Join("m3", app="api"),
+        replacing_globals(keeper, selects=lambda *_: True), *_RETAIN, Join("m3", app="api"),
     ),
     _bug(
         "plain handlers get retained events", "E13",
-        replacing(HandlerOptions, latest=property(lambda options: options.names)),
+        replacing(named(HandlerOptions).latest, property(lambda options: options.names)),
         *_RETAIN, Join("m3", handler="user"),
     ),
 )  # fmt: skip

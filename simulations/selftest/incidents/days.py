@@ -14,6 +14,7 @@ from unittest.mock import patch
 
 from gossip.swim.detection.stall_clock import LocalClock
 from simulations.selftest.incidents.record import DAY
+from simulations.world.hooks import named, replaced
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -53,7 +54,7 @@ def _no_stalls() -> Iterator[None]:
     """
     enter = LocalClock.enter
     with (
-        patch.object(LocalClock, "enter", lambda clock, now, _due: enter(clock, now, None)),
+        replaced(named(LocalClock).enter, lambda clock, now, _due: enter(clock, now, None)),
         patch("gossip.driver.stalls.MIN_LATE", inf),
         patch("agent.monitoring.incidents.tracker.Tracker._add_stall", lambda *_: None),
     ):

@@ -14,6 +14,7 @@ from simulations.campaign.stories.story import Act, Story
 from simulations.selftest.planted.experiments import CALM
 from simulations.selftest.planted.hunt import Planted
 from simulations.selftest.planted.mistakes import nothing, replacing
+from simulations.world.hooks import named
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -103,23 +104,23 @@ def _bug(name: str, rule: str, plant: Callable[[ExitStack], None], story: Story)
 STORY_BUGS = (
     _bug(
         "a dialed newcomer does not skip the past", "E15",
-        replacing(Past, merge=_replays_if_dialed), DIALED,
+        replacing(named(Past).merge, _replays_if_dialed), DIALED,
     ),
     _bug(
         "the beginning of a run is not synced", "E16",
-        replacing(Syncs, request=nothing), AFTER_A_RUN,
+        replacing(named(Syncs).request, nothing), AFTER_A_RUN,
     ),
-    _bug("an event is not synced", "E17", replacing(Syncs, request=nothing), ALONE_WITH_IT),
+    _bug("an event is not synced", "E17", replacing(named(Syncs).request, nothing), ALONE_WITH_IT),
     _bug(
         "an event is confirmed before its sync", "E17",
-        replacing(Syncs, wait=_does_not_wait), WITHIN_A_SYNC,
+        replacing(named(Syncs).wait, _does_not_wait), WITHIN_A_SYNC,
     ),
     _bug(
         "a seed without files counts from its first contact", "E17",
-        replacing(Past, merge=_counts_from_contact), SEED_RETURNS,
+        replacing(named(Past).merge, _counts_from_contact), SEED_RETURNS,
     ),
     _bug(
         "an unanswered leave is undone", "S25",
-        replacing(Upkeep, _ping_leavers=_takes_silence_for_an_answer), OUTAGE,
+        replacing(named(Upkeep)._ping_leavers, _takes_silence_for_an_answer), OUTAGE,  # noqa: SLF001
     ),
 )  # fmt: skip

@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from dataclasses import replace
 from http.client import HTTPMessage
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, override
 from unittest.mock import patch
 from urllib.parse import urlencode
 
@@ -149,6 +149,7 @@ class _Client(Client):
         self._sites = sites
         self._name = name
 
+    @override
     def request(
         self,
         method: str,

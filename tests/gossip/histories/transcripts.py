@@ -20,8 +20,8 @@ from gossip.events import UserEvent
 from gossip.swim.members import Status
 from gossip.wire.describe import describe_packet, describe_stream
 from simulations.world.disk import Disk
+from simulations.world.hooks import call_before, named
 from simulations.world.trace import Trace
-from simulations.world.watch import call_before
 from simulations.world.world import World
 from tests import ROOT
 
@@ -60,7 +60,7 @@ class Stage(World):
         self.shows_messages = True
         self.shown = set()  # the messages whose copies are left out
         self.lists = {}  # the statuses at each member, as last shown
-        call_before(self.trace, "add", self.on_trace)
+        call_before(named(self.trace).add, self.on_trace)
 
     # Steps
 
@@ -96,7 +96,7 @@ class Stage(World):
     def start(self, name):
         self.lists[name] = {name: "alive"}
         host = self.add(name, disk=Disk())
-        call_before(host.node, "receive_packet", partial(self.on_packet, host))
+        call_before(named(host.node).receive_packet, partial(self.on_packet, host))
         return host
 
     def form_pool(self, names):
@@ -132,8 +132,10 @@ class Stage(World):
 
     def opened(self, exchange):
         host, peer = self.owner_of(exchange), self.by_address[exchange.address]
-        call_before(exchange, "receive_data", partial(self.on_stream, peer, host))
-        call_before(exchange, "refuse", lambda _now: self.write_once(host, "==x", peer, "connect"))
+        call_before(named(exchange).receive_data, partial(self.on_stream, peer, host))
+        call_before(
+            named(exchange).refuse, lambda _now: self.write_once(host, "==x", peer, "connect")
+        )
 
     def owner_of(self, exchange):
         connections = (one for host in self.hosts.values() for one in host.connections)

@@ -1,12 +1,15 @@
 """The recorder finds secrets by ``Class.field``, so a rename could put one into a record in silence."""
 
 import ast
+import inspect
 import re
 from functools import cache
 
 import pytest
 
+from gossip.recording.recorder import Recorder
 from tests import ROOT
+from tests.support.rigs import STRANGER, NodeRig
 
 PLACE = re.compile(r"_?[A-Z]\w*\.\w+")
 CORE = ("wire", "swim", "serf", "events.py", "config.py")
@@ -64,3 +67,28 @@ def test_every_name_that_the_recorder_uses_exists():
 @pytest.mark.parametrize("place", ["Config.secret_keys", "Settings.keys"])
 def test_a_renamed_field_or_class_is_found(place):
     assert missing(places_in(f"KEYS = {{'Config.keys', {place!r}}}")) == [place]
+
+
+def test_each_tap_of_the_recorder_shadows_a_method():
+    """A tap under a former name would never be called, and records would lack its steps."""
+    rig = NodeRig()
+    node, membership = rig.node, rig.node.membership
+    untapped = node.accept(STRANGER, rig.now)
+    parts = (
+        node,
+        node.receipts,
+        node.journal,
+        membership,
+        membership.sender,
+        membership.packet_codec,
+    )
+    fields = {type(part): set(vars(part)) for part in (*parts, untapped, untapped.reader)}
+
+    Recorder(1 << 20).attach(node, rig.now)
+    exchange = node.accept(STRANGER, rig.now)
+
+    for part in (*parts, exchange, exchange.reader):
+        taps = vars(part).keys() - fields[type(part)]
+        methods = dict(inspect.getmembers(type(part), inspect.isfunction))
+        assert taps
+        assert taps <= methods.keys()

@@ -1,3 +1,4 @@
+# ruff: noqa: SLF001 - many of the replaced methods are private
 """A planted bug for each promise about data directories, with a story that shows it."""
 
 from __future__ import annotations
@@ -26,7 +27,8 @@ from simulations.selftest.deployments.moves.steps import (
 from simulations.selftest.deployments.moves.story import Story, play
 from simulations.selftest.planted import Planted
 from simulations.selftest.planted.experiments import CALM
-from simulations.selftest.planted.mistakes import nothing, replacing
+from simulations.selftest.planted.mistakes import nothing, replacing, replacing_globals
+from simulations.world.hooks import named
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -54,29 +56,29 @@ _REBUILD_SEED = (
 MOVE_BUGS = (
     _bug(
         "a member does not notice its move", "D6",
-        replacing(directory, compare=lambda *_: Change()), Deploy("s0", "v1"), Move("s2"),
+        replacing_globals(directory, compare=lambda *_: Change()), Deploy("s0", "v1"), Move("s2"),
     ),
     _bug(
         "a restart loses the events that are aside", "D7",
-        replacing(Aside, _take_line=nothing),
+        replacing(named(Aside)._take_line, nothing),
         Deploy("p0", "v1"), ChangeKey("prod"), Calm(), PowerCut("p1"),
     ),
     _bug(
         "receipts overlook an undone deployment", "D8",
-        replacing(last_runs, undone_run=nothing), *_REBUILD_SEED, Deploy("p0", "v2", retain=False),
+        replacing_globals(last_runs, undone_run=nothing), *_REBUILD_SEED, Deploy("p0", "v2", retain=False),
     ),
     _bug(
         "Lamport times decide between two histories", "D9",
-        replacing(keeper, interleaved=lambda _ours, theirs: theirs),
+        replacing_globals(keeper, interleaved=lambda _ours, theirs: theirs),
         *_REBUILD_SEED, Deploy("p0", "v2"),
     ),
     _bug(
         "every restart counts as a move", "D10",
-        replacing(directory, compare=lambda *_: Change(move="planted")),
+        replacing_globals(directory, compare=lambda *_: Change(move="planted")),
         Deploy("p0", "v1"), PowerCut("p0"), PowerCut("p1"),
     ),
     _bug(
         "a handler is not told that its log was set aside", "D11",
-        replacing(EventReader, _lose=nothing), Stop("p1"), Fire("p0", "job"), ChangeKey("prod"),
+        replacing(named(EventReader)._lose, nothing), Stop("p1"), Fire("p0", "job"), ChangeKey("prod"),
     ),
 )  # fmt: skip

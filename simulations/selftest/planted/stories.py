@@ -54,6 +54,11 @@ async def _does_not_wait(*_syncs: Syncs, **_options: float) -> None:
     pass
 
 
+def _never_syncs(stack: ExitStack) -> None:
+    replacing(named(Syncs).request, nothing)(stack)
+    replacing(named(Syncs).after, nothing)(stack)
+
+
 _PAIR = (Act("start", "a"), Act("start", "b"), Act("join", "b", "a", then=3))
 _CROWD = [f"x{number}" for number in range(20)]
 
@@ -106,11 +111,8 @@ STORY_BUGS = (
         "a dialed newcomer does not skip the past", "E15",
         replacing(named(Past).merge, _replays_if_dialed), DIALED,
     ),
-    _bug(
-        "the beginning of a run is not synced", "E16",
-        replacing(named(Syncs).request, nothing), AFTER_A_RUN,
-    ),
-    _bug("an event is not synced", "E17", replacing(named(Syncs).request, nothing), ALONE_WITH_IT),
+    _bug("the beginning of a run is not synced", "E16", _never_syncs, AFTER_A_RUN),
+    _bug("an event is not synced", "E17", _never_syncs, ALONE_WITH_IT),
     _bug(
         "an event is confirmed before its sync", "E17",
         replacing(named(Syncs).wait, _does_not_wait), WITHIN_A_SYNC,

@@ -182,8 +182,8 @@ class Internals:
 
     @property
     def expects_news_of_awaited(self) -> bool:
-        """Whether a running fetch may show that an `awaited` peer has left while this one was down."""
-        return self._failures.is_fetching() and bool(self._failures.awaited)
+        """Whether a running fetch may show that a peer, `awaited` since a crash, has left meanwhile."""
+        return self.follows_crash and self._failures.is_fetching() and bool(self._failures.awaited)
 
     async def wait_for_news_of_awaited(self, seconds: float = inf) -> None:
         """Wait a while if it `expects_news_of_awaited`. Call `wait_for_failures` first."""
@@ -209,6 +209,11 @@ class Internals:
     def has_former_pool(self) -> bool:
         """Whether it left a pool before this start, and has met none since."""
         return self._failures.has_former_pool
+
+    @property
+    def follows_crash(self) -> bool:
+        """Whether the previous start left a snapshot, and did not close it."""
+        return self._failures.follows_crash
 
     def awaited(self) -> list[str]:
         """Return the peers of the previous start that are neither back nor presumed failed yet."""

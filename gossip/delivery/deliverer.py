@@ -3,7 +3,7 @@
     fire --> wait for a slow seed --> wait for old failures --> collect receipts --> judge
 
 The waits come after the fire, which so keeps its place in the order of events. Each takes at most
-half of the time that is left. After a restart, the old failures also show which awaited peers have
+half of the time that is left. After a crash, the old failures also show which awaited peers have
 left meanwhile.
 
 `gossip/roster/` decides whom to ask, and `gossip.joining.isolation` whether a member that has met

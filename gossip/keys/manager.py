@@ -93,7 +93,7 @@ class KeyManager:
         at a time, because two can remove each other's keys.
 
         A member that the pool has suspected since before this one joined stops the rotation, also
-        with `ignore_failed`, because it may still run. After a restart with ``snapshot``, a former peer
+        with `ignore_failed`, because it may still run. After a crash with ``snapshot``, a former peer
         of which there is no news yet stops it like a failed member.
 
         Args:

@@ -31,9 +31,10 @@ The agent and the library differ only in the inputs:
 * A library member may live for less than a second, so it asks nobody (`own_roster`). The member that
   sent the join's state vouches for every suspect. One that was forced to leave just before the join
   therefore counts until a push/pull brings that news, which is the safe side.
-* A library member excuses a former peer that the join's state lists as left. Serf and Consul tell no
-  more than that, and a short job would never outlast the wait. An agent awaits that peer too, since
-  the report may be from before its last return.
+* A library member awaits peers only after a crash or a power cut. A short job never outlasts the wait,
+  so a peer that the pool has forgotten would fail every one of its runs.
+* Even then it excuses a former peer that the join's state lists as left. Serf and Consul tell no more
+  than that. An agent awaits that peer too, since the report may be from before its last return.
 * Only a worker has siblings, whose ports show it that they have ended.
 """
 
@@ -82,7 +83,9 @@ def own_roster(cluster: Pool, ended_at_firing: set[str] | None = None) -> Roster
         ended = cluster.internals.ended_siblings()
     else:
         ended = ended_at_firing | _ended_before_join(cluster)
-    excused = {name for name in cluster.internals.awaited() if cluster.leave_announced(name)}
+    excused = set(cluster.internals.awaited())
+    if cluster.internals.follows_crash:
+        excused = set(filter(cluster.leave_announced, excused))
     return Roster(cluster, remaining_suspects(cluster), ended=ended, excused=excused)
 
 

@@ -1,4 +1,4 @@
-"""A member that restarts from its snapshot counts the former peers of which it has no news."""
+"""After a crash, a member with a snapshot counts the former peers of which it has no news."""
 
 import asyncio
 
@@ -30,19 +30,35 @@ def start_job(pool, tmp_path):
     return start
 
 
-async def cut_the_power(pool):
-    """Kill all members at once, and start the seed again, which remembers nobody."""
-    await pool.settle()
-    for name in pool.members:
-        await pool.machine(name).kill()
-    await pool.start("seed", settings=KEYED, seeds=[])
+@pytest.fixture
+def crash_job(pool, tmp_path):
+    async def crash():
+        """A simulated kill runs the code that closes the snapshot, so its writes are undone."""
+        await pool.settle()
+        written = (tmp_path / "snapshot").read_bytes()
+        await pool.machine("job").kill()
+        (tmp_path / "snapshot").write_bytes(written)
+
+    return crash
 
 
 @pytest.fixture
-async def db_stays_off(pool, start_job):
+def cut_the_power(pool, crash_job):
+    async def cut():
+        """Kill all members, and start the seed again, which remembers nobody."""
+        await crash_job()
+        for name in pool.members:
+            await pool.machine(name).kill()
+        await pool.start("seed", settings=KEYED, seeds=[])
+
+    return cut
+
+
+@pytest.fixture
+async def db_stays_off(pool, start_job, cut_the_power):
     await pool.start("db", settings=KEYED)
     await start_job()
-    await cut_the_power(pool)
+    await cut_the_power()
     await start_job()
 
 
@@ -84,11 +100,13 @@ async def test_an_awaited_peer_no_longer_counts_once_it_is_forced_to_leave(pool,
     assert await deliver(pool) == COMPLETE
 
 
-async def test_a_peer_that_is_back_under_another_name_is_not_awaited(pool, start_job):
+async def test_a_peer_that_is_back_under_another_name_is_not_awaited(
+    pool, start_job, cut_the_power
+):
     settings = KEYED | {"tags": {"id": "7"}}
     await pool.start("db", settings=settings)
     await start_job()
-    await cut_the_power(pool)
+    await cut_the_power()
     await pool.start("renamed", settings=settings)
     await start_job()
 
@@ -97,11 +115,12 @@ async def test_a_peer_that_is_back_under_another_name_is_not_awaited(pool, start
 
 @pytest.mark.parametrize("pause", [0, 600])
 @pytest.mark.parametrize("end", ["leaves", "is removed", "is pruned"])
-async def test_a_peer_that_went_between_two_runs_fails_no_delivery(pool, start_job, end, pause):
+async def test_a_peer_that_went_between_two_runs_fails_no_delivery(
+    pool, start_job, crash_job, end, pause
+):
     await pool.start("db", settings=KEYED)
     await start_job()
-    await pool.settle()
-    await pool.machine("job").kill()
+    await crash_job()
     if end == "leaves":
         await pool.call("db", "close")
     else:
@@ -115,13 +134,12 @@ async def test_a_peer_that_went_between_two_runs_fails_no_delivery(pool, start_j
 
 
 async def test_a_peer_that_has_left_is_not_awaited_if_the_seed_shares_no_failures(
-    pool, start_job, monkeypatch
+    pool, start_job, crash_job, monkeypatch
 ):
     monkeypatch.setattr(SharedFailures, "_can_ask", lambda *_: False)  # as with Serf and Consul
     await pool.start("db", settings=KEYED)
     await start_job()
-    await pool.settle()
-    await pool.machine("job").kill()
+    await crash_job()
     await pool.call("db", "close")
     await asyncio.sleep(600)
     await start_job()
@@ -142,21 +160,33 @@ async def test_a_job_that_has_left_awaits_nobody(pool, start_job):
     assert await deliver(pool) == COMPLETE
 
 
-async def test_a_worker_awaits_no_sibling_that_has_ended(pool, start_job):
+@pytest.mark.usefixtures("db_stays_off")
+async def test_a_job_that_has_closed_without_a_leave_awaits_nobody(pool, start_job):
+    """Its runs are shorter than the wait, so a peer that is gone for good would fail each of them."""
+    assert (await deliver(pool))[0] == NOT_BACK
+    await pool.machine("job").kill()  # closes the snapshot
+    await start_job()
+
+    assert pool["job"].internals.awaited() == ["db"]
+    assert await deliver(pool) == COMPLETE
+
+
+async def test_a_worker_awaits_no_sibling_that_has_ended(pool, start_job, cut_the_power):
     worker = {"settings": KEYED | {"bind": HOST}, "workers": Workers(PORTS)}
     await start_job(**worker)
     await pool.start("sibling", **worker)
-    await cut_the_power(pool)
+    await cut_the_power()
     await start_job(**worker)
 
     assert await deliver(pool) == COMPLETE
 
 
-async def test_a_close_ends_the_wait_for_news_with_a_result(pool, start_job, monkeypatch):
+async def test_a_close_ends_the_wait_for_news_with_a_result(
+    pool, start_job, crash_job, monkeypatch
+):
     await pool.start("db", settings=KEYED)
     await start_job()
-    await pool.settle()
-    await pool.machine("job").kill()
+    await crash_job()
     await pool.call("db", "close")
     monkeypatch.setattr(SharedFailures, "_fetched", lambda *_: None)
     await start_job()

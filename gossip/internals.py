@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from gossip.datadir.directory import Directory
 from gossip.events import Member, MemberStatus, UserEvent
-from gossip.retained.keeper import Keeper
+from gossip.retained.retained_events import RetainedEvents
 from gossip.serf.status.awaited import PRESUMED, RETURN_TIMEOUT
 from gossip.serf.status.members import describe_member
 from gossip.serf.tags import is_worker
@@ -83,7 +83,7 @@ class Internals:
         reports: what members say about their runs, services and checks.
         last_events: hands the member's last events over at its close.
         ended_siblings: returns the workers of this host whose process is known to have ended.
-        keeper: keeps the retained events.
+        retained_events: keeps the retained events.
         directory: knows whose the files are. The agent adds its own before the start.
         detours: counts the probes that were answered only through a relay or over TCP.
         failure_fetch: tells what a running fetch of old failures may bring; see `_Fetch`.
@@ -115,8 +115,8 @@ class Internals:
         self.is_log_failing = is_log_failing
         self.ended_siblings = ended_siblings
         retained = files.event_log and Path(f"{files.event_log}.retained")
-        self.keeper = Keeper(pool, self._capable, reports, retained, stats)
-        self.directory = Directory(pool, self.keeper, files)
+        self.retained_events = RetainedEvents(pool, self._capable, reports, retained, stats)
+        self.directory = Directory(pool, self.retained_events, files)
         self.detours = Changes(self._count_detours)
         self.failure_fetch = Changes(self._fetch_state)
 

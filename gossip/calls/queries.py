@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Self
 
 from gossip.arguments import checked_text
 from gossip.calls.running import Caller, NoThreadError, Run, is_cancelled
-from gossip.delivery.slips import warn_if_generator
+from gossip.delivery.argument_warnings import warn_if_generator
 from gossip.errors import GossipError, LimitError
 from gossip.events import QueryAck, QueryAnswer, QueryReceived, QueryReply
 from gossip.serf.queries.incoming import INTERNAL_PREFIX

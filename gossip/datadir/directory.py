@@ -46,7 +46,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from gossip.joining.retry import Joiner
-    from gossip.retained.keeper import Keeper
+    from gossip.retained.retained_events import RetainedEvents
     from gossip.serf.node import Node
     from gossip.view.insight import PoolInsight
     from gossip.wire.address import Address
@@ -91,7 +91,7 @@ class Directory:
         was_encrypted: the record says that the last start had a key.
     """
 
-    def __init__(self, cluster: PoolInsight, keeper: Keeper, files: Files) -> None:
+    def __init__(self, cluster: PoolInsight, retained_events: RetainedEvents, files: Files) -> None:
         self.files = files
         self.node_id = ""
         self.datacenter = ""
@@ -102,7 +102,7 @@ class Directory:
         self._keys: tuple[str, ...] = ()  # the fingerprints of the keys in use
         self._configured: tuple[str, ...] = ()  # those of this start, which the record may lack
         self._cluster = cluster
-        self._keeper = keeper
+        self._retained_events = retained_events
         self._owner = Owner(cluster.config.name)
         self._stored: list[Owner] = []
         self._change = Change()
@@ -230,12 +230,12 @@ class Directory:
             log.warning(text, reason, Value(",".join(map(str, renamed))))
 
     async def claim(self) -> None:
-        """Replace the record. The keeper must be open, and the handlers must not be yet."""
-        self._had_retained = bool(self._keeper.table.digest)
+        """Replace the record. The retained events must be open, and the handlers must not be yet."""
+        self._had_retained = bool(self._retained_events.table.digest)
         self._may_save = True
         if self._change.move:
             self._previous = None
-            self._may_save = await self._keeper.set_aside(self._change.move)
+            self._may_save = await self._retained_events.set_aside(self._change.move)
         self._update(self._owner)
         if any(self._change):  # a first start does not wait for the disk
             await self._file.written()
@@ -323,7 +323,7 @@ class Directory:
 
     async def _set_retained_aside(self) -> None:
         reason = "it has no gossip key, and all of its join addresses are new"
-        self._may_save = await self._keeper.set_aside(reason, with_runs=False)
+        self._may_save = await self._retained_events.set_aside(reason, with_runs=False)
         self._update(self._owner)
 
     def _update(self, owner: Owner) -> None:

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from collections import Counter
     from collections.abc import Callable
 
-    from gossip.system.neighbors import Neighbors
+    from gossip.system.arp_resolver import ArpResolver
     from gossip.wire.address import Address
 
 __all__ = ["Unresolved"]
@@ -66,12 +66,12 @@ class Unresolved:
     def __init__(
         self,
         sock: socket.socket,
-        neighbors: Neighbors,
+        resolver: ArpResolver,
         send: Callable[[list[tuple[bytes, Address]]], None],
         stats: Counter[str],
     ) -> None:
         self._socket = sock
-        self._neighbors = neighbors
+        self._resolver = resolver
         self._send = send
         self._stats = stats
         self._loop = asyncio.get_running_loop()
@@ -89,7 +89,7 @@ class Unresolved:
             if self._room > 0:
                 return False
             self._room = self._limit - queued_bytes(self._socket)
-            if self._room > 0 or self._neighbors.resolve(address):
+            if self._room > 0 or self._resolver.resolve(address):
                 return False
             self._queues[address] = _Queue(deque(), self._check_later(address, FIRST_CHECK_DELAY))
         self._queues[address].packets.append((data, self._loop.time() + HOLD_TIMEOUT))
@@ -115,7 +115,7 @@ class Unresolved:
             self._drop_oldest(queue)
         if not queue.packets:
             del self._queues[address]
-        elif self._neighbors.resolve(address):
+        elif self._resolver.resolve(address):
             self._send(self._take(address))
         else:
             queue.timer = self._check_later(address, min(2 * delay, MAX_CHECK_DELAY))

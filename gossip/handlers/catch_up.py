@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from gossip.consul_events import FiredEvent, Service
     from gossip.handlers.record import RunRecord
     from gossip.handlers.runner import Runner
-    from gossip.retained.keeper import Keeper
+    from gossip.retained.retained_events import RetainedEvents
     from gossip.view.view import PoolView
     from gossip.wire.receipt import Receipt
     from gossip.wire.retained import RetainedEvent
@@ -30,12 +30,12 @@ class CatchUp:
     def __init__(
         self,
         cluster: PoolView,
-        keeper: Keeper,
+        retained_events: RetainedEvents,
         runner: Runner,
         record: RunRecord,
         services: Callable[[], Iterable[Service]],
     ) -> None:
-        self.keeper = keeper
+        self.retained_events = retained_events
         self._cluster = cluster
         self._record = record
         self._runner = runner
@@ -44,11 +44,13 @@ class CatchUp:
 
     def due(self, position: int) -> list[Taken]:
         """Return the events that the handler should run now, oldest first."""
-        circumstances = self.keeper.version, self._runner.options.latest
+        circumstances = self.retained_events.version, self._runner.options.latest
         if circumstances == self._checked:
             return []
         lacking = filter(None, map(self.lacks, self._runner.options.latest))
-        events = sorted(filter(self.keeper.is_offered, lacking), key=lambda event: event.rank)
+        events = sorted(
+            filter(self.retained_events.is_offered, lacking), key=lambda event: event.rank
+        )
         if not events:
             self._checked = circumstances
         return [_taken(event, position) for event in events]
@@ -57,10 +59,12 @@ class CatchUp:
         """Return the retained event of a name, if the handler has yet to finish it."""
         if name not in self._runner.options.latest:
             return None
-        event = self.keeper.newest(name, self._services())
+        event = self.retained_events.newest(name, self._services())
         if event is None:
             return None
-        first = self.keeper.unlifted(event)  # a lift must not undo what has followed the event
+        first = self.retained_events.unlifted(
+            event
+        )  # a lift must not undo what has followed the event
         is_owed = self._record.owes(
             first, self._runner.options, self._cluster.node.event_clock.time
         )
@@ -68,7 +72,7 @@ class CatchUp:
 
     def rival_of(self, event: FiredEvent) -> RetainedEvent | None:
         """Return the retained event for this member, if it is another one and outranks this."""
-        held = self.keeper.newest(event.name, self._services())
+        held = self.retained_events.newest(event.name, self._services())
         rank = rank_of(event)
         if held is None or held.rank <= rank or rank[1] in {held.id, *part_ids(held.id)}:
             return None
@@ -78,7 +82,9 @@ class CatchUp:
         """Return the outcome of a logged event, if it has already run as the retained one."""
         if event.name not in self._runner.options.latest:
             return None
-        may_be_part = event.node_filter and event.rollout is None and self.keeper.table.digest
+        may_be_part = (
+            event.node_filter and event.rollout is None and self.retained_events.table.digest
+        )
         return self._record.outcome_as_retained(event, may_be_part=bool(may_be_part))
 
 

@@ -48,7 +48,7 @@ if TYPE_CHECKING:
     from gossip.handlers.journal import RunJournal
     from gossip.handlers.runner import Runner
     from gossip.handlers.selection import Accepts, Taken
-    from gossip.retained.keeper import Keeper
+    from gossip.retained.retained_events import RetainedEvents
     from gossip.serf.event_log.latest import Rank
     from gossip.view.view import PoolView
     from gossip.wire.receipt import Receipt
@@ -82,7 +82,7 @@ class EventReader:
     """The events of one runner's handler, until `close`.
 
     A new reader starts at position `first`. One with a saved state resumes there.
-    `accepts` is as for `Selection`, and `keeper` and `services` are as for `CatchUp`.
+    `accepts` is as for `Selection`, and `retained_events` and `services` are as for `CatchUp`.
 
     Attributes:
         wake: set when the log has new entries, and after an edit.
@@ -97,7 +97,7 @@ class EventReader:
         first: int,
         *,
         journal: RunJournal,
-        keeper: Keeper,
+        retained_events: RetainedEvents,
         services: Callable[[], Iterable[Service]],
         accepts: Accepts | None = None,
     ) -> None:
@@ -108,7 +108,7 @@ class EventReader:
         self._runner = runner
         self._record = journal.record_for(file)
         self._record.resume(runner.options)
-        self._catch_up = CatchUp(cluster, keeper, runner, self._record, services)
+        self._catch_up = CatchUp(cluster, retained_events, runner, self._record, services)
         self._backlog = Backlog(
             cluster,
             runner,
@@ -134,7 +134,7 @@ class EventReader:
         if self._run_state is RunState.IDLE:
             self._save(0.0)
         self._feed.listen(self.wake)
-        keeper.listeners.append(self.wake)
+        retained_events.listeners.append(self.wake)
         journal.readers.append(self)
         runner.on_edit.append(self._follow_edit)
 
@@ -147,7 +147,7 @@ class EventReader:
         self._feed.unlisten(self.wake)
         if self in self._journal.readers:
             self._journal.readers.remove(self)
-            self._catch_up.keeper.listeners.remove(self.wake)
+            self._catch_up.retained_events.listeners.remove(self.wake)
         self._reporter.close()
         self.stop_at_end()
         if (saved := self._file.state) is None:
@@ -248,7 +248,7 @@ class EventReader:
         return await self._take_retained() if may_skip and past_losses else None
 
     async def _take_retained(self) -> Taken | None:
-        if self._runner.options.latest and self._catch_up.keeper.table.digest:
+        if self._runner.options.latest and self._catch_up.retained_events.table.digest:
             await self._runner.wait_for_predecessors()  # their last runs may leave nothing to do
         due = self._catch_up.due(self._backlog.position)
         return next((one for one in due if not self._backlog.has_waiting(one.event.name)), None)
@@ -369,7 +369,7 @@ class EventReader:
         self._reporter.note_not_started(events[expired:], error.reason)
         self._put_back(events[expired:])
         self._reporter.note_outcome(events[:expired], failure(f"{NEVER_STARTED}: {error.reason}"))
-        self._catch_up.keeper.recheck()  # other handlers may have taken the attempt for a run
+        self._catch_up.retained_events.recheck()  # other handlers may have taken the attempt for a run
         if expired < len(events):
             await self._runner.pause(left[expired])
         elif self.missed and (self._runner.options.idempotent or not events):
@@ -489,7 +489,7 @@ class EventReader:
             key=self._record.key,
             ran=self._record.ran,
             catch_ups=self._catch_ups,
-            moves=self._catch_up.keeper.aside.moves,
+            moves=self._catch_up.retained_events.aside.moves,
         )
 
     def _resume(self, saved: ReaderState) -> None:

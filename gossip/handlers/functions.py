@@ -24,7 +24,7 @@ from gossip.consul_events import (
     has_service,
     select_event,
 )
-from gossip.delivery.slips import warn_if_generator
+from gossip.delivery.argument_warnings import warn_if_generator
 from gossip.errors import WireError
 from gossip.handlers.cursors import ProgressFiles
 from gossip.handlers.event_reader import EventReader
@@ -46,7 +46,7 @@ if TYPE_CHECKING:
     from gossip.events import UserEvent
     from gossip.handlers.cursors import ProgressFile
     from gossip.handlers.event_reader import Begin
-    from gossip.retained.keeper import Keeper
+    from gossip.retained.retained_events import RetainedEvents
     from gossip.system.exits import ExitWait
     from gossip.view.view import PoolView
     from gossip.wire.report import Question, Report
@@ -86,7 +86,7 @@ class EventHandlers:
     def __init__(
         self,
         cluster: PoolView,
-        keeper: Keeper,
+        retained_events: RetainedEvents,
         folder: Path | None,
         is_leaving: Callable[[], bool],
         stats: Counter[str],
@@ -96,10 +96,10 @@ class EventHandlers:
         self._stats = stats
         self._exit_wait = exit_wait
         self._cluster = cluster
-        self._keeper = keeper
+        self._retained_events = retained_events
         self._is_leaving = is_leaving
         self._files = ProgressFiles(folder.parent, folder.name) if folder else ProgressFiles(None)
-        self._journal = RunJournal(cluster, folder, keeper.aside)
+        self._journal = RunJournal(cluster, folder, retained_events.aside)
         self._is_reconciled = False
         self._ids = KnownIds(cluster.feed)
         self._handlers: dict[str, _Handler] = {}
@@ -119,7 +119,7 @@ class EventHandlers:
         warn_if_generator("on_missed", given.name, given.on_missed)
         if handler := self._handlers.get(given.name):
             handler.replace(given, services)
-            self._keeper.recheck()
+            self._retained_events.recheck()
         else:
             node = self._cluster.config.name
             self._handlers[given.name] = _Handler(
@@ -135,7 +135,7 @@ class EventHandlers:
         """Start the new handlers in the cluster's context, so that simulated faults reach them."""
         if not self._is_reconciled:
             self._is_reconciled = True
-            has_retained = bool(self._keeper.table.digest)
+            has_retained = bool(self._retained_events.table.digest)
             self._journal.reconcile(
                 self._files.others(()), has_retained=has_retained, is_copy=is_copy
             )
@@ -155,7 +155,7 @@ class EventHandlers:
             runner,
             first,
             journal=self._journal,
-            keeper=self._keeper,
+            retained_events=self._retained_events,
             services=lambda: handler.services,
             accepts=handler.accepts,
         )

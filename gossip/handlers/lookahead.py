@@ -4,7 +4,7 @@ The reader still takes events in the log's order. It skips one if a newer one is
 or was there before a restart. An event that is put back is judged again, so it can be overtaken.
 
 A late event is also skipped for a newer retained one. It may come from another history, whose Lamport
-times only the keeper can put in order; see `gossip.retained.histories`.
+times only `RetainedEvents` can put in order; see `gossip.retained.histories`.
 
 An event is *late* if it arrives over a second after its firing, by the two machines' clocks. The member
 may be catching up, so the event waits 0.5 s for a newer one, or about 3 s in all while newer ones keep
@@ -89,7 +89,7 @@ class Lookahead:
         if is_late and waited < MAX_SETTLE and now < deadline and taken.position > self._settled:
             self._settled, self._deadline = taken.position, deadline
             await asyncio.sleep(SETTLE)
-            await self._catch_up.keeper.up_to_date()
+            await self._catch_up.retained_events.up_to_date()
             return False
         is_copy = taken.event.ltime < taken.logged.ltime  # a retry has sent an old event again
         if (is_late or is_copy) and (rival := self._catch_up.rival_of(taken.event)):

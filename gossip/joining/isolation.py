@@ -16,7 +16,7 @@ since its start are right only if there is nobody. Its dials give three kinds of
     got an answer from a seed or sibling, but could not join it         false      true
     has only found seeds, siblings or former peers closed or silent     own        true
 
-In the last case, a former peer that is presumed failed, or awaited since a crash, has a receipt too, which is bad.
+In the last case, a former peer that is presumed failed, or awaited since a crash, has a bad receipt.
 
 A hang-up or a reply in HTTP counts as an answer, unless the member's own address is a seed too. A
 server that holds only the TCP port of a sibling does not count.

@@ -1,4 +1,4 @@
-"""The life of a member that is one of several worker processes on its host.
+"""Joins and leaves for a member that is one of several worker processes on its host.
 
 The workers of a host, its *siblings*, share a small range of ports. None of them is special, because a
 server replaces any of them at any time. Each one listens first, and then joins every port of the range
@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from gossip.arguments import checked_seconds
 from gossip.errors import ConfigError, GossipError
 from gossip.events import MemberStatus
-from gossip.joining.life import PATIENCE, START_TIMEOUT, Life, checked_seeds
+from gossip.joining.seed_membership import PATIENCE, START_TIMEOUT, SeedMembership, checked_seeds
 from gossip.serf.tags import is_worker
 from gossip.system.forks import NOT_INHERITED
 from gossip.wire.address import join_host_port, normal_ip
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from gossip.view.member_index import MemberIndex
     from gossip.wire.address import Address
 
-__all__ = ["WorkerLife", "Workers"]
+__all__ = ["WorkerMembership", "Workers"]
 
 MAX_PORTS = 256
 RETRY_PAUSE = 0.1
@@ -92,7 +92,7 @@ class _Answer(NamedTuple):
     others: set[str]
 
 
-class WorkerLife(Life):
+class WorkerMembership(SeedMembership):
     """Finds one worker's port and its siblings. Call `bind` before `join`.
 
     `seeds` are the cluster's own, which count besides those of `workers`.

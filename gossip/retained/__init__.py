@@ -3,7 +3,7 @@
 Retained events are replicated state, not messages. Each member has the same `table`, whose digest is
 sent in push/pulls. `spreading` compares tables over TCP when digests differ, and after a change.
 `histories` orders the entries of tables that began independently. `aside` stores the events that
-were set aside because the member may have moved to another pool. `keeper` coordinates these parts.
+were set aside because the member may have moved to another pool. `retained_events` coordinates these parts.
 While members agree, they send only that digest of 32 bytes. A pool that has never retained an event
 does not even send the digest.
 
@@ -14,8 +14,8 @@ handler has yet to run.
 The event log cannot hold a retained event, because the log expires and a newcomer skips it. The
 path of a retained event:
 
-1. `gossip/retained/keeper.py` merges the event into `gossip/retained/table.py`, and writes
-   the file. If the write fails, the keeper asks other members whether they have stored the event.
+1. `gossip/retained/retained_events.py` merges the event into `gossip/retained/table.py`, and writes
+   the file. If the write fails, it asks other members whether they have stored the event.
 2. `gossip/retained/spreading.py` sends the event to other members, with the calls of
    `gossip/wire/retained.py`. The core only carries the table's digest in push/pulls. From that
    digest, a newcomer or a member that was away detects that its table differs.

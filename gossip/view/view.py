@@ -7,8 +7,8 @@ from functools import cached_property
 from operator import index
 from typing import TYPE_CHECKING, Any, overload
 
+from gossip.delivery.argument_warnings import warn_if_silent
 from gossip.delivery.event_feed import EventFeed, LogSubscription
-from gossip.delivery.slips import warn_if_silent
 from gossip.delivery.subscriptions import Subscription
 from gossip.driver.member_log import MemberLog
 from gossip.driver.stalls import StallLog

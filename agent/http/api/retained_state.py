@@ -1,6 +1,6 @@
 """What the readers of ``/v1/event/retained`` share: the state that they list, and the wait for the next.
 
-While any reader waits, one task follows the keeper. It wakes the readers of the names that have
+While any reader waits, one task follows `RetainedEvents`. It wakes the readers of the names that have
 changed, and each of those compares its own answer. An event that is not retained costs them nothing.
 """
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
     from agent.agent import Agent
-    from gossip.retained.keeper import Keeper
+    from gossip.retained.retained_events import RetainedEvents
     from gossip.wire.retained import RetainedEvent
 
 __all__ = ["RetainedState", "doubt_of", "retained_state"]
@@ -34,7 +34,7 @@ DOUBT_INTERVAL = 0.5
 
 
 class Caveats(NamedTuple):
-    """Why a list may be incomplete. `doubt` is from `doubt_of`, and the rest from the keeper."""
+    """Why a list may be incomplete. `doubt` is from `doubt_of`, and the rest from `RetainedEvents`."""
 
     doubt: str = ""
     loss: str = ""
@@ -46,7 +46,7 @@ async def doubt_of(agent: Agent, join_wait: float) -> str:
     """Wait a while until the agent knows its pool and what that retains. Say why it does not."""
     if not await agent.seeds.joined(join_wait):
         return NOT_JOINED
-    return "" if await agent.cluster.internals.keeper.up_to_date() else NOT_FETCHED
+    return "" if await agent.cluster.internals.retained_events.up_to_date() else NOT_FETCHED
 
 
 class RetainedState:
@@ -60,7 +60,7 @@ class RetainedState:
     def __init__(self) -> None:
         self.caveats = Caveats()
         self.version = 0
-        self._source: object = None  # the keeper's state that the lists were made from
+        self._source: object = None  # the state of `RetainedEvents` that the lists were made from
         self._named: dict[str, list[RetainedEvent]] = {}  # all are also under ""
         self._selects: dict[RetainedEvent, bool] = {}  # of the events that have been read
         self._readers: Counter[str] = Counter()
@@ -73,18 +73,27 @@ class RetainedState:
         """The number of blocked readers."""
         return len(self._waiters)
 
-    def refresh(self, keeper: Keeper, doubt: str) -> None:
-        """Catch up with the keeper, and wake the readers whose answer may have changed."""
-        caveats = Caveats(doubt, keeper.loss(), keeper.aside.reason, keeper.aside.events)
-        source = keeper.changes, keeper.table.digest
+    def refresh(self, retained_events: RetainedEvents, doubt: str) -> None:
+        """Catch up with the table, and wake the readers whose answer may have changed."""
+        caveats = Caveats(
+            doubt,
+            retained_events.loss(),
+            retained_events.aside.reason,
+            retained_events.aside.events,
+        )
+        source = retained_events.changes, retained_events.table.digest
         if (source, caveats) == (self._source, self.caveats):
             return
         before = self._read_by_waiters()
-        self._named, self._selects = _by_name(keeper.table.events()), {}
-        self._apply_selectors(keeper, [one for name in self._readers for one in self.events(name)])
+        self._named, self._selects = _by_name(retained_events.table.events()), {}
+        self._apply_selectors(
+            retained_events, [one for name in self._readers for one in self.events(name)]
+        )
         after = self._read_by_waiters()
         names = {name for name in self._readers if before[name] != after[name]}
-        if caveats != self.caveats or caveats.aside or keeper.dropped:  # these are not kept by name
+        if (
+            caveats != self.caveats or caveats.aside or retained_events.dropped
+        ):  # these are not kept by name
             names = set(self._readers)
         self.caveats = caveats
         self._source = source
@@ -96,16 +105,18 @@ class RetainedState:
         """Return the events of a name, or with "" all, oldest first."""
         return self._named.get(name, [])
 
-    def local(self, keeper: Keeper, name: str) -> list[RetainedEvent]:
+    def local(self, retained_events: RetainedEvents, name: str) -> list[RetainedEvent]:
         """Return those of the `events` that select this agent."""
         events = self.events(name)
-        self._apply_selectors(keeper, events)
+        self._apply_selectors(retained_events, events)
         return [event for event in events if self._selects[event]]
 
-    def _apply_selectors(self, keeper: Keeper, events: Iterable[RetainedEvent]) -> None:
+    def _apply_selectors(
+        self, retained_events: RetainedEvents, events: Iterable[RetainedEvent]
+    ) -> None:
         """This is the costly part of a change, so it is done only for the events that are read."""
         if unknown := {event for event in events if event not in self._selects}:
-            selected = set(keeper.selected(list(unknown)))
+            selected = set(retained_events.selected(list(unknown)))
             self._selects |= {event: event in selected for event in unknown}
 
     def _read_by_waiters(self) -> dict[str, list[tuple[RetainedEvent, bool | None]]]:
@@ -136,18 +147,18 @@ class RetainedState:
                 self._follower = None
 
     async def _follow(self, agent: Agent) -> None:
-        keeper = agent.cluster.internals.keeper
+        retained_events = agent.cluster.internals.retained_events
         changed = asyncio.Event()
-        keeper.followers.append(changed)
+        retained_events.followers.append(changed)
         try:
             while True:
                 changed.clear()
-                self.refresh(keeper, await doubt_of(agent, 0))
+                self.refresh(retained_events, await doubt_of(agent, 0))
                 with suppress(TimeoutError):
                     async with asyncio.timeout(DOUBT_INTERVAL):
                         await changed.wait()
         finally:
-            keeper.followers.remove(changed)
+            retained_events.followers.remove(changed)
 
 
 def _by_name(events: list[RetainedEvent]) -> dict[str, list[RetainedEvent]]:
@@ -157,9 +168,9 @@ def _by_name(events: list[RetainedEvent]) -> dict[str, list[RetainedEvent]]:
     return named | {"": events}
 
 
-_BY_KEEPER: WeakKeyDictionary[Keeper, RetainedState] = WeakKeyDictionary()
+_STATES: WeakKeyDictionary[RetainedEvents, RetainedState] = WeakKeyDictionary()
 
 
-def retained_state(keeper: Keeper) -> RetainedState:
+def retained_state(retained_events: RetainedEvents) -> RetainedState:
     """Return what the readers of one agent's retained events share."""
-    return _BY_KEEPER.get(keeper) or _BY_KEEPER.setdefault(keeper, RetainedState())
+    return _STATES.get(retained_events) or _STATES.setdefault(retained_events, RetainedState())

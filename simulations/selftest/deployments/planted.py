@@ -18,8 +18,8 @@ from gossip.handlers.journal import RunJournal
 from gossip.handlers.record import RunRecord
 from gossip.handlers.run_table import RunTable
 from gossip.handlers.runner import HandlerOptions
-from gossip.retained import keeper
-from gossip.retained.keeper import Keeper
+from gossip.retained import retained_events
+from gossip.retained.retained_events import RetainedEvents
 from gossip.retained.table import Table
 from simulations.selftest.deployments import software
 from simulations.selftest.deployments.machines import FailOnce, Incident, Join, Kill, Stop, Wait
@@ -124,7 +124,8 @@ BUGS = (
     ),
     _bug(
         "handlers are not told of retained events", "E9",
-        replacing(named(Keeper).recheck, nothing), Retag("m1", "api"), Wait(6), *_RETAIN, Retag("m1", "web"),
+        replacing(named(RetainedEvents).recheck, nothing),
+        Retag("m1", "api"), Wait(6), *_RETAIN, Retag("m1", "web"),
     ),
     _bug(
         "a restart forgets which retained event has run", "E10",
@@ -133,7 +134,7 @@ BUGS = (
     ),
     _bug(
         "stored retained events are not loaded", "E11",
-        replacing(named(Keeper)._take_line, nothing), *_RETAIN, Kill("m0"), Kill("m1"), Kill("m2"),
+        replacing(named(RetainedEvents)._take_line, nothing), *_RETAIN, Kill("m0"), Kill("m1"), Kill("m2"),
     ),
     _bug(
         "tombstones of retained events are not passed on", "E12",
@@ -142,7 +143,7 @@ BUGS = (
     ),
     _bug(
         "a retained event selects every member", "E13",
-        replacing_globals(keeper, selects=lambda *_: True), *_RETAIN, Join("m3", app="api"),
+        replacing_globals(retained_events, selects=lambda *_: True), *_RETAIN, Join("m3", app="api"),
     ),
     _bug(
         "plain handlers get retained events", "E13",

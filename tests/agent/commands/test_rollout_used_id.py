@@ -43,7 +43,7 @@ async def test_a_rollback_with_the_old_id_is_refused_and_a_new_id_works(
 
     assert (status, fleet.ran, document["Resume"]) == (1, [], None), text
     assert "has been replaced or forgotten since. To fire it again, use a new ID" in text
-    assert not fleet.agents["ci"].agent.cluster.internals.keeper.table.events("deploy")
+    assert not fleet.agents["ci"].agent.cluster.internals.retained_events.table.events("deploy")
     status, text, document = await fleet.roll_out("-retain", ident=uuid4())
     assert (status, fleet.ran, document["Retained"]) == (0, ALL, True), text
 

@@ -6,7 +6,7 @@ from contextlib import AsyncExitStack
 import pytest
 
 from gossip import Cluster, Config, MemberStatus, Workers
-from gossip.retained.keeper import MAX_WAIT
+from gossip.retained.retained_events import MAX_WAIT
 from tests.support.agents import eventually, running
 from tests.support.firing import ID, fire
 from tests.support.machines import slow_disks

@@ -6,7 +6,7 @@ import pytest
 
 from gossip.handlers import runner
 from gossip.handlers.event_reader import MAX_REPEATS
-from gossip.retained import keeper
+from gossip.retained import retained_events
 from tests.support.agents import eventually, running
 from tests.support.firing import ID, fire, refused_id
 from tests.support.handlers import handling, query_watch
@@ -14,8 +14,8 @@ from tests.support.handlers import handling, query_watch
 
 @pytest.fixture(autouse=True)
 def no_waits(monkeypatch):
-    monkeypatch.setattr(keeper, "SETTLE", 0)
-    monkeypatch.setattr(keeper, "ALWAYS_ALONE_WAIT", 0)
+    monkeypatch.setattr(retained_events, "SETTLE", 0)
+    monkeypatch.setattr(retained_events, "ALWAYS_ALONE_WAIT", 0)
 
 
 async def receipts(one):

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from gossip import MemberStatus, Workers
-from gossip.retained.keeper import MAX_WAIT
+from gossip.retained.retained_events import MAX_WAIT
 from gossip.serf.status.failures import SharedFailures
 from simulations.replay.replay import Replay
 from tests.support.machines import machines, slow_disks, until

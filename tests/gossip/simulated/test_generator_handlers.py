@@ -5,7 +5,7 @@ from functools import partial, wraps
 
 import pytest
 
-from tests.gossip.simulated.test_slips import Object, asynchronous, plain
+from tests.gossip.simulated.test_argument_warnings import Object, asynchronous, plain
 
 pytestmark = pytest.mark.gossip_cluster(nodes=1)
 

@@ -8,7 +8,7 @@ from unittest.mock import patch
 import pytest
 
 from gossip import Cluster, Config, ConfigError, MemberStatus, Workers
-from gossip.joining.workers import CHECK_INTERVAL, WorkerLife
+from gossip.joining.workers import CHECK_INTERVAL, WorkerMembership
 from tests.gossip.simulated.test_ask import nothing_fails_in_the_background  # noqa: F401 - a fixture
 from tests.support.driver import alive
 
@@ -49,7 +49,7 @@ async def test_workers_that_start_together_meet_and_use_up_the_range(gossip_clus
 async def test_the_watch_over_the_ports_skips_the_members_of_other_hosts(gossip_cluster):
     async with service(gossip_cluster) as start:
         worker = await start("a", seeds=[gossip_cluster.address("node1")])
-        with patch.object(WorkerLife, "_is_in_range", return_value=True) as looks:
+        with patch.object(WorkerMembership, "_is_in_range", return_value=True) as looks:
             await asyncio.sleep(2 * CHECK_INTERVAL)
 
         assert alive(worker) == {"a", "node1"}

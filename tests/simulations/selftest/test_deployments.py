@@ -7,7 +7,7 @@ from collections import Counter
 
 import pytest
 
-from gossip.retained.keeper import Keeper
+from gossip.retained.retained_events import RetainedEvents
 from simulations.selftest.deployments.__main__ import main
 from simulations.selftest.deployments.draw import CI_SEEDS, draw
 from simulations.selftest.deployments.machines import Join
@@ -120,7 +120,7 @@ def test_a_logged_exception_is_a_violation(monkeypatch):
     async def broken(*_):
         raise KeyError("planted")
 
-    monkeypatch.setattr(Keeper, "_offer", broken)
+    monkeypatch.setattr(RetainedEvents, "_offer", broken)
 
     violations = play(Story([Deploy("v1", retain=True), Join("m3")])).violations
 

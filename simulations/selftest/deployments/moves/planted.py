@@ -9,7 +9,7 @@ from agent.deploy import last_runs
 from gossip.datadir import directory
 from gossip.datadir.owner import Change
 from gossip.handlers.event_reader import EventReader
-from gossip.retained import keeper
+from gossip.retained import retained_events
 from gossip.retained.aside import Aside
 from simulations.selftest.deployments.moves.steps import (
     Calm,
@@ -69,7 +69,7 @@ MOVE_BUGS = (
     ),
     _bug(
         "Lamport times decide between two histories", "D9",
-        replacing_globals(keeper, interleaved=lambda _ours, theirs: theirs),
+        replacing_globals(retained_events, interleaved=lambda _ours, theirs: theirs),
         *_REBUILD_SEED, Deploy("p0", "v2"),
     ),
     _bug(

@@ -10,7 +10,7 @@ import pytest
 from agent.http.api import retained
 from agent.http.api.retained_state import retained_state
 from agent.pools.seeds import Seeds
-from gossip.retained import keeper
+from gossip.retained import retained_events
 from gossip.retained.spreading import Spreading
 from tests.support.agents import eventually, running
 from tests.support.firing import fire
@@ -27,7 +27,7 @@ def payloads(answer):
 
 
 def waiting(one):
-    return retained_state(one.agent.cluster.internals.keeper).waiting
+    return retained_state(one.agent.cluster.internals.retained_events).waiting
 
 
 @asynccontextmanager
@@ -48,8 +48,8 @@ async def test_a_read_of_one_name_applies_only_its_selectors(monkeypatch):
     async with running() as one:
         for name in "abc":
             await fire(one, f"{name}?retain", name.encode())
-        looks = Mock(wraps=keeper.selects)
-        monkeypatch.setattr(keeper, "selects", looks)
+        looks = Mock(wraps=retained_events.selects)
+        monkeypatch.setattr(retained_events, "selects", looks)
 
         assert payloads(await one.get(f"{LOCAL}&name=b")) == ["b"]
         assert [call.args[0].name for call in looks.call_args_list] == ["b"]
@@ -63,7 +63,7 @@ async def test_a_misspelled_local_gets_a_warning():
 
 @pytest.mark.slow
 async def test_the_last_local_event_is_the_one_that_a_handler_runs(tmp_path, monkeypatch):
-    monkeypatch.setattr(keeper, "SETTLE", 0)
+    monkeypatch.setattr(retained_events, "SETTLE", 0)
     ours = ["member=one", "node=^on", "member-tag=app=^w", "service=web&tag=blue", "where=app=web"]
     others = ["member=on", "node=two", "member-tag=app=^d", "service=web&tag=red", "where=app=db"]
     async with running(tags={"app": "web"}) as one:
@@ -121,7 +121,7 @@ async def test_other_changes_leave_a_reader_waiting():
 
             assert (await asyncio.wait([readers], timeout=5))[1] == {readers}
 
-        await eventually(lambda: not one.agent.cluster.internals.keeper.followers)
+        await eventually(lambda: not one.agent.cluster.internals.retained_events.followers)
 
 
 @pytest.mark.slow
@@ -168,7 +168,7 @@ async def test_no_turn_of_the_loop_during_a_join_gives_an_empty_list():
             await asyncio.sleep(0)
 
         assert await retained.doubt_of(new.agent, 0) == ""
-        assert new.agent.cluster.internals.keeper.table.events()
+        assert new.agent.cluster.internals.retained_events.table.events()
         await joining
 
 

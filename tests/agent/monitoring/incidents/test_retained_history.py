@@ -77,7 +77,7 @@ async def test_the_events_of_another_agent_outlast_a_restart(tmp_path, retention
             await one.agent.leave()
         async with watching(**settings) as one:
             await one.agent.join(sender.gossip)
-            await eventually(one.agent.cluster.internals.keeper.table.events)
+            await eventually(one.agent.cluster.internals.retained_events.table.events)
             assert await payloads(one) == [first, b"secret-2"]
 
     stored = (tmp_path / "events/retained-history").read_bytes()

@@ -20,15 +20,15 @@ if TYPE_CHECKING:
     from gossip.system.zones import Zones
     from gossip.wire.address import Address
 
-__all__ = ["Neighbors"]
+__all__ = ["ArpResolver"]
 
 MAX_WITHOUT_ENTRY = 4096
 """Next hops that are remembered as needing no resolution; beyond, all are forgotten."""
 _NO_ENTRY, _INCOMPLETE, _FAILED = 0, 0x1, 0x20  # states in the neighbor table
 
 
-class Neighbors:
-    """The neighbors of a socket that is bound to `ip`."""
+class ArpResolver:
+    """Resolves the neighbors of a socket that is bound to `ip`."""
 
     def __init__(self, ip: str, zones: Zones) -> None:
         self._ip = ip_address(ip.partition("%")[0])

@@ -1,6 +1,6 @@
 """Keeps the retained events of one member: stores them, shares them and offers them to handlers.
 
-The keeper does not judge which pool this is. After a move, its owner calls `set_aside`.
+`RetainedEvents` does not judge which pool this is. After a move, its owner calls `set_aside`.
 
 Handlers are *offered* an event only `SETTLE` after it has arrived. By then its ordinary copy has
 usually run, and a member that was away has heard whether it is outdated or forgotten. For the same
@@ -56,7 +56,7 @@ if TYPE_CHECKING:
     from gossip.wire.report import Question, Report
     from gossip.wire.retained import EventSelector
 
-__all__ = ["Keeper"]
+__all__ = ["RetainedEvents"]
 
 log = logging.getLogger(__name__)
 
@@ -108,7 +108,7 @@ async def _flush(file: WholeFile[Any]) -> None:
         raise file.error
 
 
-class Keeper:
+class RetainedEvents:
     """The retained events of one cluster. Without a `path`, they are kept in memory only.
 
     `capable` returns the names of the live members that give receipts.

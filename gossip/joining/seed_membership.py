@@ -1,4 +1,4 @@
-"""The life of a member that joins its pool at its start, and leaves it at its close.
+"""Joins a member's pool at its start, and leaves it at its close.
 
 This serves the argument `seeds` of a cluster. `gossip.joining.workers` extends it for worker processes.
 """
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from gossip.system.machine import Machine
     from gossip.view.insight import PoolInsight
 
-__all__ = ["PATIENCE", "START_TIMEOUT", "Life", "checked_seeds"]
+__all__ = ["PATIENCE", "START_TIMEOUT", "SeedMembership", "checked_seeds"]
 
 logger = logging.getLogger(__name__)
 
@@ -44,7 +44,7 @@ def checked_seeds(given: Addresses) -> tuple[str, ...]:
     return seeds
 
 
-class Life:
+class SeedMembership:
     """Joins and leaves for one member. Make it before the start, then `join`, `leave` and `close`."""
 
     _KIND = "member"

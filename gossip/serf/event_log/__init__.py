@@ -5,8 +5,9 @@ that readers get (`entries`). Gossip and Serf's ring, the fast path, are in `gos
 
 These words have one meaning on the whole path of an event, also in the driver and the agent:
 
-    series     the numbered events of one process. Stored and public names call it a run: `Run`,
-               `Runs`, `UserEvent.run`. Everywhere else, a run is one execution of a handler
+    series     the numbered events of one process. Stored and public names call it a run, as do
+               those on the wire: `UserEvent.run`, `RunState`. Everywhere else, a run is one
+               execution of a handler
     old series one that is no longer in the digest, usually 72 hours after its last event
     origin     the member that fired an event
     stamp      an event's series, number, time and origin. Events of Serf and Consul have none
@@ -43,15 +44,18 @@ The states of an event at one member, in order:
                memory for local readers and receipts
 
 `agent/events/__init__.py` follows an event from the fire to the list, and
-`gossip/api/handlers/__init__.py` from there to its handlers. The path of its receipts:
+`gossip/handlers/__init__.py` from there to its handlers. The path of its receipts:
 
 1. With `?receipts`, the sender's `gossip/serf/event_log/receipts.py` asks each member until that
    member's receipt is final. Members only answer, so an event that needs no receipts causes no
    replies.
 2. At the member, `gossip/serf/event_log/log.py` finds the event. In an agent, it then asks
    `agent/events/screening.py`, which reads the handlers' outcomes from `agent/watches/watcher.py`.
-   In an application, it asks `gossip/api/handlers/functions.py`. In both cases, the outcomes come
-   from each handler's record, `gossip/api/handlers/record.py`.
+   In an application, it asks `gossip/handlers/functions.py`. In both cases, the outcomes come
+   from each handler's record, `gossip/handlers/record.py`.
 3. At the sender, `gossip/serf/event_log/verdict.py` decides whether the receipts are complete, and
    `agent/http/api/fire.py` sends the HTTP response.
+
+It may import `gossip/serf/state.py` and the files below it, `status/`, `queries/`, `survivors.py`,
+and the lower files of `user_events/`. `gossip/serf/__init__.py` orders the files of the two folders.
 """

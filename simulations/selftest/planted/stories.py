@@ -14,6 +14,7 @@ from simulations.campaign.stories.story import Act, Story
 from simulations.selftest.planted.experiments import CALM
 from simulations.selftest.planted.hunt import Planted
 from simulations.selftest.planted.mistakes import nothing, replacing
+from simulations.world.hooks import named
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -43,14 +44,19 @@ def _counts_from_contact(self: Past, state: StateSync, at: float, **how: bool) -
 
 
 def _takes_silence_for_an_answer(self: Upkeep, now: float) -> None:
-    node = self._node
-    for name in node.members.names(MemberStatus.LEAVING):
-        if record := node.membership.table.get(name):
-            node.membership.delegate.notify_answered(record, now)
+    serf = self._serf
+    for name in serf.members.names(MemberStatus.LEAVING):
+        if record := serf.membership.table.get(name):
+            serf.membership.delegate.notify_answered(record, now)
 
 
 async def _does_not_wait(*_syncs: Syncs, **_options: float) -> None:
     pass
+
+
+def _never_syncs(stack: ExitStack) -> None:
+    replacing(named(Syncs).request, nothing)(stack)
+    replacing(named(Syncs).after, nothing)(stack)
 
 
 _PAIR = (Act("start", "a"), Act("start", "b"), Act("join", "b", "a", then=3))
@@ -103,23 +109,20 @@ def _bug(name: str, rule: str, plant: Callable[[ExitStack], None], story: Story)
 STORY_BUGS = (
     _bug(
         "a dialed newcomer does not skip the past", "E15",
-        replacing(Past, merge=_replays_if_dialed), DIALED,
+        replacing(named(Past).merge, _replays_if_dialed), DIALED,
     ),
-    _bug(
-        "the beginning of a run is not synced", "E16",
-        replacing(Syncs, request=nothing), AFTER_A_RUN,
-    ),
-    _bug("an event is not synced", "E17", replacing(Syncs, request=nothing), ALONE_WITH_IT),
+    _bug("the beginning of a run is not synced", "E16", _never_syncs, AFTER_A_RUN),
+    _bug("an event is not synced", "E17", _never_syncs, ALONE_WITH_IT),
     _bug(
         "an event is confirmed before its sync", "E17",
-        replacing(Syncs, wait=_does_not_wait), WITHIN_A_SYNC,
+        replacing(named(Syncs).wait, _does_not_wait), WITHIN_A_SYNC,
     ),
     _bug(
         "a seed without files counts from its first contact", "E17",
-        replacing(Past, merge=_counts_from_contact), SEED_RETURNS,
+        replacing(named(Past).merge, _counts_from_contact), SEED_RETURNS,
     ),
     _bug(
         "an unanswered leave is undone", "S25",
-        replacing(Upkeep, _ping_leavers=_takes_silence_for_an_answer), OUTAGE,
+        replacing(named(Upkeep)._ping_leavers, _takes_silence_for_an_answer), OUTAGE,  # noqa: SLF001
     ),
 )  # fmt: skip

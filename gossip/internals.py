@@ -39,6 +39,8 @@ __all__ = ["Fate", "Internals"]
 
 FAILURES_WAIT = 2.0
 """Seconds to wait for old failures. They take two round trips, unless their sender has just died."""
+REJOIN_WAIT = 2.0
+"""Seconds after its start for which a member that is alone expects a former peer to answer."""
 
 
 class Fate(Enum):
@@ -55,11 +57,12 @@ class Fate(Enum):
 
 
 class _Fetch(IntEnum):
-    """What a running fetch of old failures may bring."""
+    """What a running fetch of old failures may bring, or the rejoin that comes before it."""
 
     NOTHING = 0
     MISSING_FAILURES = 1
     NEWS_OF_AWAITED = 2
+    FORMER_POOL = 3
 
 
 class DepartedMember(NamedTuple):
@@ -181,9 +184,23 @@ class Internals:
             await self._wait_for_fetch(_Fetch.MISSING_FAILURES, seconds)
 
     @property
+    def expects_former_pool(self) -> bool:
+        """Whether it has just started, has met nobody, and is dialing its `awaited` peers."""
+        return self._is_alone_with_awaited() and self.reports.uptime < REJOIN_WAIT
+
+    async def wait_for_former_pool(self, seconds: float = inf) -> None:
+        """Wait while it `expects_former_pool`. Call this before the other waits."""
+        if self.expects_former_pool:
+            seconds = min(seconds, REJOIN_WAIT - self.reports.uptime)
+            await self._wait_for_fetch(_Fetch.FORMER_POOL, seconds)
+
+    def _is_alone_with_awaited(self) -> bool:
+        return not self.has_joined and self._pool.node.rejoining and bool(self._failures.awaited)
+
+    @property
     def expects_news_of_awaited(self) -> bool:
-        """Whether a running fetch may show that a peer, `awaited` since a crash, has left meanwhile."""
-        return self.follows_crash and self._failures.is_fetching() and bool(self._failures.awaited)
+        """Whether a running fetch may show that an `awaited` peer has left while this one was down."""
+        return self._failures.is_fetching() and bool(self._failures.awaited)
 
     async def wait_for_news_of_awaited(self, seconds: float = inf) -> None:
         """Wait a while if it `expects_news_of_awaited`. Call `wait_for_failures` first."""
@@ -196,6 +213,8 @@ class Internals:
                 await self.failure_fetch.wait(state)
 
     def _fetch_state(self) -> _Fetch:
+        if self._is_alone_with_awaited():
+            return _Fetch.FORMER_POOL
         if self._failures.is_completing:
             return _Fetch.MISSING_FAILURES
         return _Fetch.NEWS_OF_AWAITED if self.expects_news_of_awaited else _Fetch.NOTHING

@@ -1,6 +1,6 @@
 """Carries out `Cluster.deliver`: what it waits for, and when its receipts cannot be complete.
 
-    fire --> wait for a slow seed --> wait for old failures --> collect receipts --> judge
+    fire --> wait for a rejoin or a slow seed --> wait for old failures --> collect receipts --> judge
 
 The waits come after the fire, which so keeps its place in the order of events. Each takes at most
 half of the time that is left. After a crash, the old failures also show which awaited peers have
@@ -68,7 +68,15 @@ class _Internals(Protocol):
     def ended_siblings(self) -> Callable[[], set[str]]: ...
 
     @property
+    def follows_crash(self) -> bool: ...
+
+    @property
+    def expects_former_pool(self) -> bool: ...
+
+    @property
     def expects_news_of_awaited(self) -> bool: ...
+
+    async def wait_for_former_pool(self, seconds: float) -> None: ...
 
     async def wait_for_failures(self, seconds: float) -> None: ...
 
@@ -109,6 +117,10 @@ class Deliverer:
         with self.firing.receipt_slots(1, handled=handled) as leavers:
             ended_at_firing = self.internals.ended_siblings()
             sent = await send(leavers)
+            if self.internals.expects_former_pool:
+                seconds = await self._spend_half(seconds, self.internals.wait_for_former_pool)
+                if self.is_closed():
+                    return Receipts(complete=False, members={}, reason=NOT_JOINED)
             if self.is_worker and isolation.awaits_slow_seed:
                 seconds = await self._spend_half(seconds, isolation.wait_for_slow_seed)
                 if self.is_closed():
@@ -117,7 +129,7 @@ class Deliverer:
                 seconds = await self._spend_half(seconds, self.internals.wait_for_failures)
                 if self.is_closed():
                     return Receipts(complete=False, members={}, reason=FAILURES_UNKNOWN)
-            if self.internals.expects_news_of_awaited:
+            if self.internals.follows_crash and self.internals.expects_news_of_awaited:
                 seconds = await self._spend_half(seconds, self.internals.wait_for_news_of_awaited)
                 if self.is_closed():
                     return Receipts(complete=False, members={}, reason=NOT_BACK)

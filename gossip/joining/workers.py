@@ -250,10 +250,7 @@ class WorkerMembership(SeedMembership):
 
     def ended_siblings(self) -> set[str]:
         """Return the siblings that have not left, and whose port shows that their process has ended."""
-        failures = self._view.node.failures
-        awaited = filter(None, map(failures.awaited_info, failures.awaited))
-        siblings = (*self._siblings(), *filter(self._is_in_range, awaited))
-        return {one.name for one in siblings if self._has_ended(one)}
+        return {one.name for one in self._siblings() if self._has_ended(one)}
 
     def _siblings(self) -> tuple[NodeInfo, ...]:
         """Return the members of our range that have not left."""

@@ -93,7 +93,7 @@ class KeyManager:
         at a time, because two can remove each other's keys.
 
         A member that the pool has suspected since before this one joined stops the rotation, also
-        with `ignore_failed`, because it may still run. After a crash with ``snapshot``, a former peer
+        with `ignore_failed`, because it may still run. After a restart with ``snapshot``, a former peer
         of which there is no news yet stops it like a failed member.
 
         Args:
@@ -160,6 +160,7 @@ class _Rotated:
             RotationError: a newcomer lacks some of them or cannot ask a suspect, or a former peer
                 is awaited.
         """
+        await self.cluster.internals.wait_for_former_pool()
         if not self.ignore_failed:
             await self.cluster.internals.wait_for_failures()
             await self.cluster.internals.wait_for_news_of_awaited()
@@ -177,8 +178,8 @@ class _Rotated:
             raise RotationError(f"{FAILURES_UNKNOWN}: rotate again later")
         if not names and (not_back := roster.not_back()):
             raise RotationError(
-                f"{', '.join(not_back)} has not been seen since this member started, and would "
-                "come back without the new key: wait for it, or force it to leave"
+                f"{', '.join(not_back)}: not seen since this member started, and would come back "
+                "without the new key: wait for the return, or force a leave"
             )
         return names
 

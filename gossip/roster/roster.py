@@ -31,10 +31,12 @@ The agent and the library differ only in the inputs:
 * A library member may live for less than a second, so it asks nobody (`own_roster`). The member that
   sent the join's state vouches for every suspect. One that was forced to leave just before the join
   therefore counts until a push/pull brings that news, which is the safe side.
-* A library member awaits peers only after a crash or a power cut. A short job never outlasts the wait,
-  so a peer that the pool has forgotten would fail every one of its runs.
-* Even then it excuses a former peer that the join's state lists as left. Serf and Consul tell no more
-  than that. An agent awaits that peer too, since the report may be from before its last return.
+* For an event, a library member awaits peers only after a crash or a power cut. A short job never
+  outlasts the wait, so a peer that the pool has forgotten would fail its runs for days. A key rotation
+  awaits them after any restart, because it would lock them out.
+* A library member excuses a former worker, which never returns, and a former peer that the join's
+  state lists as left. Serf and Consul tell no more than that. An agent awaits that peer too, since the
+  report may be from before its last return.
 * Only a worker has siblings, whose ports show it that they have ended.
 """
 
@@ -46,7 +48,7 @@ from typing import TYPE_CHECKING
 from gossip.delivery.early_leavers import AWAY
 from gossip.events import MemberStatus
 from gossip.serf.status.members import describe_member
-from gossip.serf.tags import is_capable, is_our_kind
+from gossip.serf.tags import is_capable, is_our_kind, is_worker
 from gossip.swim.addresses.claims import ID_TAG
 from gossip.swim.evidence import State
 
@@ -79,13 +81,19 @@ def own_roster(cluster: Pool, ended_at_firing: set[str] | None = None) -> Roster
     For an event, pass the siblings that had ended before it was fired. One that has ended since then
     counts, because the event's handler may have crashed it.
     """
+    internals = cluster.internals
+    awaited = internals.awaited()
+    excused = {
+        name
+        for name in awaited
+        if cluster.leave_announced(name) or is_worker(internals.unlisted_meta(name))
+    }
     if ended_at_firing is None:
-        ended = cluster.internals.ended_siblings()
+        ended = internals.ended_siblings()
     else:
         ended = ended_at_firing | _ended_before_join(cluster)
-    excused = set(cluster.internals.awaited())
-    if cluster.internals.follows_crash:
-        excused = set(filter(cluster.leave_announced, excused))
+        if not internals.follows_crash:
+            excused = set(awaited)
     return Roster(cluster, remaining_suspects(cluster), ended=ended, excused=excused)
 
 

@@ -6,6 +6,7 @@ import pytest
 
 from gossip import Workers
 from gossip.delivery.deliverer import NOT_BACK
+from gossip.internals import REJOIN_WAIT
 from gossip.serf.event_log.verdict import BAD_STATE
 from gossip.serf.status.awaited import RETURN_TIMEOUT
 from gossip.serf.status.failures import SharedFailures
@@ -171,6 +172,56 @@ async def test_a_job_that_has_closed_without_a_leave_awaits_nobody(pool, start_j
     assert await deliver(pool) == COMPLETE
 
 
+@pytest.mark.usefixtures("db_stays_off")
+async def test_a_rotation_still_stops_after_a_close_without_a_leave(pool, start_job):
+    await pool.machine("job").kill()  # closes the snapshot
+    await start_job()
+
+    assert (await rotate(pool, "job")).startswith("db: not seen since")
+
+
+@pytest.fixture(params=["crash", "close"])
+async def job_has_yet_to_rejoin(request, pool, start_job, crash_job):
+    await start_job()
+    await pool.settle()
+    await (crash_job() if request.param == "crash" else pool.machine("job").kill())
+    await start_job(seeds=[])
+    assert pool["job"].rejoining
+
+
+@pytest.mark.usefixtures("job_has_yet_to_rejoin")
+async def test_a_delivery_waits_for_the_rejoin(pool):
+    assert await deliver(pool) == COMPLETE
+
+
+@pytest.mark.usefixtures("job_has_yet_to_rejoin")
+async def test_a_rotation_waits_for_the_rejoin(pool):
+    assert await rotate(pool, "job") == ""
+    assert list(pool["seed"].gossip_keys()) == [NEW_KEY]
+
+
+async def test_the_wait_for_the_rejoin_ends(pool, start_job, crash_job):
+    await start_job()
+    await crash_job()
+    await pool.machine("seed").kill()
+    await start_job(seeds=[])
+    began = pool.loop.time()
+
+    assert (await pool.call("job", "deliver", "deploy")).reason == NOT_BACK
+    assert pool.loop.time() - began < REJOIN_WAIT + 0.5
+    assert (await deliver(pool))[0] == NOT_BACK
+
+
+async def test_a_former_worker_is_not_awaited(pool, start_job, cut_the_power):
+    await start_job()
+    await pool.start("worker", settings=KEYED | {"bind": HOST}, workers=Workers(PORTS))
+    await cut_the_power()
+    await start_job()
+
+    assert len(pool["job"].internals.awaited()) == 1
+    assert await deliver(pool) == COMPLETE
+
+
 async def test_a_worker_awaits_no_sibling_that_has_ended(pool, start_job, cut_the_power):
     worker = {"settings": KEYED | {"bind": HOST}, "workers": Workers(PORTS)}
     await start_job(**worker)
@@ -200,7 +251,7 @@ async def test_a_close_ends_the_wait_for_news_with_a_result(
 
 @pytest.mark.usefixtures("db_stays_off")
 async def test_a_rotation_stops_for_an_awaited_peer(pool):
-    assert (await rotate(pool, "job")).startswith("db has not been seen")
+    assert (await rotate(pool, "job")).startswith("db: not seen since")
     assert pool["seed"].gossip_keys()[0] == KEY
 
     await pool.start("db", settings=KEYED)

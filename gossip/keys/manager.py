@@ -94,7 +94,8 @@ class KeyManager:
 
         A member that the pool has suspected since before this one joined stops the rotation, also
         with `ignore_failed`, because it may still run. After a restart with ``snapshot``, a former peer
-        of which there is no news yet stops it like a failed member.
+        of which there is no news yet stops it like a failed member. A member that had left
+        remembers no peers.
 
         Args:
             key: the new key.

@@ -18,7 +18,7 @@ from contextlib import ExitStack
 from itertools import count
 from typing import TYPE_CHECKING, NamedTuple
 
-from gossip.datadir.old_peers import dial_peers, read_snapshot
+from gossip.datadir.old_peers import dial_peers, read_logged_time, read_snapshot
 from gossip.datadir.owner import (
     MAX_HOMES,
     Change,
@@ -211,6 +211,9 @@ class Directory:
             self._old_peers = peers
         if not self._change.move:
             self._copied_at = event_time
+            if self.files.event_log is not None:
+                logged = await asyncio.to_thread(read_logged_time, self.files.event_log)
+                self._copied_at = max(event_time, logged)
 
     async def _set_files_aside(self, original: str) -> None:
         reasons = [f'it is a copy of "{original}"'] if self._change.is_copied else []

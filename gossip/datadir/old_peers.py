@@ -14,6 +14,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from gossip.errors import GossipError
+from gossip.serf.event_log.stored import highest_time
 from gossip.serf.rejoin import FIRST_PAUSE, MAX_PAUSE, MAX_TOGETHER, MISSING_ROUNDS
 from gossip.serf.snapshot import Snapshot
 from gossip.wire.address import join_host_port
@@ -25,7 +26,7 @@ if TYPE_CHECKING:
     from gossip.view.insight import PoolInsight
     from gossip.wire.address import Address
 
-__all__ = ["dial_peers", "read_snapshot"]
+__all__ = ["dial_peers", "read_logged_time", "read_snapshot"]
 
 
 def read_snapshot(path: Path, *, rejoin_after_leave: bool) -> tuple[dict[str, Address], int]:
@@ -37,6 +38,14 @@ def read_snapshot(path: Path, *, rejoin_after_leave: bool) -> tuple[dict[str, Ad
     snapshot = Snapshot.replay(data, rejoin_after_leave=rejoin_after_leave)
     before_any_leave = Snapshot.replay(data, rejoin_after_leave=True)
     return snapshot.alive | snapshot.failed, before_any_leave.event_clock
+
+
+def read_logged_time(path: Path) -> int:
+    """Return the time of an event log's last event, which its snapshot may still lack. Blocks."""
+    try:
+        return highest_time(path.read_bytes())
+    except OSError:
+        return 0
 
 
 async def dial_peers(cluster: PoolInsight, joiner: Joiner, peers: dict[str, Address]) -> None:

@@ -200,7 +200,12 @@ COMMAND = Command(
         ),
         Flag("state", "Only checks in this state; with the type checks.", value="state"),
         Flag("wan", "The WAN pool; with the type members."),
-        Flag("datacenter", "Ask about this datacenter.", value="name", aliases=("dc",)),
+        Flag(
+            "datacenter",
+            "Ask about this datacenter. For another one's events, ask an agent there.",
+            value="name",
+            aliases=("dc",),
+        ),
         Flag("stale", "Let any server answer, not only the leader."),
         Flag("shell", "Run the handler in a shell (default true)."),
         *HTTP_FLAGS,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from typing import TYPE_CHECKING
 
 from agent.http.api.routes import ROUTES
@@ -10,7 +11,7 @@ from agent.http.openapi.fields import MEANINGS
 from agent.http.openapi.schemas import SCHEMAS
 from agent.http.reading import CACHED_PATHS
 from agent.http.unsupported import FEATURES
-from agent.manual import Generated, table
+from agent.manual import Generated, escaped, table
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -99,9 +100,13 @@ _CHECKED_LATER = {
 
 def _tables() -> Iterator[str]:
     yield "\n"
+    paths_by_row: defaultdict[tuple[str, ...], list[str]] = defaultdict(list)
+    for route in sorted(ROUTES, key=lambda route: route.path):
+        mark = "†" if route.path in OURS else ""
+        paths_by_row[_row(route)].append(f"`{route.path}{_rest(route.path)}`{mark}")
     yield table(
-        ("path", "methods", "what it does", "token", "takes", "forwarded", "origin"),
-        map(_row, sorted(ROUTES, key=lambda route: route.path)),
+        ("path", "methods", "what it does", "token", "takes", "forwarded"),
+        ((", ".join(paths), *row) for row, paths in paths_by_row.items()),
     )
     yield "\n### Routes that answer 501\n\n"
     yield table(
@@ -118,14 +123,14 @@ def _fields(name: str) -> Iterator[str]:
     fields: dict[str, Schema] = SCHEMAS[name]["properties"]
     described = {key: field for key, field in fields.items() if "description" in field}
     yield f"\n### Fields of {name}\n\n"
-    rows = [(f"`{key}`", field["description"] + _link(field)) for key, field in described.items()]
+    for key, field in described.items():
+        yield f"* `{key}`: {escaped(field['description'])}{_link(field)}\n"
     if others := [f"`{key}`" for key in fields if key not in described]:
-        rows.append(("others", ", ".join(others)))
-    yield table(("field", "meaning"), rows)
+        yield f"* Also {', '.join(others)}.\n"
 
 
 def _link(field: Schema) -> str:
-    """Link to the object that a field contains, alone or in a list, if it has a table."""
+    """Link to the object that a field contains, alone or in a list, if it has a section."""
     inner = field.get("items") or field.get("anyOf", [field])[0]
     name = inner.get("$ref", "").rpartition("/")[2]
     return f" See [`{name}`](#fields-of-{name.lower()})." if name in MEANINGS else ""
@@ -142,13 +147,11 @@ def _row(route: Route) -> tuple[str, ...]:
         "cached": route.path in CACHED_PATHS,
     }
     return (
-        f"`{route.path}{_rest(route.path)}`",
         ", ".join(methods) + (f" ({', '.join(older)})" if older else ""),
         route.description,
         route.access.text + _CHECKED_LATER.get(route.path, ""),
         ", ".join(name for name, taken in takes.items() if taken),
         _FORWARDED[route.forwards],
-        "gossip-agent" if route.path in OURS else "Consul",
     )
 
 

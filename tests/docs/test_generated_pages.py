@@ -44,8 +44,9 @@ def test_the_page_is_what_its_command_generates(reference: Generated, tmp_path: 
 
 def test_every_route_is_listed() -> None:
     paths, text = {route.path for route in ROUTES}, section("reference/http-api", "Routes")
+    first_cells = "".join(re.findall(r"(?m)^\| (.+?) \|", text))
 
-    assert [one for one in paths if f"| `{one}`" not in text and f"| `{one}<" not in text] == []
+    assert [one for one in paths if not re.search(f"`{re.escape(one)}[`<]", first_cells)] == []
     assert paths >= OURS
 
 

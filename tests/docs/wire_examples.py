@@ -1,4 +1,4 @@
-"""Reads the examples of docs/reference/wire.md. That page explains their notation."""
+"""Reads the examples of docs/wire-examples.txt. That file explains their notation."""
 
 import json
 import re
@@ -7,9 +7,10 @@ from typing import NamedTuple
 
 import msgpack
 
-from tests.support.pages import page
+from tests.support.pages import ROOT
 
-_BLOCK = re.compile(r"```text\n# (.+)\n((?:.+\n)+)\n((?:[0-9a-f ]+\n)+)```")
+VECTORS = (ROOT / "docs/wire-examples.txt").read_text("utf-8")
+_BLOCK = re.compile(r"(?m)^# (.+)\n((?:.+\n)+)\n((?:[0-9a-f ]+\n)+)")
 _FIXED = re.compile(
     r"(?P<hex>(?:[0-9a-f]{2})+)(?=\s|$)|'(?P<text>[^']*)'|(?P<kind>[uf]\d+):(?P<number>[\d.]+)"
 )
@@ -17,7 +18,7 @@ _FORMATS = {"u8": ">B", "u32": ">I", "u64": ">Q", "f32": ">f"}
 
 
 class Example(NamedTuple):
-    """The values as the page shows them, and the bytes of its hex."""
+    """The values as the file shows them, and the bytes of its hex."""
 
     values: str
     data: bytes
@@ -25,7 +26,7 @@ class Example(NamedTuple):
 
 def examples():
     """Return the examples by their titles."""
-    found = _BLOCK.findall(page("reference/wire"))
+    found = _BLOCK.findall(VECTORS)
     return {title: Example(values, bytes.fromhex(digits)) for title, values, digits in found}
 
 

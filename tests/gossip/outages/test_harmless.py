@@ -8,6 +8,7 @@ from simulations.experiments.scenarios.support.blocked import BlockedWorld
 from simulations.world.joined import join_at_once
 from simulations.world.switches import Component, without
 from simulations.world.world import World
+from tests.support.effort import sample
 from tests.support.rigs import NodeRig
 
 pytestmark = pytest.mark.slow
@@ -73,8 +74,7 @@ def test_ordinary_trouble_causes_no_further_packet_or_pull(trouble):
     assert now == before
 
 
-@pytest.mark.parametrize("size", [8, 30, 200])
-@pytest.mark.timeout(400)  # among 200, it nears the default on cores that other tests share
+@pytest.mark.parametrize("size", [8, 30, sample(80, nightly=200)])
 def test_heavy_loss_costs_at_most_60_percent_more_packets(size):
     now, before = with_and_without(lambda: traffic(size, loss=0.3, seconds=20))
 
@@ -111,7 +111,6 @@ def test_an_unanswered_call_accuses_nobody():
     assert caller.node.membership.awareness.score == 0
 
 
-@pytest.mark.timeout(400)  # 80 runs, on cores that other tests share
 def test_three_members_that_are_cut_off_list_about_as_many_failures_as_without_calls():
     """Passing their suspicions on would triple the count."""
 
@@ -121,7 +120,7 @@ def test_three_members_that_are_cut_off_list_about_as_many_failures_as_without_c
         world.run(30)
         return sum(len(host.told(MemberFailed)) for host in hosts[-3:])
 
-    now, before = with_and_without(lambda: sum(map(listed, range(40))))
+    now, before = with_and_without(lambda: sum(map(listed, range(sample(8, nightly=40)))))
 
     assert now <= 1.5 * before
 
@@ -317,7 +316,8 @@ def test_survivors_that_run_serf_get_as_much_news_within_three_seconds(kind):
         world.run(2)
         return sum(len(host.told(kind)) for host in hosts[1:6])
 
-    now, before = with_and_without(lambda: sum(map(arrivals, range(25))))
+    seeds = range(sample(6, nightly=25))
+    now, before = with_and_without(lambda: sum(map(arrivals, seeds)))
 
     # Queries are gossiped just as before, and the sums of two samples differ by a few per cent.
     assert now >= before * (1 if kind is UserEvent else 0.9)

@@ -6,8 +6,9 @@ from simulations.world.switches import Component, without
 from tests.gossip.outages.draw import RESTARTS, SIZES, Story, draw
 from tests.gossip.outages.operations import OPERATIONS
 from tests.gossip.outages.play import play
+from tests.support.effort import sample
 
-SEEDS = range(100)
+SEEDS = range(sample(50, nightly=100))
 
 STORIES = {
     "a third of twelve, which few probes show": Story(12, 4, "tags", delay=1.0, seed=3, age=3.0),

@@ -21,12 +21,16 @@ from simulations.selftest.planted import PLANTED, Planted, hunt
 from simulations.world.network import Weather
 from simulations.world.world import World
 from tests import ROOT
+from tests.support.effort import sample
 from tests.support.shared import once
 
 if TYPE_CHECKING:
     from pathlib import Path
 
 MINUTES = 5.0
+LARGE = 32
+LARGE_MINUTES = sample(1.0, nightly=MINUTES)
+"""A pool of `LARGE` members or more costs as much as many of the others."""
 RARE = {
     "name_conflicts",
     "disk_writes_failed",
@@ -39,18 +43,23 @@ ABSENT = {
     80: {"forced_during_absence", "left_and_returned_after_failure", "failures_ended_elsewhere"}
 }
 """Faults that one batch of seeds lacks, by its first seed. The other batches must have them."""
-BATCHES = {first: range(first, first + 20) for first in (0, 80, 160)}
+BATCHES = {first: range(first, first + 20) for first in sample((0,), nightly=(0, 80, 160))}
 
 
 @pytest.fixture
 def result_of(tmp_path_factory):
     """Run a seed, unless any worker has done that."""
-    return lambda seed: once(tmp_path_factory, f"pool-{seed}", lambda: run_seed(seed, MINUTES))
+
+    def run(seed):
+        is_large = plan_of(seed, MINUTES)[0].nodes >= LARGE
+        return run_seed(seed, LARGE_MINUTES if is_large else MINUTES)
+
+    return lambda seed: once(tmp_path_factory, f"pool-{seed}", lambda: run(seed))
 
 
 @pytest.mark.any_seed
 @pytest.mark.slow
-@pytest.mark.timeout(600)  # the largest pool takes 300 s on a slow core that three workers share
+@pytest.mark.timeout(600)  # for the largest pool, on a slow core that three workers share
 @pytest.mark.parametrize("seed", [seed for seeds in BATCHES.values() for seed in seeds])
 def test_g01_a_pool_keeps_every_invariant_and_recovers_from_faults(seed, result_of):
     result = result_of(seed)

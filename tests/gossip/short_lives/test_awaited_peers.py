@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from gossip import Workers
+from gossip import MemberStatus, Workers
 from gossip.delivery.deliverer import NOT_BACK
 from gossip.internals import REJOIN_WAIT
 from gossip.serf.event_log.verdict import BAD_STATE
@@ -32,15 +32,24 @@ def start_job(pool, tmp_path):
 
 
 @pytest.fixture
-def crash_job(pool, tmp_path):
+def crash_job(pool):
     async def crash():
-        """A simulated kill runs the code that closes the snapshot, so its writes are undone."""
         await pool.settle()
-        written = (tmp_path / "snapshot").read_bytes()
         await pool.machine("job").kill()
-        (tmp_path / "snapshot").write_bytes(written)
 
     return crash
+
+
+@pytest.fixture
+def close_job(pool, start_job):
+    async def close():
+        """A member with seeds leaves at its close, so the job first restarts without them."""
+        await pool.machine("job").kill()
+        await start_job(seeds=None)
+        await until(lambda: pool["job"].count(MemberStatus.ALIVE) > 1)
+        await pool.call("job", "close")
+
+    return close
 
 
 @pytest.fixture
@@ -162,10 +171,10 @@ async def test_a_job_that_has_left_awaits_nobody(pool, start_job):
 
 
 @pytest.mark.usefixtures("db_stays_off")
-async def test_a_job_that_has_closed_without_a_leave_awaits_nobody(pool, start_job):
+async def test_a_job_that_has_closed_without_a_leave_awaits_nobody(pool, start_job, close_job):
     """Its runs are shorter than the wait, so a peer that is gone for good would fail each of them."""
     assert (await deliver(pool))[0] == NOT_BACK
-    await pool.machine("job").kill()  # closes the snapshot
+    await close_job()
     await start_job()
 
     assert pool["job"].internals.awaited() == ["db"]
@@ -173,18 +182,18 @@ async def test_a_job_that_has_closed_without_a_leave_awaits_nobody(pool, start_j
 
 
 @pytest.mark.usefixtures("db_stays_off")
-async def test_a_rotation_still_stops_after_a_close_without_a_leave(pool, start_job):
-    await pool.machine("job").kill()  # closes the snapshot
+async def test_a_rotation_still_stops_after_a_close_without_a_leave(pool, start_job, close_job):
+    await close_job()
     await start_job()
 
     assert (await rotate(pool, "job")).startswith("db: not seen since")
 
 
 @pytest.fixture(params=["crash", "close"])
-async def job_has_yet_to_rejoin(request, pool, start_job, crash_job):
+async def job_has_yet_to_rejoin(request, pool, start_job, crash_job, close_job):
     await start_job()
     await pool.settle()
-    await (crash_job() if request.param == "crash" else pool.machine("job").kill())
+    await (crash_job() if request.param == "crash" else close_job())
     await start_job(seeds=[])
     assert pool["job"].rejoining
 

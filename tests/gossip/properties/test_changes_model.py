@@ -24,8 +24,6 @@ class ChangesMachine(RuleBasedStateMachine):
         self.loop = asyncio.new_event_loop()
         self.version = 1
         self.changes = Changes(lambda: self.version)
-        self.told = 0
-        """The version at the last `check`."""
         self.closed = False
         self.waiting: list[tuple[int, asyncio.Task[int]]] = []
 
@@ -41,11 +39,17 @@ class ChangesMachine(RuleBasedStateMachine):
         self._settle()
         return task
 
+    def _assert_outdated_are_woken(self) -> None:
+        woken = [task for seen, task in self.waiting if seen != self.version]
+        self.waiting = [(seen, task) for seen, task in self.waiting if seen == self.version]
+        assert all(task.result() == self.version for task in woken)
+
     @rule(behind=st.integers(-1, 2))
     def wait(self, behind: int) -> None:
         """Any index but the current one, even from before a restart, returns immediately."""
         seen = self.version - behind
         task = self._start(self.changes.wait(seen))
+        self._assert_outdated_are_woken()  # a new caller checks too
         if behind or self.closed:
             assert task.result() == self.version
         else:
@@ -62,11 +66,7 @@ class ChangesMachine(RuleBasedStateMachine):
     def check(self) -> None:
         self.changes.check()
         self._settle()
-        if self.told != self.version:
-            self.told = self.version
-            woken = [task for seen, task in self.waiting if seen != self.version]
-            self.waiting = [(seen, task) for seen, task in self.waiting if seen == self.version]
-            assert all(task.result() == self.version for task in woken)
+        self._assert_outdated_are_woken()
 
     @rule(which=st.integers(0, 9))
     def give_up(self, which: int) -> None:

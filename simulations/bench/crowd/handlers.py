@@ -14,9 +14,11 @@ from typing import TYPE_CHECKING
 
 from gossip.consul_events import fired_event
 from gossip.driver.channel import Channel
+from gossip.roster.awaited_elsewhere import AWAITED_CALL
 from gossip.serf.event_log.latest import rank_of
 from gossip.system.records import from_data, to_data
 from gossip.wire.ask import AskAnswer, AskRequest, AskState
+from gossip.wire.failures import FailureAnswer
 from gossip.wire.receipt import Receipt, ReceiptAnswer, ReceiptState
 from gossip.wire.report import FailingCheck, Question, Report, Run
 
@@ -87,9 +89,14 @@ class Handlers:
         channel.write(AskAnswer(session, 0, AskState.ANSWERED))
         while True:
             request = await channel.read(AskRequest)
-            report = self._report(ping.node, from_data(Question, json.loads(request.payload)))
-            answer = json.dumps(to_data(report)).encode()
+            answer = self._answer(ping.node, request)
             channel.write(AskAnswer(session, request.number, AskState.ANSWERED, answer))
+
+    def _answer(self, member: str, request: AskRequest) -> bytes:
+        if request.name == AWAITED_CALL:
+            return FailureAnswer([]).encode()
+        question = from_data(Question, json.loads(request.payload))
+        return json.dumps(to_data(self._report(member, question))).encode()
 
     def _report(self, member: str, question: Question) -> Report:
         self.reports += 1

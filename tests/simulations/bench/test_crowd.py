@@ -26,6 +26,7 @@ def test_every_quantity_is_measured_of_our_agent():
     result = crowd("-systems", "agent", "-failed", "0.1", "-format", "json")
 
     assert result.returncode == 0, result.stderr
+    assert "Traceback" not in result.stderr, "the crowd must understand all that the agent sends"
     rows = json.loads(result.stdout)["figures"]
     assert {(r["figure"], r["quantity"]) for r in rows if r["samples"]["agent"]} == {
         (f"{name} at 100", quantity.key)

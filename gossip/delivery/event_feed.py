@@ -13,7 +13,8 @@ from gossip.delivery.subscriptions import Subscription
 from gossip.errors import GossipError
 from gossip.events import EventsMissed, UserEvent
 from gossip.serf.event_log.entries import check_cursor
-from gossip.serf.event_log.log import EventLog
+from gossip.serf.event_log.log import EventLog, Visibility
+from gossip.system.log_values import Value
 from gossip.system.waiters import Waiters
 from gossip.wire.receipt import Receipt, ReceiptState
 lazy from gossip.delivery.event_names import EventNames
@@ -56,6 +57,7 @@ class EventFeed:
 
     Args:
         hides: returns a reason to hide an event, or an empty text. It is asked once about each.
+            If it raises, the event is hidden and reported as missed.
         judges: returns this member's receipt for a delivered event. Its second argument says
             whether the sender wants the outcome of handlers.
         on_hidden: gets each event that `hides` hid, with the reason, after the node's input.
@@ -168,6 +170,10 @@ class EventFeed:
     def size(self) -> int:
         """The number of entries that the log has, hidden ones too."""
         return len(self._log)
+
+    def is_reported_missed(self, event: UserEvent) -> bool:
+        """Whether a logged event counts as missed, because `hides` has failed for it."""
+        return self._log.is_reported_missed(event)
 
     def events(self) -> Iterator[UserEvent]:
         """Yield the log's events, newest first, hidden and withheld ones too. Do not await in between."""
@@ -334,7 +340,7 @@ class EventFeed:
         return EventLog(
             config,
             nonce,
-            hides=self._hides if self.hides else None,
+            screens=self._screen if self.hides else None,
             withholds=self.withholds,
             judges=self._judge if self.judges else None,
         )
@@ -377,15 +383,17 @@ class EventFeed:
             except Exception:  # the driver must go on
                 logger.exception("the function that reads hidden events failed")
 
-    def _hides(self, event: UserEvent) -> bool:
+    def _screen(self, event: UserEvent) -> Visibility:
         try:
             reason = self.hides(event) if self.hides else ""
         except Exception:  # it runs inside the protocol
-            logger.exception("the function that hides events failed")
-            return False
-        if reason:
-            self._hidden.append((event, reason))
-        return bool(reason)
+            text = "an event counts as missed, because its filter failed name=%s"
+            logger.exception(text, Value(event.name))
+            return Visibility.UNKNOWN
+        if not reason:
+            return Visibility.SHOWN
+        self._hidden.append((event, reason))
+        return Visibility.HIDDEN
 
     def _judge(self, event: UserEvent, handled: bool) -> Receipt:  # noqa: FBT001 - as `judges`
         try:

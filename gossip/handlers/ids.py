@@ -48,9 +48,14 @@ class KnownIds:
         self._indexed = 0  # `EventFeed.appended` at the last search
 
     def is_repeat(self, received: UserEvent) -> bool:
-        """Whether the log already has the name and ID of an event that is about to be delivered."""
+        """Whether the log already has the name and ID of an event that is about to be delivered.
+
+        A copy that was reported as missed does not count, so that a retry makes up for it.
+        """
         ident = id_of(received)
-        return ident is not None and any(self.copies(received.name, ident))
+        return ident is not None and not all(
+            map(self._feed.is_reported_missed, self.copies(received.name, ident))
+        )
 
     def copies(self, name: str, ident: bytes) -> Iterable[UserEvent]:
         """Return the logged events with this prefixed name and ID, newest first."""

@@ -126,6 +126,17 @@ class Entries:
             if type(entry) is UserEvent:
                 yield entry
 
+    def is_reported_missed(self, event: UserEvent) -> bool:
+        """Whether a logged event is hidden and has a notice, because its filter has failed."""
+        if event.cursor is not None:
+            return False
+        for entry in chain(map(_ENTRY, reversed(self.retained)), self.lingering()):
+            if entry is event:  # its notice is newer
+                break
+            if type(entry) is EventsMissed and (entry.run, entry.last) == (event.run, event.seq):
+                return True
+        return False
+
     def unexpired(self) -> Iterator[Numbered]:
         """Yield the unexpired entries, hidden ones too. The newest come first."""
         return zip(range(self.appended, 0, -1), reversed(self.retained), strict=False)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from enum import Enum, auto
 from hashlib import blake2b
 from math import inf
 from typing import TYPE_CHECKING
@@ -18,7 +19,17 @@ if TYPE_CHECKING:
     from gossip.config import Config
     from gossip.wire.receipt import Subject
 
-__all__ = ["EventLog"]
+__all__ = ["EventLog", "Visibility"]
+
+
+class Visibility(Enum):
+    """Whether this member's readers and handlers get an event."""
+
+    SHOWN = auto()
+    HIDDEN = auto()
+    UNKNOWN = auto()
+    """The filter has failed, for example for lack of memory. The event may be meant for other
+    members, so it is hidden. It may also be meant for this one, so it is reported as missed."""
 
 
 class EventLog:
@@ -27,7 +38,7 @@ class EventLog:
     Args:
         config: the pool's settings.
         nonce: must differ for each start of a process.
-        hides: whether an event that is about to be delivered must be hidden.
+        screens: decides the visibility of an event that is about to be delivered.
         withholds: whether a delivered event is withheld.
         judges: returns the receipt for a delivered event. Its second argument says whether the
             outcome of handlers is wanted.
@@ -49,7 +60,7 @@ class EventLog:
         config: Config,
         nonce: bytes,
         *,
-        hides: Callable[[UserEvent], bool] | None = None,
+        screens: Callable[[UserEvent], Visibility] | None = None,
         withholds: Callable[[UserEvent], bool] | None = None,
         judges: Callable[[UserEvent, bool], Receipt] | None = None,
     ) -> None:
@@ -64,7 +75,7 @@ class EventLog:
         self.level_at = inf
         self.joined_at = 0.0
         self.reserved = 0
-        self.hides = hides
+        self.screens = screens
         self.withholds = withholds
         self.judges = judges
 
@@ -73,14 +84,26 @@ class EventLog:
         self._ids += 1
         return blake2b(self._seed + self._ids.to_bytes(8), digest_size=RUN_SIZE).digest()
 
-    def add(self, event: UserEvent, now: float, *, hidden: bool = False) -> None:
-        """Append an event, and give it a cursor unless it is hidden."""
+    def add(self, event: UserEvent, now: float, *, hidden: bool = False) -> EventsMissed | None:
+        """Append an event, and give it a cursor unless it is hidden.
+
+        Returns:
+            The notice that follows the event if its visibility is unknown.
+        """
         entries = self.entries
-        if not hidden and not (self.hides is not None and self.hides(event)):
+        if hidden:
+            visibility = Visibility.HIDDEN
+        else:
+            visibility = Visibility.SHOWN if self.screens is None else self.screens(event)
+        if visibility is Visibility.SHOWN:
             event.cursor = entries.cursor(entries.end + 1)
         entries.append(event, now)
         self.highest = max(self.highest, event.ltime)
         self.trim(now)
+        if visibility is not Visibility.UNKNOWN:
+            return None
+        seq = event.seq or 1  # an event of Serf or Consul has no number, and counts as one
+        return self.add_notice(event.origin or "", event.run or b"", seq, seq, now)
 
     def add_notice(
         self, origin: str, series: bytes, first: int, last: int, now: float
@@ -105,9 +128,11 @@ class EventLog:
             return Receipt(ReceiptState.FAILED if is_expired else ReceiptState.MISSED)
         if self.withholds is not None and self.withholds(event):
             return Receipt(ReceiptState.PENDING)
+        if self.entries.is_reported_missed(event):
+            return Receipt(ReceiptState.MISSED)
         if self.judges is not None:
             return self.judges(event, handled)
-        is_filtered = event.cursor is None and self.hides is not None
+        is_filtered = event.cursor is None and self.screens is not None
         return Receipt(ReceiptState.FILTERED if is_filtered else ReceiptState.RECEIVED)
 
     def trim(self, now: float) -> None:

@@ -138,13 +138,31 @@ async def test_a_slow_reader_is_told_how_many_entries_expired():
 
 async def test_hidden_events_reach_other_members_but_no_reader():
     member = Cluster(config("member"))
-    member.feed.hides = lambda event: 1 / int(event.name) == 1  # 0 raises
+    member.feed.hides = lambda event: "odd" * (int(event.name) % 2)
     async with member, Cluster(config("other")) as other:
         await fire(member, range(3))
         await other.join([address(member)], ignore_old_events=False)
         await eventually(lambda: len(other.feed.read()) == 3)
 
         assert shown(member.feed.read()) == [0, 2]
+
+
+async def test_an_event_whose_filter_fails_is_hidden_and_reported_as_missed(tmp_path):
+    def member():
+        cluster = Cluster(config("member"), event_log=tmp_path / "log")
+        cluster.feed.hides = lambda event: "" * (1 // int(event.name))  # 0 raises
+        return cluster
+
+    async with member() as first, Cluster(config("other")) as other:
+        await fire(first, [1, 0, 2])
+        await other.join([address(first)], ignore_old_events=False)
+        await eventually(lambda: len(other.feed.read()) == 3)
+        one, notice, two = entries = first.feed.read()
+    async with member() as second:
+        assert second.feed.read() == entries
+
+    assert shown([one, two]) == [1, 2]
+    assert notice == EventsMissed("member", one.run, 2, 2)
 
 
 async def test_a_hidden_event_is_reported_with_its_reason_after_the_input_of_the_node():

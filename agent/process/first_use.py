@@ -3,7 +3,10 @@
 Such an import reads the disk, where an upgrade may have replaced the package. Code of two releases
 must not run in one process, so `pin_release` makes these imports fail with a clear error instead.
 
-Gossip, the member list, firing and listing events, and leaving keep working after such an upgrade.
+An import also fails while the process has no free descriptor or no memory. So the agent's main job
+never imports: gossip, handlers, the member list, firing, listing and following events, and leaving.
+`load_main_job` imports what that job would otherwise load late, and
+``tests/agent/daemon/test_late_imports.py`` finds what is missing there.
 """
 
 from __future__ import annotations
@@ -19,10 +22,21 @@ from gossip.errors import GossipError
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-__all__ = ["ReplacedError", "pin_release"]
+__all__ = ["ReplacedError", "load_main_job", "pin_release"]
 
 _PACKAGES = ("agent", "gossip", "aiohttp")
 """The packages that are only partly imported at the start."""
+_MAIN_JOB = (
+    "re2",  # every filter of an event or a query
+    "gossip.delivery.event_names",
+    "gossip.view.member_index",
+    "agent.http.api.event_feed",
+    "agent.http.filters.pacing",  # ?filter=
+    "agent.forward.post",  # ?dc=, and a client's lookup of an ACL token
+)
+"""Modules of the main job that the library and the short commands leave unloaded."""
+_SEALING = ("cryptography.hazmat.primitives.hashes", "cryptography.hazmat.primitives.kdf.hkdf")
+"""What `agent.forward.envelope` needs besides the gossip layer's cipher."""
 
 
 class ReplacedError(GossipError):
@@ -51,6 +65,12 @@ def _installed(package: str) -> tuple[int, int] | None:
     except FileNotFoundError:
         return None
     return status.st_mtime_ns, status.st_size
+
+
+def load_main_job(*, is_encrypted: bool) -> None:
+    """Import the rest of what the main job needs. Only an agent with a key loads cryptography."""
+    for name in (*_MAIN_JOB, *(_SEALING if is_encrypted else ())):
+        import_module(name)
 
 
 @contextmanager

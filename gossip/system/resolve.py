@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import encodings.idna  # noqa: F401 - a lookup would import it late, which fails without a descriptor
 import random
 import socket
 from contextlib import nullcontext

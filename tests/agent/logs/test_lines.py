@@ -222,3 +222,29 @@ def test_the_lines_of_handlers_carry_the_agents_names() -> None:
 
     names = [line.split()[2] for line in stream.getvalue().splitlines()]
     assert names == ["agent.watches.event_reader:", "agent.events.cursors:"]
+
+
+def test_a_record_that_cannot_be_formatted_is_reported_and_raises_nothing(stream):
+    class Broken:
+        def __repr__(self):
+            raise MemoryError
+
+    logger = logger_to(stream)
+
+    logger.warning("value=%r", Broken())
+    logger.warning("next")
+
+    lost, following = stream.getvalue().splitlines()
+    assert lost.endswith("agent.logs: a line was lost logger=agent.test error=MemoryError")
+    assert following.endswith("next")
+
+
+def test_a_stream_that_raises_anything_does_not_reach_the_caller(stream, monkeypatch):
+    logger = logger_to(stream)
+    with monkeypatch.context() as patch:
+        patch.setattr(stream, "write", lambda line: 1 / 0)
+        logger.error("lost")
+
+    logger.error("written")
+
+    assert stream.getvalue().endswith("agent.test: written\n")

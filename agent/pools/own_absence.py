@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING
 
 from agent.durations import format_duration
 from agent.logs.lines import Value
+from agent.model.tag_room import fitted
 from agent.pools.absences import BACK_TAG, HOLD_INTERVAL, HOLD_TAG
 from gossip.errors import ConfigError, GossipError
 from gossip.events import MemberStatus
@@ -162,6 +163,6 @@ class OwnAbsence:
         for cluster in self._clusters:
             tags = dict(cluster.local_member().tags)
             tags.pop(tag, None)
-            await cluster.set_tags(tags | change)
+            await cluster.set_tags(fitted(tags | change))
         self.tags.pop(tag, None)
         self.tags |= change

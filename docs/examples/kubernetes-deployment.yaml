@@ -42,7 +42,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       initContainers:
         - name: agent
-          image: registry.example.com/gossip-agent:0.9.9
+          image: registry.example.com/gossip-agent:0.10.0
           restartPolicy: Always  # a sidecar: it starts before the application, and stops after it
           args:
             - agent
@@ -92,7 +92,7 @@ spec:
       containers:
         # Put your application here. This one borrows the Python of the agent's image.
         - name: app
-          image: registry.example.com/gossip-agent:0.9.9
+          image: registry.example.com/gossip-agent:0.10.0
           command: [python, -u, /app/app.py]
           securityContext:
             allowPrivilegeEscalation: false

@@ -27,6 +27,7 @@ if TYPE_CHECKING:
 __all__ = [
     "BACK_TAG",
     "HOLD_TAG",
+    "MARK",
     "UNHEARD",
     "announces_restart",
     "encode_own_tags",

@@ -12,7 +12,7 @@ from simulations.peers.find import PeerMissingError
 
 __all__ = ["LAST_RELEASE", "release_command"]
 
-LAST_RELEASE = "09cc5897"
+LAST_RELEASE = "e63e105e"
 """The commit of the previous release, the only one that must work beside this one."""
 PACKAGES = ("agent", "gossip", "simulations")
 

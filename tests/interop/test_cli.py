@@ -156,4 +156,4 @@ async def test_consul_takes_a_member_with_our_tags_into_its_catalog(
     ours, theirs = await both(server, "members")
     assert ours == theirs
     row = next(line.split() for line in ours[1].splitlines() if line.startswith("ours"))
-    assert row[2:] == ["alive", "client", "0.9.9", "2", "dc1", "<default>"]
+    assert row[2:] == ["alive", "client", "0.10.0", "2", "dc1", "<default>"]

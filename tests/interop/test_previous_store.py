@@ -44,6 +44,6 @@ async def test_each_release_opens_the_note_and_the_store_of_the_other(
                 await one.leave(WITHIN)
             finally:
                 await one.process.close()
-            assert ("index" in json.loads(note.read_text())) == (command == OURS)
+            assert "index" in json.loads(note.read_text())
             assert "noted revision" not in one.process.tail()
         assert not beside.engine.follower.is_lost

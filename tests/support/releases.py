@@ -1,4 +1,7 @@
-"""The commands of another release."""
+"""The commands of another release, and what its users may have configured."""
+
+FULL_TAG = "x" * 375
+"""The longest value of the tag ``a`` with which a client of 0.9.9 starts in ``dc1``."""
 
 
 def gossip_command(agent_command):

@@ -214,9 +214,9 @@ def test_keygen_makes_a_new_key_of_32_bytes_each_time(gossip: Any) -> None:
 
 
 def test_version_names_version_and_protocols(gossip: Any) -> None:
-    expected = "gossip-agent v0.9.9\nProtocol 2 spoken by default, understands 2 to 3\n"
+    expected = "gossip-agent v0.10.0\nProtocol 2 spoken by default, understands 2 to 3\n"
     assert gossip("version") == gossip("--version") == (0, expected, "")
-    assert json.loads(gossip("version", "-format=json").out)["Version"] == "0.9.9"
+    assert json.loads(gossip("version", "-format=json").out)["Version"] == "0.10.0"
 
 
 def test_reload_asks_the_agent(fake: FakeAgent, gossip: Any) -> None:

@@ -264,7 +264,7 @@ def test_the_tags_of_a_client_are_consuls() -> None:
         "vsn": "2",
         "vsn_min": "2",
         "vsn_max": "3",
-        "build": "0.9.9:gossip-agent",
+        "build": "0.10.0:gossip-agent",
         "acls": "0",
     }
 

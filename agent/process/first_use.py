@@ -31,10 +31,14 @@ _MAIN_JOB = (
     "gossip.delivery.event_names",
     "gossip.view.member_index",
     "agent.http.api.event_feed",
+    "agent.http.api.retained",  # ?dc=*&retain compares the datacenters through it
     "agent.http.filters.pacing",  # ?filter=
     "agent.forward.post",  # ?dc=, and a client's lookup of an ACL token
 )
-"""Modules of the main job that the library and the short commands leave unloaded."""
+"""Modules of the main job that the library and the short commands leave unloaded.
+
+``?dc=*`` also needs the catalog's routes, which a client loads as soon as it has a server.
+"""
 _SEALING = ("cryptography.hazmat.primitives.hashes", "cryptography.hazmat.primitives.kdf.hkdf")
 """What `agent.forward.envelope` needs besides the gossip layer's cipher."""
 

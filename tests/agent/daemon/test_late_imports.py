@@ -162,7 +162,6 @@ def test_a_client_without_handlers_checks_a_token_although_imports_fail(tmp_path
         server.get(f"/v1/agent/join/127.0.0.1:{web.lan_port}?token=secret", "PUT")
         statuses = [
             ask(web, "PUT", "/v1/event/fire/deploy?token=secret"),
-            ask(web, "PUT", "/v1/event/fire/deploy?token=secret&dc=*&receipts"),
             ask(web, "PUT", "/v1/event/fire/deploy?token=unknown"),
             ask(web, "PUT", "/v1/event/fire/deploy"),
             ask(web, "GET", "/v1/event/feed?name=deploy&token=secret"),
@@ -170,7 +169,7 @@ def test_a_client_without_handlers_checks_a_token_although_imports_fail(tmp_path
         ]
         status = web.end(signal.SIGTERM)[0]  # its registration in the catalog has failed to import
 
-    assert (statuses, status) == ([200, 200, 403, 403, 200, 200], 0)
+    assert (statuses, status) == ([200, 403, 403, 200, 200], 0)
 
 
 def test_an_error_is_answered_and_logged_although_its_traceback_needs_an_import(tmp_path):

@@ -1,25 +1,43 @@
-"""Keeps a member's sockets out of forked children.
+"""Keeps child processes from holding a member's sockets, and from becoming members by accident.
 
-A child inherits every socket. After the member has ended, its port would stay taken and its callers
-would wait, as if it had only stalled.
+The danger depends on how the child was made.
 
-A child of `multiprocessing` gives up the sockets and locked files of every member. After a plain
+**A fork of the member's process inherits every socket.** After the member has ended, its port would
+stay taken and its callers would wait, as if it had only stalled. So with the start method ``fork``, a
+child of `multiprocessing` gives up the sockets and locked files of every member. After a plain
 `os.fork`, only the sockets of workers are given up, because a daemon may carry on with its member in
 the child.
+
+**With ``forkserver``, the default on Linux, and with ``spawn``, a child inherits no socket.** It comes
+from a new interpreter, which imports the main module again, and also the module of each function
+that the child gets. If such a module starts a member, the program has one member too many, and runs
+each handler twice. `importing_start_method` recognizes these imports. `SyncCluster.start` then defers
+the start under ``forkserver``, and `Cluster.start` warns of every member that starts nevertheless.
 """
 
 from __future__ import annotations
 
 import os
 import sys
+import threading
 from functools import partial
+from inspect import currentframe
 from typing import TYPE_CHECKING, Protocol
 from weakref import WeakSet
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
+    from types import FrameType
 
-__all__ = ["NOT_INHERITED", "NOT_IN_MULTIPROCESSING"]
+__all__ = ["NOT_INHERITED", "NOT_IN_MULTIPROCESSING", "importing_start_method"]
+
+_START_METHODS = {
+    ("multiprocessing.forkserver", "main"): "forkserver",
+    ("multiprocessing.spawn", "spawn_main"): "spawn",
+}
+"""The module and function that a new interpreter runs first, for each start method."""
+_UNPICKLERS = {"multiprocessing.queues", "multiprocessing.connection"}
+"""The modules that unpickle the tasks of a running child, and so import the tasks' modules."""
 
 
 class Holder(Protocol):
@@ -63,3 +81,44 @@ def _after_fork() -> None:
 
 
 os.register_at_fork(after_in_child=_after_fork)
+
+
+def importing_start_method() -> str:
+    """Return "forkserver" or "spawn" if `multiprocessing` is loading code for a child, or else "".
+
+    That is so in the fork server at all times, in a child until its target begins, and later while
+    the child unpickles a task. An import by the target or by a task is the program's own decision,
+    and does not count. For example, uvicorn's workers import the application in their target.
+
+    Only the stack shows all this. The flag that `multiprocessing` sets during its import of the main
+    module is not set for the modules of `set_forkserver_preload`, or for those of tasks.
+    """
+    multiprocessing = sys.modules.get("multiprocessing")
+    if multiprocessing is None:
+        return ""
+    stack = _main_stack()
+    method = next((_START_METHODS[call] for call in stack if call in _START_METHODS), "")
+    if not method or multiprocessing.parent_process() is None:  # it is set just before the target
+        return method
+    is_importing = False
+    for module, function in stack:
+        if module.startswith("multiprocessing."):
+            return method if is_importing and module in _UNPICKLERS else ""
+        if function == "<module>":
+            is_importing = True
+    return ""
+
+
+def _main_stack() -> list[tuple[str, str]]:
+    """Return the module and function of each call on the main thread, the innermost first.
+
+    `multiprocessing` imports on the main thread, but a module may start its member in another one.
+    """
+    frames = sys._current_frames()  # noqa: SLF001 - documented, despite its name
+    # Under gevent, a thread's ID is that of a greenlet, and the caller is on the real main thread.
+    frame: FrameType | None = frames.get(threading.main_thread().ident or 0) or currentframe()
+    stack = []
+    while frame is not None:
+        stack.append((str(frame.f_globals.get("__name__")), frame.f_code.co_name))
+        frame = frame.f_back
+    return stack

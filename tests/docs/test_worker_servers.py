@@ -183,6 +183,7 @@ async def test_fastapi_drops_a_key_at_each_worker_of_uvicorn_and_they_leave_at_c
         await server.wait(WITHIN)
 
     assert "Traceback" not in server.log.read_text()
+    assert "multiprocessing" not in server.log.read_text()
 
 
 def uwsgi(project, *options):

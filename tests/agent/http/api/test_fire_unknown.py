@@ -5,6 +5,7 @@ import json
 import pytest
 
 from agent.http.api.fire_unknown import KNOWN
+from gossip import Cluster, Config, MemberStatus, Workers
 from tests.agent.acl.test_own_tokens import CI, TOKENS
 from tests.support.agents import eventually, raw_exchange, running
 from tests.support.firing import fire, logged
@@ -98,6 +99,19 @@ async def test_a_label_costs_a_walk_of_the_members_only_after_they_have_changed(
             await two.agent.join(one.gossip)
             await eventually(lambda: one.agent.cluster.member("two"))
             assert (await one.put("/v1/event/fire/deploy?app=web")).status == 400
+
+
+@pytest.mark.virtual_time
+@pytest.mark.parametrize(("workers", "status"), [(Workers(range(17950, 17952)), 200), (None, 400)])
+async def test_the_key_of_a_member_that_has_left_counts_unless_it_was_a_worker(workers, status):
+    config = Config.lan("job", bind="127.0.0.1", port=0, tags={"source": "cron"})
+    async with running() as one:
+        async with Cluster(config, seeds=[one.gossip], workers=workers):
+            await eventually(lambda: one.agent.cluster.member("job"))
+            assert (await one.put("/v1/event/fire/deploy?source=ci")).status == 400
+        await eventually(lambda: one.agent.cluster.member("job").status is MemberStatus.LEFT)
+
+        assert (await one.put("/v1/event/fire/deploy?source=ci")).status == status
 
 
 @pytest.mark.virtual_time

@@ -235,11 +235,19 @@ class Internals:
         return self._failures.follows_crash
 
     def awaited(self) -> list[str]:
-        """Return the peers of the previous start that are neither back nor presumed failed yet."""
-        return self._failures.awaited
+        """Return the peers of the previous start that are neither back nor presumed failed yet.
+
+        Former workers are left out. One that still runs is found by the rejoin, and any other never
+        returns under its name.
+        """
+        return [name for name in self._failures.awaited if not self.was_worker(name)]
+
+    def was_worker(self, name: str) -> bool:
+        """Whether a peer of the previous start was a worker."""
+        return self._failures.was_worker(name)
 
     def is_awaited(self, name: str) -> bool:
-        """Whether a name is one of the `awaited` peers."""
+        """Whether a name is one of the `awaited` peers, or a former worker that may still answer."""
         return self._failures.is_awaited(name)
 
     def suspects(self, name: str) -> bool:
@@ -304,7 +312,7 @@ class Internals:
         if self.reports.uptime < age:
             for name in sorted(failures.were_alive):
                 member = self._pool.node.members.get(name)
-                if member and self._fate(name) is Fate.UNHEARD:
+                if member and self._fate(name) is Fate.UNHEARD and not self.was_worker(name):
                     peers.append(member.info)
         return peers
 

@@ -13,6 +13,9 @@ The last two rest on a lack of news. A may have met only a newcomer or a rebuilt
 of the pool gets time to find it. Strangers never knew F, so a missing trace counts only once A has
 met one of B to E again. F then counts as left, as it does when a running agent misses its events (see
 `gossip.serf.coalesce`). Many handlers take no ``member-reap``.
+
+A former worker needs no such witness. It never returns, and after a power cut no member that knew it
+may be left.
 """
 
 from __future__ import annotations
@@ -88,7 +91,7 @@ class Downtime:
         for name, fate in cluster.internals.fates(self._open).items():
             if fate in {Fate.UNHEARD, Fate.NO_TRACE} and not trusts_silence:
                 continue
-            if fate is Fate.NO_TRACE and not has_witness:
+            if fate is Fate.NO_TRACE and not (has_witness or cluster.internals.was_worker(name)):
                 continue
             member = self._open.pop(name)
             if fate in {Fate.LEFT, Fate.NO_TRACE}:

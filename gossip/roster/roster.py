@@ -9,6 +9,8 @@ The member list is not enough. It lacks some members that may run, and has some 
     is a worker that has left                     no member, as it never
                                                   returns; away for a request
                                                   that names or repeats it
+    is a worker that only a disk recalls          no member, as it never
+                                                  returns
     is a sibling worker whose process has ended   no member, however listed      `ended`
     was suspected by the pool at this one's join  alive if it is vouched for,    `vouched`
                                                   and otherwise away
@@ -34,9 +36,8 @@ The agent and the library differ only in the inputs:
 * For an event, a library member awaits peers only after a crash or a power cut. A short job never
   outlasts the wait, so a peer that the pool has forgotten would fail its runs for days. A key rotation
   awaits them after any restart, because it would lock them out.
-* A library member excuses a former worker, which never returns, and a former peer that the join's
-  state lists as left. Serf and Consul tell no more than that. An agent awaits that peer too, since the
-  report may be from before its last return.
+* A library member excuses a former peer that the join's state lists as left. Serf and Consul tell no
+  more than that. An agent awaits that peer too, since the report may be from before its last return.
 * Only a worker has siblings, whose ports show it that they have ended.
 """
 
@@ -48,7 +49,7 @@ from typing import TYPE_CHECKING
 from gossip.delivery.early_leavers import AWAY
 from gossip.events import MemberStatus
 from gossip.serf.status.members import describe_member
-from gossip.serf.tags import is_capable, is_our_kind, is_worker
+from gossip.serf.tags import is_capable, is_our_kind
 from gossip.swim.addresses.claims import ID_TAG
 from gossip.swim.evidence import State
 
@@ -83,11 +84,7 @@ def own_roster(cluster: Pool, ended_at_firing: set[str] | None = None) -> Roster
     """
     internals = cluster.internals
     awaited = internals.awaited()
-    excused = {
-        name
-        for name in awaited
-        if cluster.leave_announced(name) or is_worker(internals.unlisted_meta(name))
-    }
+    excused = set(filter(cluster.leave_announced, awaited))
     if ended_at_firing is None:
         ended = internals.ended_siblings()
     else:

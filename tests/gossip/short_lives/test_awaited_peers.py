@@ -227,7 +227,11 @@ async def test_a_former_worker_is_not_awaited(pool, start_job, cut_the_power):
     await cut_the_power()
     await start_job()
 
-    assert len(pool["job"].internals.awaited()) == 1
+    assert pool["job"].internals.was_worker("worker")
+    assert await deliver(pool) == COMPLETE
+
+    await asyncio.sleep(RETURN_TIMEOUT + 1)
+
     assert await deliver(pool) == COMPLETE
 
 

@@ -156,6 +156,14 @@ class Internals:
         """Whether it has exchanged its state with another member since its start."""
         return self._pool.node.has_joined
 
+    def log_covers(self) -> float:
+        """Return the last seconds from which the event log has all of the pool's events.
+
+        That is `event_retention`, unless this member has skipped older events at a more recent join.
+        """
+        since_past = self.machine.clock() - self._pool.node.past.ends_at
+        return float(min(since_past, self._pool.config.event_retention))
+
     def failed_names(self) -> list[str]:
         """Return the names of the failed members, in the order in which they failed."""
         failed = self._pool.node.members.with_status(MemberStatus.FAILED)

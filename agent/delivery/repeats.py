@@ -1,8 +1,8 @@
 """Decides whether a request with a logged ID is a retry, or asks for another event.
 
 Members run an ID once. So another event under that ID would run nowhere, and the first event's
-receipts would confirm it. It is refused. `agent.delivery.retries` handles an ID that only other members
-have logged.
+receipts would confirm it. It is refused. If only other members have logged the ID,
+`agent.delivery.retries` rebuilds their event, so that the same rules apply at every agent.
 
 A retry has the same payload and selectors, in any order. Its node filter may still differ, because the
 agent makes that filter from the members that are selected now:
@@ -22,9 +22,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from agent.delivery.parts import filter_for
+from agent.delivery.parts import filter_for, name_order
 from agent.delivery.selectors import in_order
 from agent.events.sending import FireRefusedError, Refusal
+from gossip.patterns import PatternError, compile_pattern, searches
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -35,7 +36,7 @@ if TYPE_CHECKING:
     from gossip.consul_events import FiredEvent, TagSelector
     from gossip.wire.retained import EventSelector
 
-__all__ = ["DIFFERS", "check_plain", "check_retained", "check_selected", "is_certain", "used_id"]
+__all__ = ["DIFFERS", "check_plain", "check_retained", "check_selected", "used_id"]
 
 DIFFERS = "has another payload or selector. To fire yours, use a new ID"
 
@@ -61,23 +62,30 @@ def check_selected(
     selector: Selector,
     tags: TagSelector | None,
     reached: Collection[str],
+    *,
+    has_parts: bool,
 ) -> None:
     """Like `check_plain`, for a request whose node filter this agent has made.
 
     `tags` are the request's conditions on tags, even if its event has no room for them. `reached` are
-    the known members that the first event names.
+    the known members that the first event names. With `has_parts`, that event was one of several.
     """
     first, repeat = fired.event, fired.repeat
     if repeat is None:
         return
     if not _has_same_content(first, repeat):
         raise used_id(DIFFERS)
-    if (first.tag_selector or repeat.tag_selector) and first.tag_selector != tags:
+    if first.tag_selector and first.tag_selector != tags:
         raise used_id(DIFFERS)
+    if repeat.tag_selector and not first.tag_selector:
+        # The first event omits the tags if a selected member's name does not fit beside them.
+        filter_size = len(first.node_filter.encode(errors="surrogateescape"))
+        if not has_parts and filter_size <= selection.room:
+            raise used_id(DIFFERS)
     if not all(map(selector.may_select, reached)):  # unlike tags, a name never changes
         raise used_id(DIFFERS)
-    is_by_names = tags is None and not fired.parts and is_certain(selection, tags)
-    if is_by_names and first.node_filter not in {repeat.node_filter, filter_for(sorted(reached))}:
+    knows_all_names = tags is None and len(selection.filters) == 1 and not selection.unknown
+    if knows_all_names and not _is_filter_for_some(first.node_filter, selector.members):
         raise used_id(DIFFERS)  # it also names a member that is unknown here
 
 
@@ -104,13 +112,14 @@ def check_retained(
         raise used_id(DIFFERS)
 
 
-def is_certain(selection: Selection | None, tags: TagSelector | None) -> bool:
-    """Whether any agent would give the event the same `gossip.consul_events.meant_for`."""
-    if selection is None:
-        return True
-    if tags is None:
-        return len(selection.filters) == 1 and not selection.unknown
-    return selection.tag_selector is not None and not tags.is_narrowed
+def _is_filter_for_some(node_filter: str, names: Collection[str]) -> bool:
+    """Whether an agent would make this node filter for some of these names, or for none."""
+    try:
+        pattern = compile_pattern(node_filter)
+    except PatternError:
+        return False
+    matched = [name for name in names if searches(pattern, name)]
+    return node_filter == filter_for(sorted(matched, key=name_order))
 
 
 def _has_same_content(first: FiredEvent, repeat: FiredEvent) -> bool:

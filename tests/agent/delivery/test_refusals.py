@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from agent.delivery.retries import PATIENCE
+from agent.delivery.witnesses import PATIENCE
 from gossip.wire.keyring import encode_key
 from tests.agent.released.machines import SERVER, new_machines
 
@@ -149,13 +149,16 @@ def seconds_for(machines, at, command):
     return machines.fleet.now - began
 
 
-def test_a_silent_member_delays_only_a_newcomer_and_only_an_id_that_may_be_used(pool):
+def test_silent_members_delay_only_a_newcomer_and_only_an_id_that_may_be_used(pool):
     pool.gossip("web-1", "event deploy v1")
     add_newcomer(pool)
     pool.pause("db")
 
     assert seconds_for(pool, "new", "event deploy v2") < PATIENCE
     assert seconds_for(pool, "web-1", f"{EVENT} deploy v3") < PATIENCE
+    pool.pause("web-1")
+    pool.pause("web-2")
+    assert seconds_for(pool, "new", "event deploy v4") < PATIENCE
     assert PATIENCE <= seconds_for(pool, "new", f"{EVENT} other") < 2 * PATIENCE
 
 

@@ -7,7 +7,7 @@ exceptions keep a failing instance out of ``?passing``:
 1. A service is written with all its checks that fit, the worst first. The catalog may have lost them.
 2. A changed service goes before the changes of its checks, so it does not outlive them either.
 3. The node's failing checks go before a registration. Unchanged ones are repeated, the worst first,
-   because the catalog may have lost the node.
+   because the catalog may have lost the node. A repetition does not carry a deferred output.
 4. The removal or recovery of a failing check goes last, if another failing check waits to take its
    place. Otherwise it keeps its place, as the end of a maintenance may be the first half of a switch.
 

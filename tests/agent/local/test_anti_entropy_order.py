@@ -1,6 +1,7 @@
 """The order of the writes to the catalog, rule by rule. `between_writes` searches for the rest."""
 
 import asyncio
+from dataclasses import replace
 
 import pytest
 
@@ -10,7 +11,7 @@ from agent.local.anti_entropy.order import MAX_REPEATS, MAX_TOGETHER, Round
 from agent.local.maintenance import NODE_CHECK, maintain_node, maintain_service
 from agent.model.definitions import service_definition
 from agent.model.entries import Status
-from tests.agent.local.test_anti_entropy_schedule import Rig, moment, running
+from tests.agent.local.test_anti_entropy_schedule import UPDATE, Rig, moment, running
 from tests.support.agents import eventually
 
 pytestmark = pytest.mark.virtual_time
@@ -138,6 +139,60 @@ async def test_an_unchanged_check_of_the_node_is_repeated_only_if_it_fails(statu
         await moment()
 
         assert catalog.written_ids == writes
+
+
+@pytest.mark.parametrize("is_lost", [False, True])
+@pytest.mark.parametrize("status", [Status.WARNING, Status.CRITICAL])
+async def test_a_repeated_check_has_the_output_that_was_written_last(status, is_lost):
+    async with running(rig := Rig()) as catalog:
+        await rig.check("mem", Status="passing")
+        rig.says("written", status)
+        await forget_writes(catalog)
+        rig.says("deferred", status)
+        if is_lost:
+            catalog.checks.clear()
+
+        await rig.service("web")
+        await moment()
+
+        assert catalog.written_ids == ["mem", "web"]
+        assert (catalog.checks["mem"].status, catalog.checks["mem"].output) == (status, "written")
+        await asyncio.sleep(2 * UPDATE)
+        await rig.service("db")
+        await moment()
+        assert catalog.checks["mem"].output == "deferred"
+
+
+async def test_a_repeated_check_has_the_output_that_the_last_full_sync_found():
+    async with running(rig := Rig()) as catalog:
+        await rig.check("mem", Status="warning")
+        await moment()
+        rig.says("deferred", Status.WARNING)
+        catalog.checks["mem"] = replace(catalog.checks["mem"], output="from a backup")
+        rig.sync.compare_soon()
+        await asyncio.sleep(10)
+
+        await rig.service("web")
+        await moment()
+
+        assert catalog.checks["mem"].output == "from a backup"
+
+
+async def test_a_repeated_check_does_not_mix_its_status_with_the_output_of_another():
+    async with running(rig := Rig()) as catalog:
+        await rig.check("mem")
+        rig.says("all is well", Status.PASSING)
+        await moment()
+        catalog.refuses["mem"] = CatalogRefusedError("Permission denied", passing=False)
+        rig.says("out of memory")
+        await moment()
+        catalog.refuses.clear()
+
+        await rig.service("web")
+        await moment()
+
+        stored = catalog.checks["mem"]
+        assert (stored.status, stored.output) == (Status.CRITICAL, "out of memory")
 
 
 async def test_the_refusal_of_a_repeated_check_is_ignored(caplog):

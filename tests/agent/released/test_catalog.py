@@ -49,3 +49,37 @@ def test_a_service_that_was_registered_for_a_client_with_a_role_stays(machines):
 
     machines.wait(130)  # the first sync, and a periodic one
     assert backends(machines) == {"web-1"}
+
+
+@pytest.mark.parametrize("verb", ["warn", "fail"])
+def test_registrations_of_other_services_do_not_wake_the_watchers_of_a_failing_node(machines, verb):
+    """A check of the node keeps its status, while its output changes with each run.
+
+    That output waits for ``check_update_interval``, although each registration repeats the check.
+    """
+
+    def checks_of_db():
+        (instance,) = machines.get("server", "/v1/health/service/db")
+        return {one["CheckID"]: one for one in instance["Checks"]}
+
+    def report(output):
+        machines.put("client", f"/v1/agent/check/{verb}/disk?note={output}", None)
+
+    machines.start("server", **SERVER)
+    machines.start("client", join="server")
+    machines.put("client", "/v1/agent/service/register", {"Name": "db"})
+    disk = {"Name": "disk", "TTL": "1h", "Status": "passing"}
+    machines.put("client", "/v1/agent/check/register", disk)
+    report("90")
+    machines.wait(30)
+    before = checks_of_db()
+    assert before["disk"]["Output"] == "90"
+
+    for number in range(1, 6):
+        report(f"9{number}")
+        machines.put("client", "/v1/agent/service/register", {"Name": f"job-{number}"})
+        machines.wait(1)
+
+    assert "job-5" in machines.get("server", "/v1/catalog/services")
+    assert checks_of_db() == before  # with each ModifyIndex, from which the answer has its index
+    machines.until(lambda: checks_of_db()["disk"]["Output"] == "95", within=500)

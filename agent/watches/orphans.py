@@ -3,6 +3,9 @@
 Otherwise the old run could finish last, and put an older version back. Ending it with its agent
 would cut a deployment off halfway, and kill a handler that restarts the agent.
 
+For the same reason, an agent that stops leaves the orphans alone. They stay in the file, so the next
+start waits for them again, and their timeouts begin again.
+
 The file ``events/running`` lists the programs that ran when the last one started:
 
     {"version": 1, "programs": [[pid, start time, boot ID, the agent's pid, fingerprints]]}
@@ -54,7 +57,7 @@ CLOSE_TIMEOUT = 0.5
 
 
 class Orphan:
-    """The wait for one orphan. It has the limits of any run.
+    """The wait for one orphan. Its limit is the handler's timeout, or comes with an edit or removal.
 
         runs --its limit--> has had SIGTERM --TERM_WAIT--> has had SIGKILL --TERM_WAIT--> given up
 
@@ -81,9 +84,19 @@ class Orphan:
             self._step_after(seconds)
 
     def hurry(self) -> None:
-        """Send the next signal now."""
-        if self._signals:
+        """Send SIGKILL now, if the orphan has had SIGTERM."""
+        if self._signals == [signal.SIGKILL]:
             self._step_after(0.0)
+
+    def leave_alone(self) -> None:
+        """End the wait without a signal, unless the orphan has had SIGTERM.
+
+        In that case the wait goes on, because the next start could not find the rest of the process
+        group once the program itself has ended.
+        """
+        if signal.SIGTERM in self._signals and self.task.cancel():
+            self._cancel_timer()
+            log.info("a handler of the killed agent keeps running pid=%d", self._process.pid)
 
     async def _wait(self) -> None:
         await self._process.wait()
@@ -139,6 +152,7 @@ class Orphans:
         self._writer = Writer("running handlers", self._next_job, self._written)
         self._is_saved = True
         self._is_failing = False
+        self._is_closing = False
 
     async def open(self) -> None:
         """Find the orphans."""
@@ -181,12 +195,15 @@ class Orphans:
                 _call(loop, partial(self._own.pop, process, None))
 
     def hurry(self) -> None:
-        """Send each awaited orphan its next signal now."""
+        """Kill the orphans that have had SIGTERM now."""
         for orphan in self._awaited.values():
             orphan.hurry()
 
     async def close(self) -> None:
-        """Wait for the awaited orphans, which their runners have limited. Idempotent."""
+        """Wait for the orphans that have had SIGTERM, and leave the others running. Idempotent."""
+        self._is_closing = True
+        for orphan in self._awaited.values():
+            orphan.leave_alone()
         tasks = [orphan.task for orphan in self._awaited.values()]
         await run_steps(
             (lambda: asyncio.wait(tasks)) if tasks else None,
@@ -199,10 +216,14 @@ class Orphans:
             text = "handler waits for its run from before the agent was killed watch=%s pid=%d"
             log.warning(text, Value(describe(plan)), process.pid)
             orphan = self._awaited[process] = Orphan(process, self._tasks)
-            orphan.task.add_done_callback(lambda _: self._found.pop(process))
+            orphan.task.add_done_callback(lambda _: self._forget(process))
             if isinstance(plan.handler, ScriptHandler) and plan.handler.timeout:
                 orphan.limit(plan.handler.timeout)
         return self._awaited[process]
+
+    def _forget(self, process: KnownProcess) -> None:
+        if not self._is_closing:  # the last write must still list an orphan that was left alone
+            del self._found[process]
 
     def _add(self, process: KnownProcess, fingerprints: tuple[str, ...]) -> None:
         self._own[process] = fingerprints

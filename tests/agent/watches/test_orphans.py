@@ -71,7 +71,8 @@ def has(name):
 
 
 @pytest.mark.slow
-async def test_after_two_kills_the_newer_version_is_installed_last(tmp_path):
+@pytest.mark.parametrize("ending", [signal.SIGKILL, signal.SIGTERM], ids=["killed", "stopped"])
+async def test_the_newer_version_is_installed_last_however_the_next_agent_ends(tmp_path, ending):
     os.mkfifo("gate")
     script = "read v; [ $v = v2 ] || { echo $$ >pid; read x <gate; }; echo $v >>installed"
     argv = client(tmp_path, f"-event-handler=user:deploy={script}", f"-event-handler={AUDIT}")
@@ -90,6 +91,7 @@ async def test_after_two_kills_the_newer_version_is_installed_last(tmp_path):
                     later.get("/v1/event/fire/deploy", "PUT", payload)
                     await eventually(lambda: "v2" in "".join(has("audit")))
                     await eventually(lambda before=before: file.read_text() != before)
+                    later.end(ending)
                 else:
                     assert has("installed") == []
                     (tmp_path / "gate").write_text("\n")
@@ -174,7 +176,7 @@ async def test_its_daemon_blocks_nothing_and_goes_on(agent, leave):
         os.kill(daemon, signal.SIGKILL)
 
 
-@pytest.mark.parametrize("limit", ["timeout", "edit", "stop"])
+@pytest.mark.parametrize("limit", ["timeout", "edit", "removal"])
 async def test_a_hung_orphan_has_the_limits_of_any_run(agent, leave, monkeypatch, limit):
     monkeypatch.setattr(plan_runner, "GRACE", 0.01)
     monkeypatch.setattr(orphans, "TERM_WAIT", 0.05)
@@ -184,13 +186,81 @@ async def test_a_hung_orphan_has_the_limits_of_any_run(agent, leave, monkeypatch
     async with handling(agent, *plans) as watches:
         if limit == "edit":
             watches.follow(event_handler_plans(f"{DEPLOY}; true"))
-        if limit == "stop":
-            await watches.close()
+        if limit == "removal":
+            watches.follow([])
+            await eventually(lambda: orphan.poll() is not None)
         else:  # the timeout may end the next run too, so any outcome shows that it has started
             await agent.ask("PUT", "/v1/event/fire/deploy", body=b"v2")
             await eventually(lambda: any(watches.runs().values()))
 
         assert orphan.wait(10) == -signal.SIGKILL
+
+
+@pytest.mark.parametrize("signals", [0, 2], ids=["a stop", "a hurried stop"])
+async def test_a_stop_leaves_it_alone_and_the_next_start_waits_again(
+    agent, leave, monkeypatch, signals
+):
+    monkeypatch.setattr(plan_runner, "GRACE", 0.0)
+    orphan = leave()
+    async with handling(agent, DEPLOY, AUDIT) as watches:
+        await deploy(agent, until="audit")
+        for _ in range(signals):
+            watches.hurry()
+        await watches.close()
+    assert orphan.poll() is None
+
+    async with handling(agent, DEPLOY, AUDIT) as watches:
+        await agent.ask("PUT", "/v1/event/fire/deploy", body=b"v3")
+        await eventually(lambda: "v3" in has("audit"))
+        assert (watches.stats()["handled"], has("installed")) == (1, [])
+
+        orphan.communicate(b"\n")
+        await eventually(lambda: has("installed") == ["v2", "v3"])
+
+    assert orphan.returncode == 0
+
+
+async def test_its_timeout_holds_after_a_stop(agent, leave):
+    orphan = leave()
+    async with handling(agent, *event_handler_plans(DEPLOY, timeout=3600)):
+        pass
+    assert orphan.poll() is None
+
+    async with handling(agent, *event_handler_plans(DEPLOY, timeout=0.01)):
+        await eventually(lambda: orphan.poll() == -signal.SIGTERM)
+
+
+async def test_the_last_write_of_a_stop_still_lists_it(agent, leave, tmp_path, caplog):
+    """A write that has failed is repeated at the stop, when the wait for the orphan has ended."""
+    file = tmp_path / "data/events/running"
+    orphan = leave()
+    before = file.stat().st_ino
+    file.with_suffix(".new").mkdir()
+    async with handling(agent, DEPLOY, AUDIT):
+        await deploy(agent, until="audit")
+        await eventually(lambda: "cannot store which handlers are running" in caplog.text)
+        file.with_suffix(".new").rmdir()
+
+    assert file.stat().st_ino != before
+    assert orphan.pid in [program[0] for program in json.loads(file.read_text())["programs"]]
+
+
+async def test_a_stop_finishes_ending_one_that_has_had_sigterm(agent, leave, monkeypatch):
+    """The next start would not find the rest of its process group."""
+    monkeypatch.setattr(orphans, "TERM_WAIT", 3600)
+    orphan = leave("(trap '' TERM; exec sh -c 'echo $$; exec sleep 60') & read line")
+    child = int(orphan.stdout.readline())
+    try:
+        async with handling(agent, *event_handler_plans(DEPLOY, timeout=0.01)) as watches:
+            await eventually(lambda: orphan.poll() == -signal.SIGTERM)
+            closing = asyncio.create_task(watches.close())
+            watches.hurry()
+            await closing
+
+            assert not is_alive(child)
+    finally:
+        if is_alive(child):
+            os.kill(child, signal.SIGKILL)
 
 
 async def test_a_hung_disk_holds_no_run_and_no_stop_and_takes_one_thread(agent, monkeypatch):

@@ -1,5 +1,6 @@
 """A deployment with status 0 has reached whom it meant, and nobody else. Each advice is followed."""
 
+import asyncio
 import json
 import re
 
@@ -184,9 +185,100 @@ def test_a_machine_that_the_token_may_not_read_counts_but_is_not_named(after_cut
     assert b"web-2" not in event + plan
 
 
+SHOP = {"Name": "shop", "Check": {"TTL": "1h", "Status": "passing"}}
+BY_SERVICE = f"event -service=shop -batch=1 -id={ID} deploy v2"
+
+
+@pytest.fixture
+def shop(machines):
+    """Only the web servers have the service."""
+    for name in ("web-1", "web-2"):
+        machines.put(name, "/v1/agent/service/register", SHOP)
+    machines.wait(2)
+    return machines
+
+
+def cut_power(machines, *, stays_off):
+    for name in SETTINGS:
+        machines.kill(name)
+    start(machines, *(name for name in SETTINGS if name not in stays_off))
+
+
+@pytest.mark.parametrize("seconds", [0, RETURN_TIMEOUT + 10], ids=["awaited", "listed as failed"])
+@pytest.mark.parametrize("off", ["db", "web-2"])
+def test_a_rollout_by_service_leaves_its_event_for_a_machine_that_is_off(shop, off, seconds):
+    cut_power(shop, stays_off=[off])
+    shop.wait(seconds)
+    began = shop.fleet.now
+
+    output = shop.gossip("ci", BY_SERVICE)
+
+    assert shop.fleet.now - began < 5
+    assert f"Cannot say whether it has the service: {off}" in output
+    assert f"Away, and will get the event on return: {off}" in output
+    assert ran(shop) == {name: ["v2"] for name in ("web-1", "web-2") if name != off}
+    start(shop, off)
+    shop.wait(60)
+    assert ran(shop) == {"web-1": ["v2"], "web-2": ["v2"]}
+
+
+@pytest.mark.parametrize(("off", "state"), [("db", "filtered"), ("web-2", "handled")])
+def test_a_machine_that_boots_during_a_rollout_by_service_gets_a_turn(machines, off, state):
+    for name in ("web-1", "web-2"):
+        machines.put(name, "/v1/agent/service/register", {"Name": "shop"})
+    machines.wait(2)
+    cut_power(machines, stays_off=[off])
+    booting = machines.fleet.loop.create_task(start_later(machines.fleet, off))
+
+    output = machines.gossip("ci", BY_SERVICE.replace("event", "event -healthy=20s"))
+
+    booting.result()
+    assert f"returned  {off} {state}" in output
+    assert ran(machines) == {"web-1": ["v2"], "web-2": ["v2"]}
+
+
+async def start_later(fleet, name):
+    await asyncio.sleep(5)
+    await fleet.start(name)
+
+
+def test_a_rollout_by_service_omits_a_machine_that_its_other_filters_exclude(shop):
+    cut_power(shop, stays_off=["db"])
+
+    assert "Away" not in shop.gossip("ci", BY_SERVICE.replace("event", "event -where=app=web"))
+
+
+def test_a_rollout_by_service_fails_while_all_its_machines_are_off(shop):
+    cut_power(shop, stays_off=["web-1", "web-2"])
+
+    assert "Every selected member is away." in shop.gossip("ci", BY_SERVICE, status=2)
+
+
+def test_a_resume_by_service_does_not_excuse_a_machine_that_went_off_after_its_turn(shop):
+    shop.put("web-1", "/v1/agent/check/fail/service:shop", None)
+    command = BY_SERVICE.replace("event", "event -healthy=2s -wait=10s")
+    shop.gossip("ci", command, status=2)
+    shop.wait(5)
+    cut_power(shop, stays_off=["web-1"])
+
+    output = shop.gossip("ci", command, status=2)
+
+    assert "Away" not in output
+    assert ran(shop) == {"web-1": ["v2"]}
+
+
+def test_a_plan_by_service_is_refused_if_the_token_could_not_address_a_machine_that_is_off(shop):
+    cut_power(shop, stays_off=["web-2"])
+
+    status, plan = shop.request(
+        "ci", "GET", f"/v1/internal/rollout/plan/deploy?service=shop&node=web&token={NARROW.secret}"
+    )
+
+    assert (status, b"web-2" in plan) == (503, False)
+
+
 # Dead applications
 
-SHOP = {"Name": "shop", "Check": {"TTL": "1h", "Status": "passing"}}
 SELECTORS = ["-where=app=web", "-service=shop"]
 
 

@@ -54,7 +54,11 @@ async def _to_operate(call: Call, _rights: Rights) -> list[Need]:
 
 
 async def keyring(call: Call) -> Reply:
-    """List the gossip keys, or have all members install (POST), use (PUT) or remove one."""
+    """List the gossip keys, or have all members install (POST), use (PUT) or remove one.
+
+    A list names each pool's failed members in ``FailedNodes``, if it has any. Consul's list never
+    does, so ours has the header ``X-Gossip-Names-Failed: true``.
+    """
     operation = _OPERATIONS[call.method]
     text = ""
     if operation != "list":
@@ -82,7 +86,9 @@ async def keyring(call: Call) -> Reply:
         return Reply([answer.to_json() for answer in answers])
     if problem := error_text(answers):
         raise HttpError(500, problem)
-    return Reply([answer.to_json() for answer in answers]) if operation == "list" else Reply()
+    if operation != "list":
+        return Reply()
+    return Reply([answer.to_json() for answer in answers], {"X-Gossip-Names-Failed": "true"})
 
 
 def _log_listing(call: Call) -> None:

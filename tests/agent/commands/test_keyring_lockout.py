@@ -104,3 +104,66 @@ def test_force_is_not_advised_where_it_cannot_help(fake, gossip):
     code, _, err = gossip("keyring", "-use", NEW)
 
     assert (code, "-force" in err) == (1, False)
+
+
+# The member list is blocked
+
+MEMBERS, SELF = "/v1/agent/members", "/v1/agent/self"
+BLOCKED = Answer(403, b"Endpoint is blocked by agent configuration")
+
+
+@pytest.mark.parametrize("prefix", [MEMBERS, "/v1/agent"])
+async def test_all_three_steps_succeed_without_the_member_list(gossip, prefix):
+    async with running("one", encrypt=OLD, http_config={"block_endpoints": (prefix,)}) as one:
+        for step in (f"-install={NEW}", f"-use={NEW}", f"-remove={OLD}"):
+            code, _, err = await at(one, gossip, f"keyring {step}")
+            assert (code, err) == (0, "")
+
+        assert ring(one) == [NEW]
+
+
+@pytest.mark.slow
+async def test_a_member_that_is_down_is_named_without_the_member_list(gossip):
+    blocked = {"block_endpoints": ("/v1/agent",)}
+    async with running("one", pool=WATCHFUL, encrypt=OLD, http_config=blocked) as one:
+        async with running("two", encrypt=OLD) as two:
+            await one.agent.join(two.gossip)
+        await eventually(lambda: one.agent.cluster.member("two").status is MemberStatus.FAILED)
+        assert (await at(one, gossip, f"keyring -install={NEW}")).code == 0
+
+        for flag in ("use", "remove"):
+            code, _, err = await at(one, gossip, f"keyring -{flag}={NEW}")
+
+            assert (code, ring(one)) == (1, [OLD, NEW])
+            assert "could be locked out: two." in err
+
+
+def counts(**failed):
+    return Answer.of({"Stats": {pool: {"failed": count} for pool, count in failed.items()}})
+
+
+@pytest.mark.parametrize(
+    ("own", "reason"),
+    [
+        (counts(serf_lan="0", serf_wan="0"), ""),
+        (counts(serf_lan="2", serf_wan="0"), "locked out: 2 failed in the LAN pool."),
+        (counts(serf_lan="0", serf_wan="1"), "locked out: 1 failed in the WAN pool."),
+        (counts(serf_lan="0"), f"Allow {MEMBERS} or {SELF}"),
+        (counts(serf_lan="0", serf_wan=None), f"Allow {MEMBERS} or {SELF}"),
+        (Answer.of([]), f"Allow {MEMBERS} or {SELF}"),
+        (BLOCKED, f"Allow {MEMBERS} or {SELF}"),
+    ],
+    ids=["none", "LAN", "WAN", "one count", "no number", "another shape", "blocked too"],
+)
+def test_at_consul_the_counts_of_failed_members_replace_the_member_list(fake, gossip, own, reason):
+    fake.answer(PATH, Answer.of([pool(BOTH, WAN=True), pool(BOTH)]), Answer())
+    fake.answer(MEMBERS, BLOCKED)
+    fake.answer(SELF, own)
+
+    code, _, err = gossip("keyring", "-use", NEW)
+
+    if reason:
+        assert (code, methods(fake)) == (1, ["GET"])
+        assert all(part in err for part in ("nothing was changed", reason, "add -force")), err
+    else:
+        assert (code, methods(fake)) == (0, ["GET", "PUT"])

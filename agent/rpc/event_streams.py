@@ -34,7 +34,7 @@ class EventStreams:
         self._merged = MergedEvents(
             cluster, on_missed, on_entry=self._note_entry, on_record=self._note_record
         )
-        self._streams: dict[EventStream, None] = {}  # ordered, for reproducible runs
+        self._streams: dict[object, EventStream] = {}
         self._position = 0  # of the last entry that the merger has taken
         self._advance(self._feed.end)
         self._turns = asyncio.Lock()
@@ -45,7 +45,7 @@ class EventStreams:
     async def run(self) -> None:
         """Feed the streams until the cluster is closed; then they end."""
         await self._merged.run()
-        for stream in self._streams:
+        for stream in self._streams.values():
             stream.close()
 
     @contextmanager
@@ -53,17 +53,18 @@ class EventStreams:
         self, filters: Sequence[Filter], on_loss: Callable[[str], None]
     ) -> Iterator[EventStream]:
         """Feed a new stream during the block, or until it calls `on_loss`."""
+        key = object()  # if `lose` referred to the stream, only a garbage collection would free it
 
         def lose(reason: str) -> None:
-            self._streams.pop(stream, None)
+            self._streams.pop(key, None)
             on_loss(reason)
 
         stream = EventStream(self._feed, filters, lose)
-        self._streams[stream] = None
+        self._streams[key] = stream
         try:
             yield stream
         finally:
-            self._streams.pop(stream, None)
+            self._streams.pop(key, None)
 
     async def wait_turn(self) -> None:
         """Admit one stream per turn of the loop, so that probes are answered between them."""
@@ -74,7 +75,7 @@ class EventStreams:
         match entry:
             case Gap():  # the merger makes up for member events only
                 self._advance(self._feed.end)
-                for stream in list(self._streams):
+                for stream in list(self._streams.values()):
                     if stream.takes_any(USER, QUERY):
                         stream.fail("the agent is too busy")
             case EventsMissed():
@@ -83,7 +84,7 @@ class EventStreams:
                 self._offer(entry)
             case UserEvent():
                 position = self._advance(entry.cursor)
-                for stream in self._streams:
+                for stream in self._streams.values():
                     stream.note_logged(entry, position)
 
     def _note_record(self, record: Shown) -> None:
@@ -100,5 +101,5 @@ class EventStreams:
 
     def _offer(self, record: Shown | None) -> None:
         entry = queued(self._position, record)
-        for stream in list(self._streams):  # a full one removes itself
+        for stream in list(self._streams.values()):  # a full one removes itself
             stream.offer(entry)

@@ -121,6 +121,7 @@ class QueryReplies:
     def ended(self, _now: float) -> None:
         """End the iteration after the buffered replies."""
         self._closed = True
+        self._on_close = None  # it refers to this object, and that cycle would keep the replies
         self._ready.set()
 
 

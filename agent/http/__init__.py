@@ -15,7 +15,8 @@ The path of a request, for `PUT /v1/kv/a` at a client agent:
 3. This route needs the leader, so `agent/forward/forwarder.py` sends the request there. The
    server's `agent/http/forward_listener.py` passes it to its dispatcher. Local routes skip this
    step.
-4. `agent/http/access.py` checks the token and runs the handler in `agent/http/api/kv.py`.
+4. `agent/http/access.py` checks the token and runs the handler in `agent/http/api/kv.py`. A
+   write continues if its client hangs up (`agent/http/hangup.py`).
 5. `agent/store/store.py` queues the write. A thread applies `agent/store/rules/keys.py` and commits
    in `agent/store/sqlite.py`. With etcd, `agent/store/etcd/engine.py` runs the same rules and
    commits there.

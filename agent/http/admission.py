@@ -35,6 +35,7 @@ __all__ = [
     "admit",
     "is_public",
     "lease_of",
+    "read_body_under",
     "record_firing",
     "record_token",
     "registrant_of",
@@ -89,7 +90,7 @@ def admit(route: Route, call: Call, caller: Caller) -> None:
             raise AclError(NEEDS_HTTPS)  # first, so that plain HTTP confirms no guess
         tokens = call.agent.own_tokens
         call.own_token = tokens.find(secret) if secret else tokens.named(inherited)
-        call.read_body = partial(_read_body, call.own_token.lease, call.read_body)
+        read_body_under(call.own_token.lease, call)
     if closed:
         raise AclError(closed)
 
@@ -136,8 +137,12 @@ def lease_of(call: Call, caller: Caller | None) -> Lease | None:
     return None if caller.remote is None else call.agent.own_tokens.local
 
 
+def read_body_under(lease: Lease, call: Call) -> None:
+    """Keep a slow upload from taking effect after its lease is revoked."""
+    call.read_body = partial(_read_body, lease, call.read_body)
+
+
 async def _read_body(lease: Lease, read: Callable[[int], Awaitable[bytes]], limit: int) -> bytes:
-    """Keep a slow upload from taking effect after its token is revoked."""
     async with lease.held():
         return await read(limit)
 

@@ -265,6 +265,23 @@ async def test_a_reload_ends_the_requests_of_a_changed_token_only(rest):
         assert b"deploy" in (await kept).body
 
 
+async def test_a_fire_with_receipts_is_refused_if_its_body_comes_after_tokens_are_required():
+    body = asyncio.Future()
+    async with running() as one:
+        target = "/v1/event/fire/late?receipts"
+        firing = asyncio.create_task(
+            remote(one, target, method="PUT", body=lambda: asyncio.shield(body), source="127.0.0.1")
+        )
+        await eventually(lambda: one.http.dispatcher.writes)
+
+        one.agent.own_tokens.change_local_trust(trusted=False)
+        assert (await firing).status == 403
+        body.set_result(b"v1")
+        await eventually(lambda: not one.http.dispatcher.writes)
+
+        assert (await remote(one, "/v1/event/list", source=None)).body.strip() == b"[]"
+
+
 async def test_a_reload_closes_the_agent_but_never_opens_it():
     async with running() as one:
         stream = await remote(one, "/v1/agent/stream")

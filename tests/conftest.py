@@ -8,6 +8,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from simulations.local.ports import Ports
+from tests.support.forbidden import forbid  # noqa: F401
 from tests.support.held_ports import chosen_ports_are_held  # noqa: F401
 from tests.support.loopback_only import OWN_NETWORK, loopback_guard, loopback_only  # noqa: F401
 from tests.support.loops import pytest_generate_tests  # noqa: F401

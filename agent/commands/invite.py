@@ -14,6 +14,7 @@ from agent.commands.setup.service import CONFIG_DIR
 from agent.commands.support.base import FORMAT, Command, CommandError, no_args
 from agent.commands.support.client import ApiError
 from agent.flags import Flag, UsageError
+from gossip.system.paths import may_exist
 from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:
@@ -94,7 +95,7 @@ def _folder(context: Context) -> Path:
 def _seeds(client: Client, own_name: str, folder: Path) -> list[tuple[str, int]]:
     """Return the addresses of some live members. This agent is first, since it has just answered."""
     members = client.get("/v1/agent/members").objects()
-    if len(members) == 1 and (folder / "join.hcl").exists():
+    if len(members) == 1 and may_exist(folder / "join.hcl"):
         raise CommandError(
             "this machine was invited itself, but knows no other member, so its invitation could"
             f" found a second pool. `gossip top` says why. If it is the last, remove {folder}/join.hcl"

@@ -13,6 +13,7 @@ from agent.commands.support.arguments import subcommand
 from agent.commands.support.base import HTTP_FLAGS, Command, CommandError
 from agent.commands.support.requests import heading
 from agent.flags import Flag, UsageError, as_argument
+from gossip.system.paths import exists, is_file
 lazy from gossip.errors import RecordError
 lazy from gossip.recording.record import Record
 lazy from gossip.system.files import write_private
@@ -55,7 +56,7 @@ def _save(context: Context, file: str) -> int:
     with heading("Error fetching the record"):
         data = context.client().get("/v1/agent/record", query, TIMEOUT).body
     try:
-        if path.exists() and not path.is_file():
+        if exists(path) and not is_file(path):
             raise CommandError(f"cannot write {path}: it is not a regular file")
         write_private(path, data)
     except OSError as error:

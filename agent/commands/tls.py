@@ -7,6 +7,7 @@ lazy from pathlib import Path
 
 from agent.commands.support.base import FORMAT, Command, CommandError
 from agent.flags import Flag, UsageError
+from gossip.system.paths import exists
 lazy from agent.tls.certificates import Authority, make_authority, make_certificate, save_new
 lazy from gossip.errors import GossipError
 
@@ -58,7 +59,7 @@ def _create_authority(context: Context) -> tuple[Path, Path]:
     domain = _domain(context)
     files = Path(f"{domain}-agent-ca.pem"), Path(f"{domain}-agent-ca-key.pem")
     for path in files:
-        if path.exists():
+        if exists(path):
             raise CommandError(f"{path} already exists")
     save_new(make_authority(_days(context, CA_DAYS)), *files)
     return files
@@ -98,7 +99,7 @@ def _create_certificate(context: Context) -> tuple[Path, Path]:
 def _save(pair: Pair, prefix: str) -> tuple[Path, Path]:
     """Write both files under the first number that is free."""
     for certificate, key in _names(prefix):
-        if certificate.exists() or key.exists():
+        if exists(certificate) or exists(key):
             continue
         try:
             save_new(pair, certificate, key)

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import json
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
+from gossip.system.paths import is_folder, may_exist
 from gossip.system.texts import decode_text
 lazy from agent.config.hcl import HclError, parse_hcl
 
@@ -30,17 +32,20 @@ def config_files(directory: Path, form: str = "") -> tuple[list[Path], list[str]
     """Return a directory's configuration files in lexical order, and the names of skipped files.
 
     Only ``*.json`` and ``*.hcl`` count unless `form` is given. Subdirectories are ignored. An
-    unreadable directory raises `OSError`.
+    unreadable directory raises `OSError`. A file that cannot be examined, such as a link into a closed
+    folder, counts too, so that reading it fails.
     """
     read, skipped = [], []
     for path in sorted(directory.iterdir()):
-        if path.is_dir():
-            continue
-        known = bool(form) or path.suffix.removeprefix(".") in FORMATS
-        if known and path.exists():
+        with suppress(OSError):
+            if is_folder(path):
+                continue
+        if not may_exist(path):
+            skipped.append(f"{path.name} (a link to nothing)")
+        elif form or path.suffix.removeprefix(".") in FORMATS:
             read.append(path)
         else:
-            skipped.append(path.name if path.exists() else f"{path.name} (a link to nothing)")
+            skipped.append(path.name)
     return read, skipped
 
 

@@ -7,10 +7,10 @@ an agent with a key needs none of them before it opens its ports.
 
 from __future__ import annotations
 
-import os
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from gossip.system.paths import is_file, may_exist
 lazy from gossip.datadir.owner import Owner
 lazy from gossip.serf.snapshot import mentioned_members
 lazy from gossip.system.record_file import intact_records
@@ -35,7 +35,8 @@ def last_owner(config: AgentConfig, pool: str) -> Owner | None:
 def has_wan_files(config: AgentConfig) -> bool:
     """Whether the WAN pool has run before, or was given a keyring."""
     files = (config.keyring_path, config.snapshot_path, config.owner_path)
-    return any(map(os.path.lexists, filter(None, (path_of("remote") for path_of in files))))
+    paths = filter(None, (path_of("remote") for path_of in files))
+    return any(may_exist(path, follow_symlinks=False) for path in paths)
 
 
 def former_peers(config: AgentConfig) -> list[str]:
@@ -61,6 +62,6 @@ def former_peers(config: AgentConfig) -> list[str]:
 
 def _content(path: Path | None) -> bytes:
     with suppress(OSError, ValueError):
-        if path is not None and path.is_file():
+        if path is not None and is_file(path):
             return path.read_bytes()
     return b""

@@ -71,5 +71,6 @@ async def serve(
 
 def remove_socket(path: Path) -> None:
     """Remove the file at `path` if it is a socket."""
+    # Hides errors: nothing is removed then, and the next bind reports the error.
     if path.is_socket():
         path.unlink()

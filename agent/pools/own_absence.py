@@ -23,6 +23,7 @@ from agent.pools.absences import BACK_TAG, HOLD_INTERVAL, HOLD_TAG
 from gossip.errors import ConfigError, GossipError
 from gossip.events import MemberStatus
 from gossip.system.files import remove_private, write_private
+from gossip.system.paths import exists
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -130,7 +131,7 @@ class OwnAbsence:
     def _save(self, seconds: float) -> None:
         if self._path and seconds:
             write_private(self._path, b"%d %d\n" % (ceil(time.time() + seconds), ceil(seconds)))
-        elif self._path and self._path.exists():
+        elif self._path and exists(self._path):
             remove_private(self._path)
 
     async def _begin(self, seconds: float) -> None:

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 from agent.config.files import MAX_FILE, DocumentError, read_document
 from gossip.errors import GossipError
 from gossip.system.files import remove_unfinished, write_private
+from gossip.system.paths import exists
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -66,7 +67,7 @@ def write_tags(path: Path, tags: Mapping[str, str]) -> None:
     """
     data = json.dumps(dict(tags), indent=2, sort_keys=True, ensure_ascii=False).encode() + b"\n"
     try:
-        if path.exists() and not os.access(path, os.W_OK):  # a rename would ignore the file's mode
+        if exists(path) and not os.access(path, os.W_OK):  # a rename would ignore the file's mode
             code = errno.EROFS if os.statvfs(path).f_flag & os.ST_RDONLY else errno.EACCES
             raise OSError(code, os.strerror(code))
         _write(path, data)
@@ -78,7 +79,7 @@ def write_tags(path: Path, tags: Mapping[str, str]) -> None:
 
 
 def _write(path: Path, data: bytes) -> None:
-    mode = stat.S_IMODE(path.stat().st_mode) if path.exists() else None
+    mode = stat.S_IMODE(path.stat().st_mode) if exists(path) else None
     try:
         write_private(path, data, mode=mode)
     except OSError as error:

@@ -17,6 +17,7 @@ from __future__ import annotations
 import os
 import re
 import shlex
+import stat
 from itertools import dropwhile
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -42,15 +43,20 @@ def obstacle(args: Sequence[str]) -> str:
     This reads the file system, and may block.
     """
     program, script, *_ = (*(_simple_command(args) or args), "", "")
-    if "/" in program:
-        if not os.access(program, os.F_OK):
-            return f"{program}: No such file or directory"
-        if not os.access(program, os.X_OK) or Path(program).is_dir():
-            return f"{program}: Permission denied"
+    if "/" in program and (problem := _access_problem(program, os.X_OK)):
+        return problem
     is_script = _INTERPRETERS.fullmatch(program) and "/" in script and script[0] not in "-+"
-    if is_script and not os.access(script, os.R_OK):
-        exists = os.access(script, os.F_OK)
-        return f"{script}: {'Permission denied' if exists else 'No such file or directory'}"
+    return _access_problem(script, os.R_OK) if is_script else ""
+
+
+def _access_problem(name: str, right: int) -> str:
+    """Say why this user cannot run or read a file, in the words of the system."""
+    try:
+        is_folder = stat.S_ISDIR(Path(name).stat().st_mode)
+    except OSError as error:
+        return f"{name}: {error.strerror}"
+    if not os.access(name, right) or (is_folder and right == os.X_OK):
+        return f"{name}: Permission denied"
     return ""
 
 

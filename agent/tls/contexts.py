@@ -21,6 +21,7 @@ lazy from cryptography import x509
 from agent.net.tls import ca_expiry, make_context, order_problem, split_pem
 from agent.tls.verification import server_name
 from gossip.errors import ConfigError
+from gossip.system.paths import is_file
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -194,9 +195,10 @@ def read_authorities(settings: TlsSettings | HttpsSettings) -> Iterator[tuple[Pa
     elif settings.ca_path:
         folder = Path(settings.ca_path)
         try:
-            files = sorted(path for path in folder.iterdir() if path.is_file())
+            files = sorted(path for path in folder.iterdir() if is_file(path))
         except OSError as error:
-            raise ConfigError(f"cannot read ca_path {folder}: {error.strerror or error}") from None
+            place = error.filename or folder
+            raise ConfigError(f"cannot read ca_path {place}: {error.strerror or error}") from None
         if not files:
             raise ConfigError(f"ca_path {folder} has no files")
         yield from ((path, read_pem(path)) for path in files)

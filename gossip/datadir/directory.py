@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import os
 from contextlib import ExitStack
 from itertools import count
 from typing import TYPE_CHECKING, NamedTuple
@@ -35,6 +34,7 @@ from gossip.swim.addresses.quarantine import DURATION
 from gossip.system.files import sync_folder
 from gossip.system.locked_file import InUseError, LockedFile
 from gossip.system.log_values import Value
+from gossip.system.paths import exists, is_file, is_folder, may_exist
 from gossip.system.record_file import RecordFile
 from gossip.system.stops import run_steps
 from gossip.system.tasks import Tasks
@@ -59,6 +59,10 @@ _LOST_KEYRING = (
     "this member last ran with a gossip key, and would now run in plain text: it has neither {path}"
     " nor keys. Give Config the current key as keys=. To turn encryption off, start once with"
     " verify_incoming=False"
+)
+_UNKNOWN_KEYS = (
+    "cannot read {path}: {why}. This member has no gossip key, and only that file tells whether it"
+    " has lost one. Let this user read the file"
 )
 
 
@@ -161,10 +165,10 @@ class Directory:
         """Compare this start with the record, and rename the files that are not ours.
 
         Raises:
-            ConfigError: a running node uses those files.
+            ConfigError: a running node uses those files, or the member may have lost its keys.
         """
         traces = filter(None, (self.files.record, self.files.event_log))
-        self.has_run_before = any(map(os.path.exists, traces))
+        self.has_run_before = any(map(may_exist, traces))
         self._file = RecordFile(self.files.record, Owner, self._stored.copy)
         await self._file.load(self._stored.append)
         config = self._cluster.config
@@ -179,14 +183,17 @@ class Directory:
             seeds=_fingerprints(self.seeds or ()),
         )
         record = start  # the files of an earlier release are taken as they are
+        is_plain = not (start.keys or start.configured) and start.verifies
         if self._stored:
             record = self._previous = self._stored[-1]
-            is_plain = not (start.keys or start.configured) and start.verifies
             if self.files.keyring and is_plain and record.insists_on_keys:
                 raise ConfigError(_LOST_KEYRING.format(path=self.files.keyring))
             self._change = compare(record, start)
             self.was_encrypted = bool(record.keys)
-        elif self.files.record and self.files.record.exists():
+        elif self.files.record and may_exist(self.files.record):
+            error = self._file.error
+            if self.files.keyring and is_plain and error and error.errno:  # not a newer format
+                raise ConfigError(_UNKNOWN_KEYS.format(path=self.files.record, why=error.strerror))
             text = "the record is unreadable, so a copy or move goes unnoticed path=%s"
             log.warning(text, Value(self.files.record))
         self._owner = successor(record, start, self._change)
@@ -350,7 +357,7 @@ def _rename_foreign(files: Files, change: Change) -> list[Path]:
         paths += files.of_handlers
     if change.replaces_keyring:
         paths.append(files.keyring)  # last, because a clone is recognized by it
-    found = [path for path in paths if path and (path.is_file() or path.is_dir())]
+    found = [path for path in paths if path and (is_file(path) or is_folder(path))]
     with ExitStack() as locks:
         for what, path in (("snapshot", files.snapshot), ("event log", files.event_log)):
             if path in found:
@@ -370,6 +377,6 @@ def _lock(file: LockedFile, locks: ExitStack) -> None:
 
 def _rename(path: Path) -> Path:
     names = (path.with_name(f"{path.name}.aside-{number}") for number in count(1))
-    aside = path.rename(next(name for name in names if not os.path.lexists(name)))
+    aside = path.rename(next(name for name in names if not exists(name, follow_symlinks=False)))
     sync_folder(path.parent)
     return aside

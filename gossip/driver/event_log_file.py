@@ -31,6 +31,7 @@ from gossip.serf.event_log.entries import size_of
 from gossip.serf.event_log.stored import NewerFormatError, StoredLog
 from gossip.system.held_result import HeldResult
 from gossip.system.locked_file import InUseError, LockedFile
+from gossip.system.paths import may_exist
 from gossip.system.syncs import Syncs, SyncThreads
 
 if TYPE_CHECKING:
@@ -140,10 +141,8 @@ class EventLogWriter:
         return is_usable
 
     def _load(self) -> bool:
-        existed = True
+        existed = may_exist(self._path)  # a log in a closed folder must not be replaced later
         try:
-            with contextlib.suppress(OSError):  # opening reports it
-                existed = self._path.exists()
             data = self._file.open()
             if existed:
                 self._stored.load(data, self._machine.clock(), self._machine.wall())

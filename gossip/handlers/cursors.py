@@ -27,6 +27,7 @@ import json
 import logging
 import os
 import re
+import stat
 import threading
 from functools import partial
 from itertools import count
@@ -38,6 +39,7 @@ from gossip.serf.event_log.entries import check_cursor
 from gossip.system.files import make_private_folder, sync_folder
 from gossip.system.log_values import Value
 from gossip.system.machine import machine_of
+from gossip.system.paths import ABSENT
 from gossip.system.records import checked_line, read_line
 from gossip.system.syncs import Syncs, SyncThreads
 from gossip.system.writer import Job, Writer
@@ -293,10 +295,19 @@ class ProgressFiles:
         self._files: dict[str, ProgressFile] = {}
 
     async def open(self) -> None:
-        """Load the files."""
-        if self._path is not None:
-            for name, state in (await asyncio.to_thread(_read_all, self._path)).items():
-                self._add(name, state)
+        """Load the files. A folder that cannot be listed is left as it is, and nothing is stored."""
+        if self._path is None:
+            return
+        try:
+            states = await asyncio.to_thread(_read_all, self._path)
+        except OSError as error:
+            # Every handler looks new now, and its first write would replace its stored place.
+            text = "cannot read the handlers' cursors; keeping new ones in memory only error=%s"
+            log.warning(text, Value(error))
+            self._path = None
+            return
+        for name, state in states.items():
+            self._add(name, state)
 
     def find(self, identity: str, taken: Collection[ProgressFile | None]) -> ProgressFile | None:
         """Return the first file of an identity that is not taken."""
@@ -429,10 +440,7 @@ def _ranks(rows: Any) -> StoredLatest:
 def _read_all(folder: Path) -> dict[str, ReaderState]:
     try:
         names = [path.name for path in folder.iterdir() if _NAME.fullmatch(path.name)]
-    except FileNotFoundError:
-        return {}
-    except OSError as error:
-        log.warning("cannot read the handlers' cursors error=%s", Value(error))
+    except ABSENT:
         return {}
     return {name: _read(folder / name) for name in sorted(names, key=lambda n: (len(n), n))}
 
@@ -475,7 +483,7 @@ def _invalidate(path: Path) -> None:
     A handler whose file could never be created counts as new at that start.
     """
     with contextlib.suppress(OSError):
-        if not path.is_symlink():
+        if not stat.S_ISLNK(path.lstat().st_mode):
             os.truncate(path, 0)  # unlike a new file, this needs no descriptor and no room
             return
     with contextlib.suppress(OSError):

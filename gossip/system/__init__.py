@@ -3,6 +3,8 @@
 It may import the core and `recording/`, but does not know the protocol's state, the driver or
 `gossip.Cluster`. `loop_calls.py` lets the threads of a `SyncCluster` run work on its loop.
 
+To ask whether a file exists, use `gossip/system/paths.py`, which does not hide errors as `pathlib` does.
+
 `Writer` in `gossip/system/writer.py` writes the progress files, each `RecordFile`, the history and
 the waiting notifications. Use it for a new file that follows state in memory. It has one write in
 flight, and then asks the owner for the next, so writes keep their order and none queues up behind a

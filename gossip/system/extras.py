@@ -61,5 +61,5 @@ def _is_made_by_uv(environment: Path) -> bool:
 
 
 def _exists(path: Path) -> bool:
-    """Unlike `Path.exists`, this does not raise in a folder that we may not read."""
-    return os.access(path, os.F_OK)
+    # Hides errors: a mark that we cannot see only leads to the general advice.
+    return path.exists()

@@ -11,6 +11,8 @@ import sys
 from collections.abc import Mapping
 from pathlib import Path
 
+from gossip.system.paths import is_file
+
 __all__ = ["MAX_RUNS", "simulator_command", "toml_text"]
 
 MAX_RUNS = 10_000
@@ -27,7 +29,7 @@ def simulator_command(module: str) -> list[str]:
         FileNotFoundError: the package was copied without the simulator.
     """
     for folder in _LAUNCHERS:
-        if (launcher := _SITE / folder / "__init__.py").is_file():
+        if is_file(launcher := _SITE / folder / "__init__.py"):
             return [sys.executable, "-P", str(launcher), module]
     raise FileNotFoundError(f"the simulator is not installed in {_SITE}; install gossip-agent")
 

@@ -16,6 +16,7 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 from statistics import median
 
+from gossip.system.paths import is_folder
 from simulations.local.agent import our_agent
 from simulations.local.ports import Ports
 from simulations.local.wait import eventually
@@ -80,7 +81,7 @@ def main() -> int:
     parser.add_argument("-rounds", type=int, default=5)
     options = parser.parse_args()
     checkouts = {"here": Path(__file__).resolve().parents[2], "other": options.other.resolve()}
-    if not (checkouts["other"] / "gossip").is_dir():
+    if not is_folder(checkouts["other"] / "gossip"):
         parser.error(f"{options.other} is no checkout")
     times: dict[str, list[tuple[float, float]]] = {name: [] for name in checkouts}
     for _ in range(options.rounds):

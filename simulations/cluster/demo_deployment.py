@@ -12,6 +12,7 @@ import sys
 import sysconfig
 from pathlib import Path
 
+from gossip.system.paths import is_file, is_folder
 from simulations.local.python import python_module
 
 __all__ = ["deployment_flags", "deployment_hint", "gossip_command"]
@@ -43,10 +44,10 @@ def gossip_command() -> str:
     """
     scripts = Path(sysconfig.get_path("scripts"))
     script = scripts / "gossip"
-    if not script.is_file():  # such as a checkout that is not installed
+    if not is_file(script):  # such as a checkout that is not installed
         return shlex.join(python_module("agent"))
     folders = [folder for folder in os.get_exec_path() if Path(folder).is_absolute()]
-    if sys.prefix != sys.base_prefix or Path(sys.prefix, "conda-meta").is_dir():
+    if sys.prefix != sys.base_prefix or is_folder(Path(sys.prefix, "conda-meta")):
         folders = [folder for folder in folders if Path(folder).resolve() != scripts.resolve()]
     found = shutil.which("gossip", path=os.pathsep.join(folders))
     if found and script.samefile(found):

@@ -10,6 +10,7 @@ import shutil
 import sys
 from typing import TYPE_CHECKING
 
+from gossip.system.paths import is_file, is_folder, may_exist
 from simulations.local.scratch import ScratchFolder
 
 if TYPE_CHECKING:
@@ -87,7 +88,7 @@ def _is_leftover(path: Path) -> bool:
     if path.name.startswith("etcd"):
         return "etcd1" in found and "log" in (_names_in(path / "etcd1") or ())
     data = _names_in(path / "data")
-    if "log" not in found or data is None or not (path / "log").is_file():
+    if "log" not in found or data is None or not is_file(path / "log"):
         return False
     is_failed_start = found == {"log", "data"} and data <= {"agent.lock"}
     return "node-id" in data or {"agent.lock", "serf"} <= data or is_failed_start
@@ -96,7 +97,7 @@ def _is_leftover(path: Path) -> bool:
 def _is_vacant(path: Path) -> bool:
     """Whether nothing is there, or only the empty folders of a failed start up to 0.9.3."""
     if (found := _names_in(path)) is None:
-        return not os.path.lexists(path)
+        return not may_exist(path, follow_symlinks=False)
     return all(
         re.fullmatch(r"data|etcd\d+", name) and _names_in(path / name) == set() for name in found
     )
@@ -105,6 +106,8 @@ def _is_vacant(path: Path) -> bool:
 def _names_in(path: Path) -> set[str] | None:
     """List a folder. Return None for a link, and for anything that cannot be listed."""
     try:
-        return None if path.is_symlink() else {entry.name for entry in path.iterdir()}
+        if not is_folder(path, follow_symlinks=False):
+            return None
+        return {entry.name for entry in path.iterdir()}
     except OSError:
         return None

@@ -53,7 +53,8 @@ def check_executables(plan: Plan) -> None:
         file = folder / name
         if shutil.which(file if "/" in name else name, path=path):
             continue
-        exists = os.path.isfile(file)  # noqa: PTH113 - pathlib raises for a name that is too long
+        # Hides errors: the plan is refused in any case, and this only chooses the advice.
+        exists = file.is_file()
         if "/" in name:
             problem = f"{file} is not executable; try chmod +x" if exists else f"{file} is no file"
         elif exists:

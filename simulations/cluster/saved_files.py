@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import os
 import shutil
 import stat
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from gossip.system.paths import ABSENT, is_folder
 from simulations.local.keeper import Capture
 from simulations.local.program import SHORT_OUTPUT
 
@@ -49,13 +49,18 @@ class SavedFiles:
 
     def save_shared(self, shared: Path) -> None:
         """Copy the regular files of the shared folder. Its writers must have ended."""
-        paths = [Path(parent, name) for parent, _, names in os.walk(shared) for name in names]
-        if self._folder is None or not paths:
+        missing: list[str] = []
+
+        def note(error: OSError) -> None:
+            if not isinstance(error, ABSENT):
+                missing.append(f"{Path(error.filename).relative_to(shared)} ({error.strerror})")
+
+        paths = [parent / name for parent, _, names in shared.walk(on_error=note) for name in names]
+        if self._folder is None or not (paths or missing):
             return
         copy = self._folder / SHARED
         shutil.rmtree(copy, ignore_errors=True)
         room = SHARED_LIMIT
-        missing = []
         for path in sorted(paths):
             name = path.relative_to(shared)
             try:
@@ -68,7 +73,7 @@ class SavedFiles:
                     room -= status.st_size
             except OSError as error:
                 missing.append(f"{name} ({error.strerror})")
-        if copy.is_dir():
+        if is_folder(copy):
             self._record.files.append(SHARED)
         if missing:
             more = f" and {len(missing) - 1} more" if missing[1:] else ""

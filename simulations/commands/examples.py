@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from gossip.system.paths import exists, is_folder, matching
 from simulations.commands.terminal import add_command, json_option, say, say_json
 from simulations.plans.plan import INCLUDED_PLANS
 
@@ -51,16 +52,17 @@ def add_to(commands: Subparsers) -> None:
 
 def copy_examples(options: argparse.Namespace) -> int:
     """Run the command. It refuses an existing directory, which may hold the user's edits."""
-    source = IN_WHEEL if IN_WHEEL.is_dir() else IN_CHECKOUT
+    source = IN_WHEEL if is_folder(IN_WHEEL) else IN_CHECKOUT
+    # Hides errors: these are files of our own package, which Python has just read.
     files = sorted(file for pattern in PATTERNS for file in source.glob(pattern))
     if not files:
         sys.stderr.write("error: this installation was built without docs/examples\n")
         return 1
-    if options.directory.exists():
+    if exists(options.directory):
         sys.stderr.write(f"error: {options.directory} exists: name a new directory\n")
         return 1
     places = {file: file.relative_to(source) for file in files}
-    included = sorted([*INCLUDED_PLANS.glob("*.toml"), *INCLUDED_PLANS.glob("*.hcl")])
+    included = sorted([*matching(INCLUDED_PLANS, "*.toml"), *matching(INCLUDED_PLANS, "*.hcl")])
     places |= {file: Path("plans", file.name) for file in included}
     copies = []
     for file, place in places.items():

@@ -82,6 +82,7 @@ def _entries(folder: Path) -> Iterator[tuple[str, int]]:
         with os.scandir(folder / prefix) as entries:
             for entry in entries:
                 name = prefix + entry.name
+                # Hides errors: only those of an entry that has just gone. `os.DirEntry` raises the others.
                 if entry.is_dir(follow_symlinks=False):
                     waiting.append(f"{name}/")
                     yield f"{name}/", 0

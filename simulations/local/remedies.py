@@ -11,6 +11,8 @@ import os
 import sys
 from pathlib import Path
 
+from gossip.system.paths import may_exist
+
 __all__ = ["in_container", "remedy_for_device", "remedy_for_namespaces", "remedy_for_root"]
 
 _SYSTEM = Path("/")
@@ -49,15 +51,15 @@ def remedy_for_namespaces(error: OSError) -> str:
 
 def remedy_for_device(device: str, module: str) -> str:
     """Say why this process cannot open `device`, which the kernel's `module` provides, and what helps."""
-    exists = (_SYSTEM / device.lstrip("/")).exists()
-    if exists and os.geteuid() != 0:
+    is_there = may_exist(_SYSTEM / device.lstrip("/"))
+    if is_there and os.geteuid() != 0:
         return f"this user may not open it, so {remedy_for_root()}"
     if in_container():
         options = f"--device {device}"
         if _container_forbids_namespaces():  # or that refusal would come next
             options += f" {_DOCKER_OPTIONS}"
         return f"this container was not given it, so start it with `docker run {options}`"
-    if exists:
+    if is_there:
         return f"even root may not open it here, so {remedy_for_root()}"
     return f"it is missing, so load its driver with {_as_administrator(f'modprobe {module}')}"
 
@@ -81,6 +83,7 @@ def _as_administrator(command: str) -> str:
 
 def in_container() -> bool:
     """Whether this process runs under Docker, Podman or the like."""
+    # Hides errors: a mark that we cannot see only leads to the general advice.
     return any((_SYSTEM / mark).exists() for mark in _CONTAINER_MARKS) or _settings_are_read_only()
 
 

@@ -19,6 +19,7 @@ from dataclasses import asdict, dataclass
 from functools import cache
 from typing import TYPE_CHECKING
 
+from gossip.system.paths import exists
 from simulations.local.python import python_module
 
 if TYPE_CHECKING:
@@ -81,7 +82,7 @@ class Walls:
     def dropped(self, number: int) -> int:
         """Return how many datagrams, TCP writes and attempts to connect a cut has stopped."""
         counter = counter_of(self._folder, number)
-        return counter.stat().st_size if counter.exists() else 0
+        return counter.stat().st_size if exists(counter) else 0
 
     def _write(self) -> None:
         self._folder.mkdir(parents=True, exist_ok=True)

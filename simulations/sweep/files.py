@@ -57,6 +57,7 @@ class Files:
         source = grid.source.path
         self._copy = "sweep-plan.json" if source.suffix.lower() == ".json" else "sweep-plan.toml"
         self._path = path
+        # Hides errors: `Folder` then refuses the folder, or the file that is in the way.
         self._is_copy_read = (path / self._copy).exists() and source.samefile(path / self._copy)
         names = [RUNS, SUMMARY, REPORT, RECORD]
         if not self._is_copy_read:

@@ -13,6 +13,7 @@ import os
 from contextlib import suppress
 from typing import TYPE_CHECKING, Self
 
+from gossip.system.paths import exists, is_file
 from simulations.plans.plan import PlanError
 
 if TYPE_CHECKING:
@@ -45,7 +46,7 @@ class Folder:
 
     def __enter__(self) -> Self:
         try:
-            if not self.state.exists():  # a refusal should leave no trace among the user's files
+            if not exists(self.state):  # a refusal should leave no trace among the user's files
                 self._refuse_foreign()
             self.state.mkdir(parents=True, exist_ok=True)
             self._lock = os.open(self.state / "lock", os.O_RDWR | os.O_CREAT, 0o666)
@@ -83,7 +84,7 @@ class Folder:
         file = self.path / name
         if self._is_foreign(file):
             raise FileExistsError(_in_the_way(file))
-        before = [_digest(file.read_bytes())] if file.exists() else []
+        before = [_digest(file.read_bytes())] if exists(file) else []
         self._digests[name] = [*before, _digest(content)]
         self._replace(self._list, json.dumps(self._digests).encode(), 0o666)
         self._replace(file, content, mode)
@@ -102,10 +103,10 @@ class Folder:
                 raise PlanError(_in_the_way(self.path / name))
 
     def _is_foreign(self, file: Path) -> bool:
-        return os.path.lexists(file) and not self._is_ours(file)
+        return exists(file, follow_symlinks=False) and not self._is_ours(file)
 
     def _is_ours(self, file: Path) -> bool:
-        if file.name not in self._digests or file.is_symlink() or not file.is_file():
+        if file.name not in self._digests or not is_file(file, follow_symlinks=False):
             return False
         return _digest(file.read_bytes()) in self._digests[file.name]
 

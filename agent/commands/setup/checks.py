@@ -14,6 +14,7 @@ from agent.commands.setup import service
 from agent.commands.support.base import CommandError
 from agent.config.addresses import UNIX
 from gossip.datadir.owner import Owner
+from gossip.system.paths import exists
 from gossip.system.records import from_data, read_line
 
 if TYPE_CHECKING:
@@ -89,7 +90,7 @@ def flag_warnings(flags: ParsedFlags, config: AgentConfig) -> Iterator[str]:
 def owner_warnings(missing: Sequence[File], folder: Path) -> Iterator[str]:
     """Warn if root writes secrets to a user's folder, whose agent could then not start."""
     secrets = [str(file.path) for file in missing if file.is_secret]
-    if secrets and os.geteuid() == 0 and folder.exists() and (owner := folder.stat().st_uid):
+    if secrets and os.geteuid() == 0 and exists(folder) and (owner := folder.stat().st_uid):
         command = shlex.join(["chown", str(owner), *secrets])
         yield (
             f"{folder} belongs to another user, whose agent cannot read the secrets that root"

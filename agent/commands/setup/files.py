@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from agent.commands.support.base import CommandError
 from gossip.system.files import create_private, remove_unfinished, sync_folder
+from gossip.system.paths import exists, is_file
 from gossip.system.texts import decode_text
 
 if TYPE_CHECKING:
@@ -33,7 +34,7 @@ class File(NamedTuple):
 
 def missing_files(files: Sequence[File]) -> list[File]:
     """Return the files that do not exist yet, or raise `CommandError` if another one differs."""
-    missing = [file for file in files if not os.path.lexists(file.path)]
+    missing = [file for file in files if not exists(file.path, follow_symlinks=False)]
     if lines := [line for file in files if file not in missing for line in _differences(file)]:
         advice = "Nothing was written. Edit such a file yourself, or remove it and run this again."
         raise CommandError("\n".join([*lines, advice]))
@@ -42,7 +43,7 @@ def missing_files(files: Sequence[File]) -> list[File]:
 
 def is_in_place(file: File) -> bool:
     """Whether the disk has this file with these statements, as from an earlier release."""
-    return file.path.is_file() and not any(_differences(file))
+    return is_file(file.path) and not any(_differences(file))
 
 
 def _differences(file: File) -> Iterator[str]:

@@ -18,6 +18,7 @@ from agent.commands.support.base import CommandError
 from agent.config.files import config_files
 from agent.config.parse import parse
 from agent.model.watches import is_url
+from gossip.system.paths import exists
 from gossip.system.texts import decode_text
 
 if TYPE_CHECKING:
@@ -82,7 +83,7 @@ def plan_guards(
         files.append(_root_only(config, folder))
     if not files:
         return [], config
-    existing = config_files(folder)[0] if folder.exists() else []
+    existing = config_files(folder)[0] if exists(folder) else []
     if flags.text("ci"):  # it may name a certificate that was deleted to renew it
         existing = [path for path in existing if path.name != "ci.hcl"]
     texts = {path: decode_text(path.read_bytes()) for path in existing}

@@ -10,6 +10,7 @@ from agent.commands.support.base import CommandError
 from agent.config.files import config_files
 from agent.config.layers import Layers
 from agent.config.settings import DECLARED
+from gossip.system.paths import exists, matching, may_exist
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -50,7 +51,7 @@ def inherited_warnings(
     files: Sequence[File], config: AgentConfig, folder: Path, *, has_key: bool
 ) -> Iterator[str]:
     """Name each secret that a first run keeps although its command did not give it."""
-    if (folder / "agent.hcl").exists() or Path(config.data_dir, "owner").exists():
+    if exists(folder / "agent.hcl") or exists(Path(config.data_dir, "owner")):
         return  # the pool is not new here; a change of its name is refused elsewhere
     given = {file.path for file in files if folder == file.path.parent}
     for path, content in _contents(config, folder).items():
@@ -65,20 +66,20 @@ def inherited_warnings(
 def _contents(config: AgentConfig, folder: Path) -> dict[Path, str]:
     """The existing files that belong to one pool, and what each has."""
     found = {}
-    for path in config_files(folder)[0] if folder.exists() else []:
+    for path in config_files(folder)[0] if exists(folder) else []:
         if keys := sorted(
             key for key, value in _settings(path).items() if value and key in _SECRETS
         ):
             found[path] = ", ".join(keys)
     found |= {folder / name: content for name, content in _BY_NAME.items()}
-    found |= dict.fromkeys(sorted(folder.glob("check-http-*.hcl")), "the URL of a check")
+    found |= dict.fromkeys(matching(folder, "check-http-*.hcl"), "the URL of a check")
     if keyring := config.keyring_path("local"):
         found[keyring] = "gossip keys"
-    return {path: content for path, content in found.items() if path.exists()}
+    return {path: content for path, content in found.items() if may_exist(path)}
 
 
 def _settings(path: Path) -> dict[str, Any]:
     layers = Layers()
-    if path.exists():
+    if exists(path):
         layers.add_file(path)
     return layers.values

@@ -18,6 +18,7 @@ from agent.config.addresses import UNIX
 from agent.config.parse import parse
 from agent.config.schema import AgentConfigError
 from agent.daemon import handler_socket
+from gossip.system.paths import may_exist
 from gossip.wire.address import join_host_port
 
 if TYPE_CHECKING:
@@ -46,7 +47,7 @@ def read_config(folder: Path) -> AgentConfig:
         if folder != CONFIG_DIR:
             return parse([f"-config-dir={folder}"])
         # The unit sets the data directory, and relative paths start there.
-        with chdir(DATA_DIR if DATA_DIR.exists() else "/"):
+        with chdir(DATA_DIR if may_exist(DATA_DIR) else "/"):
             return parse([f"-config-dir={folder}", f"-data-dir={DATA_DIR}"])
     except PermissionError:
         raise CommandError(f"this user may not open {DATA_DIR}; use sudo") from None

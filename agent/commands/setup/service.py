@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING
 from agent.commands.setup.files import File, is_in_place
 from agent.commands.support.base import CommandError
 from agent.config.files import config_files
+from gossip.system.paths import exists, is_file, is_folder
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
@@ -101,7 +102,7 @@ def service_warnings(may_restart: Sequence[str]) -> Iterator[str]:
             f"{kept.path} is kept, although it does not cover aliases."
             " If handlers need these, remove it and run this again"
         )
-    if (home := _home()) != HOME and not home.is_dir():
+    if (home := _home()) != HOME and not is_folder(home):
         yield (
             f"handlers have no home, as {home} does not exist. If they need one, stop the agent,"
             f" run `sudo usermod --home {HOME} {USER}`, and run this again"
@@ -142,7 +143,7 @@ def _rules_in_place(may_restart: Sequence[str]) -> File | None:
 def _main_name(text: str) -> str:
     """Resolve an alias, because systemd tells polkit only a unit's main name."""
     name = unit_name(text)
-    if not _RUNS_SYSTEMD.is_dir():  # a dry run
+    if not is_folder(_RUNS_SYSTEMD):  # a dry run
         return name
     shown = _run("systemctl", "show", "--value", "--property=Id", name)
     found = shown.stdout.strip()
@@ -156,22 +157,23 @@ def _home() -> Path:
 
 def check_machine(may_write: Sequence[str], may_restart: Sequence[str]) -> None:
     """Raise `CommandError` if the service could not be installed, or could not run."""
-    if not _RUNS_SYSTEMD.is_dir():
+    if not is_folder(_RUNS_SYSTEMD):
         raise CommandError(
             f"this machine does not run systemd, and the service needs Linux with it; {_WITHOUT_SERVICE}"
         )
     if os.geteuid() != 0:
         raise CommandError(f"installing the service needs root, so use sudo; {_WITHOUT_SERVICE}")
-    if may_restart and not _RULES.is_dir():
+    if may_restart and not is_folder(_RULES):
         raise CommandError(
             f"-may-restart needs polkit 0.106 or later, but there is no {_RULES}; "
             "on Debian, install the package polkitd"
         )
     for folder in map(_folder, may_write):
-        nearest = next(path for path in (folder, *folder.parents) if os.path.lexists(path))
-        if not nearest.is_dir():
+        upwards = (folder, *folder.parents)
+        nearest = next(path for path in upwards if exists(path, follow_symlinks=False))
+        if not is_folder(nearest):
             raise CommandError(f"flag -may-write: {nearest} is not a directory")
-    for path in config_files(CONFIG_DIR)[0] if CONFIG_DIR.exists() else []:
+    for path in config_files(CONFIG_DIR)[0] if exists(CONFIG_DIR) else []:
         if not user_may("-r", path):
             raise CommandError(
                 f"the service's user cannot read {path}, so the agent would not start;"
@@ -210,11 +212,11 @@ def create_user(may_write: Sequence[str]) -> list[str]:
         no_login = ("--no-create-home", "--shell=/usr/sbin/nologin")
         _require("useradd", "--system", f"--gid={USER}", f"--home-dir={HOME}", *no_login, USER)
     owned = (f"--owner={USER}", f"--group={USER}")
-    if _home() == HOME and not HOME.exists():
+    if _home() == HOME and not exists(HOME):
         _require("install", "--directory", "--mode=0700", *owned, str(HOME))
     warnings = []
     for folder in sorted({str(_folder(text)) for text in may_write}):
-        if not Path(folder).exists():
+        if not exists(folder):
             _require("install", "--directory", *owned, folder)
         if not user_may("-w", Path(folder)):
             warnings.append(
@@ -246,7 +248,7 @@ def start(files: Sequence[File]) -> list[File]:
 
 def _example(name: str) -> str:
     for folder in (_IN_WHEEL, _IN_CHECKOUT):
-        if (folder / name).is_file():
+        if is_file(folder / name):
             return (folder / name).read_text(encoding="utf-8")
     raise CommandError(f"this installation was built without {name}; {_WITHOUT_SERVICE}")
 
@@ -254,7 +256,7 @@ def _example(name: str) -> str:
 def _program() -> list[str]:
     """Return the command that runs this installation, also after an upgrade."""
     script = Path(sysconfig.get_path("scripts"), "gossip")
-    return [str(script)] if script.exists() else [sys.executable, "-P", "-m", "agent"]
+    return [str(script)] if exists(script) else [sys.executable, "-P", "-m", "agent"]
 
 
 def _quoted(word: str) -> str:

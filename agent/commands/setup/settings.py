@@ -31,6 +31,7 @@ from agent.config.settings import DECLARED
 from agent.flags import UsageError
 from agent.secrets.in_flags import SecretFlags
 from gossip.system.discovery.forms import Source
+from gossip.system.paths import exists
 from gossip.system.texts import decode_text
 
 if TYPE_CHECKING:
@@ -94,7 +95,7 @@ def plan_settings(
 
     config = parse(_sources(others, files))
     _check_effect(values, wanted, config, folder)
-    is_repeat = (folder / "agent.hcl").exists() or Path(config.data_dir, "node-id").exists()
+    is_repeat = exists(folder / "agent.hcl") or exists(Path(config.data_dir, "node-id"))
     has_own_seeds = bool(values.keys() & {"retry-join", "join", "discover"})
     # An invitation has addresses that members announce. Any other seed may be named by an address
     # of a network that the pool does not use, so there the user must say that it counts.
@@ -114,7 +115,7 @@ def plan_settings(
 def _address_file(config: AgentConfig, folder: Path, *, may_move: bool) -> list[File]:
     """A file of its own, so that agent.hcl depends only on the flags. Its name sorts earlier."""
     address = address_towards_seeds(config)
-    if not address or (folder / "address.hcl").exists():
+    if not address or exists(folder / "address.hcl"):
         return []
     # A server's WAN pool may use the other network.
     key = "serf_lan" if config.server and ":" not in address else "bind_addr"
@@ -124,7 +125,7 @@ def _address_file(config: AgentConfig, folder: Path, *, may_move: bool) -> list[
 
 def settings_without_ci(folder: Path) -> AgentConfig:
     """Read a folder without ci.hcl, which may name a certificate that was deleted to renew it."""
-    if not (folder / "agent.hcl").exists():
+    if not exists(folder / "agent.hcl"):
         raise CommandError(f"{folder} has no agent.hcl yet, so add -datacenter or -invitation")
     return parse([f"-config-file={path}" for path in _existing(folder) if path.name != "ci.hcl"])
 
@@ -160,7 +161,7 @@ def _accept(invitation: Invitation, values: dict[str, Any]) -> None:
 def _choose_key(given: str, stored: str, keyring: Path | None) -> str:
     """Return this machine's key, or a first one. After a rotation, only the keyring has it."""
     known = []
-    if keyring and keyring.exists():  # `read_keyring` would refuse the file of the service's user
+    if keyring and exists(keyring):  # `read_keyring` would refuse the file of the service's user
         known += re.findall(r'"(.+?)"', keyring.read_text("ascii", "replace"))
     if stored:
         known.append(stored)
@@ -209,7 +210,7 @@ def _files(values: Mapping[str, Any], folder: Path) -> list[File]:
 
 
 def _existing(folder: Path) -> list[Path]:
-    return config_files(folder)[0] if folder.exists() else []
+    return config_files(folder)[0] if exists(folder) else []
 
 
 def _values_in(paths: Iterable[Path], files: Iterable[File]) -> dict[str, Any]:

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from agent.net.tls import make_context, order_problem, split_pem
+from gossip.system.paths import ABSENT, is_file
 lazy from gossip.system.texts import decode_text
 
 if TYPE_CHECKING:
@@ -60,7 +61,7 @@ def _trust(context: ssl.SSLContext, path: str) -> None:
         context.load_verify_locations(path)
     except ssl.SSLError as error:
         try:
-            data = Path(path).read_bytes() if Path(path).is_file() else b""  # a pipe is used up
+            data = Path(path).read_bytes() if is_file(path) else b""  # a pipe is used up
             context.load_verify_locations(cadata="\n".join(split_pem(decode_text(data))))
         except ValueError, TypeError:  # no certificate, or one that is not ASCII
             raise error from None
@@ -68,7 +69,13 @@ def _trust(context: ssl.SSLContext, path: str) -> None:
 
 def _files(folder: str) -> list[str]:
     """List all files under a directory, recursively and regardless of name, as Consul does."""
-    found = sorted(str(Path(top, name)) for top, _, names in os.walk(folder) for name in names)
+
+    def refuse(error: OSError) -> None:
+        if not isinstance(error, ABSENT):
+            raise TlsFileError(f"cannot use {error.filename}: {error.strerror}")
+
+    folders = os.walk(folder, onerror=refuse)
+    found = sorted(str(Path(top, name)) for top, _, names in folders for name in names)
     if not found:
         raise TlsFileError(f"cannot use {folder}: it is not a directory with certificates")
     return found

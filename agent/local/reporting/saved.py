@@ -13,6 +13,7 @@ from agent.local.reporting.troubles import Trouble, Troubles
 from agent.logs.lines import Value
 from agent.model.fail_tag import is_key
 from gossip.system.files import remove_private, write_private
+from gossip.system.paths import exists, may_exist
 from gossip.system.records import from_data, to_data
 
 if TYPE_CHECKING:
@@ -55,7 +56,7 @@ def has_outdated_file(config: AgentConfig) -> bool:
     Left in place, the file would mark the member as unhealthy whenever the setting returns.
     """
     path = path_of(config)
-    return not config.report_checks and path is not None and path.exists()
+    return not config.report_checks and path is not None and may_exist(path)
 
 
 def saved_keys(troubles: Troubles) -> tuple[SavedKey, ...]:
@@ -71,7 +72,7 @@ def save(path: Path, node: str, keys: tuple[SavedKey, ...]) -> None:
     """Replace the file, or remove it if nothing is reported. Blocks, and may raise `OSError`."""
     if keys:
         write_private(path, json.dumps(to_data(_Content(VERSION, node, keys))).encode())
-    elif path.exists():
+    elif exists(path):
         remove_private(path)
 
 

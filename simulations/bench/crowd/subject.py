@@ -150,6 +150,7 @@ class Subject:
 
     def _runnable(self) -> bool:
         """Whether a thread runs or waits for a core or the disk, as it may on a busy machine."""
+        # Hides errors: threads come and go while /proc is read.
         threads = Path(f"/proc/{self.agent.process.pid}/task").glob("*/stat")
         with contextlib.suppress(OSError):  # a thread has ended
             return any(stat.read_text().rpartition(") ")[2][0] in "RD" for stat in threads)

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from gossip.system.extras import install_hint
+from gossip.system.paths import exists
 from simulations.bench.installation import ROOT, installed
 from simulations.bench.options import chosen
 from simulations.bench.page.pairing import pairs_table, with_release
@@ -61,7 +62,7 @@ def measure(names: Sequence[str], path: Path, *, quick: bool, paired: bool) -> l
     current = conditions(quick=quick, with_peers=with_peers)
     results = Results(current)
     errors = []
-    if path.exists() and (stored := Results.read(path)).parts.keys() - names:
+    if exists(path) and (stored := Results.read(path)).parts.keys() - names:
         if not all(PARTS[name].separate for name in names):
             stored.move_to(current)
         results.conditions = stored.conditions
@@ -88,7 +89,7 @@ def measure(names: Sequence[str], path: Path, *, quick: bool, paired: bool) -> l
 def run(options: argparse.Namespace) -> int:
     """Measure and write. Return the exit status."""
     for name in PAGES:
-        if not (options.root / name).exists():
+        if not exists(options.root / name):
             raise OSError(f"{options.root} has no {name}: name a checkout with -root")
     if not plots.available():
         raise OSError(f"the plots need matplotlib; {install_hint('sim')}")

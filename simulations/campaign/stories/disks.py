@@ -7,6 +7,7 @@ from collections import deque
 from contextvars import copy_context
 from typing import TYPE_CHECKING, override
 
+from gossip.system.paths import is_file
 from gossip.system.worker import Done, Worker
 
 if TYPE_CHECKING:
@@ -71,7 +72,8 @@ class Disk:
             path.write_bytes(data)
 
     def _files(self) -> list[Path]:
-        return sorted(path for path in self.folder.rglob("*") if path.is_file())
+        # Hides errors: the story has made this folder and all that is in it.
+        return sorted(path for path in self.folder.rglob("*") if is_file(path))
 
     def _write_back(self) -> None:
         self.saved = self.written()

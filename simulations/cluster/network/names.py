@@ -14,6 +14,7 @@ import re
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from gossip.system.paths import exists
 from simulations.local.mounts import mount_file, private_mounts, unmount
 
 if TYPE_CHECKING:
@@ -51,7 +52,7 @@ class Names:
                 self._own_entries += b" ".join(words) + b"\n"
         self._cover(_HOSTS, self._own_entries)
         # A source such as systemd-resolved answers from outside, where the nodes are unknown.
-        if _SWITCH.exists() and _FILES_NOT_FIRST.search(sources := _SWITCH.read_bytes()):
+        if exists(_SWITCH) and _FILES_NOT_FIRST.search(sources := _SWITCH.read_bytes()):
             self._cover(_SWITCH, _FILES_NOT_FIRST.sub(b"hosts: files ", sources))
 
     def update(self, addresses: Mapping[str, str]) -> None:

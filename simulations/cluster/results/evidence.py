@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 from itertools import islice
 from typing import TYPE_CHECKING
 
+from gossip.system.paths import is_file
 from simulations.local.ports import GOSSIP_PORT, HTTP_PORT
 from simulations.local.program import earlier_log
 from simulations.reports.junit import Excerpt
@@ -150,7 +151,7 @@ def _stamped_lines(log: Path) -> Iterator[tuple[str, str]]:
     """Yield the time and the text of each line, beginning with the log's earlier file."""
     stamp = ""
     for path in (earlier_log(log), log):
-        if path.is_file():
+        if is_file(path):
             with path.open(encoding="utf-8", errors="backslashreplace", newline="\n") as file:
                 for line in file:
                     if found := _STAMP.match(line):  # the lines of a traceback have none

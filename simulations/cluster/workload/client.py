@@ -12,6 +12,7 @@ import contextlib
 import time
 from typing import TYPE_CHECKING
 
+from gossip.system.paths import exists
 from simulations.local.program import Program
 
 if TYPE_CHECKING:
@@ -152,4 +153,4 @@ class Client:
         return False
 
     def _printed_too_much(self) -> bool:
-        return self._printed.exists() and self._printed.stat().st_size > MAX_READ
+        return exists(self._printed) and self._printed.stat().st_size > MAX_READ

@@ -18,6 +18,7 @@ from time import perf_counter, process_time
 from typing import TYPE_CHECKING, Any
 
 from gossip.errors import GossipError
+from gossip.system.paths import exists
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -121,7 +122,7 @@ def _feed(target: Target, data: bytes, report: Report) -> None:
 def _memory() -> int:
     """Return this process's peak resident memory in bytes."""
     status = Path("/proc/self/status")
-    if status.exists():  # getrusage inherits the parent's peak
+    if exists(status):  # getrusage inherits the parent's peak
         fields = dict(line.split(":", 1) for line in status.read_text().splitlines())
         return int(fields["VmHWM"].split()[0]) * 1024
     unit = 1 if sys.platform == "darwin" else 1024

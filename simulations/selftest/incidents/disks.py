@@ -54,6 +54,7 @@ class Disks:
 
     def truncate(self, name: str, pattern: str, size: int) -> None:
         """Cut `size` bytes off each file that matches a glob pattern."""
+        # Hides errors: the search has made this folder and all that is in it.
         for path in self._folders[name].glob(pattern):
             os.truncate(path, max(path.stat().st_size - size, 0))
 

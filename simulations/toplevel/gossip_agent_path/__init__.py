@@ -75,7 +75,9 @@ def _runs_ours(name: str, folders: list[str]) -> bool:
     package, *inside = (word.partition("m")[2] if word.startswith("-") else word).split(".")
     paths = [Path(folder, *inside) for folder in folders]
     return package == name and not any(
-        path.with_suffix(".py").exists() or (path / "__main__.py").exists() for path in paths
+        # Hides errors: Python's own import skips a module that it cannot see, too.
+        path.with_suffix(".py").exists() or (path / "__main__.py").exists()
+        for path in paths
     )
 
 

@@ -43,6 +43,7 @@ ROOT = _FOLDER.parents[1] if _FOLDER.parts[-2:] == ("simulations", "toplevel") e
 def _folder_of(package: str) -> Path:
     """Return where our `package` is. A wheel has two of them in a private folder; see setup.py."""
     private = ROOT / "gossip-agent-packages" / package
+    # Hides errors: this runs before our packages can be imported, and that import then fails.
     return private if private.is_dir() else ROOT / package
 
 

@@ -80,6 +80,7 @@ async def test_an_unreadable_record_does_not_excuse_a_lost_keyring(log, tmp_path
     forbid(log.with_name("log.owner"))
 
     with pytest.raises(ConfigError, match=r"cannot read .*log\.owner: Permission denied"):
-        await member(log, keyring_file=keyring).start()
+        async with member(log, keyring_file=keyring):
+            pass
     async with member(log, keys=(KEY,), keyring_file=keyring) as with_its_key:
         assert with_its_key.gossip_keys()

@@ -314,3 +314,8 @@ async def test_no_tag_replaces_another_ones_label(pool):
 
     assert [of_tags[value][:4] for value in "123"] == ["a_b_", "a_b_", "a_b"]
     assert of_tags["4"] == "k8s_io_gr__e"
+
+
+async def test_a_first_agent_lists_itself_as_a_target():
+    async with running() as one:
+        assert (await targets(one))["one"]["targets"] == ["127.0.0.1:9100"]

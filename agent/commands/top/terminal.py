@@ -38,7 +38,8 @@ class Terminal:
     def __init__(self, *, colours: bool) -> None:
         self._colours = colours
         self._modes = termios.tcgetattr(sys.stdin)
-        self._decoder = codecs.getincrementaldecoder(sys.stdin.encoding)("replace")
+        # Only the output is set to the terminal's encoding; see `agent.cli`.
+        self._decoder = codecs.getincrementaldecoder(sys.stdout.encoding)("replace")
         self._shown: dict[int, Line] = {}
         self._signals: set[int] = set()
 

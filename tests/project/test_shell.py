@@ -7,6 +7,7 @@ from tests.support import shell
 
 def test_proxies_tokens_and_the_umask_are_reset(monkeypatch, pytestconfig):
     removed = {"http_proxy", "HTTPS_PROXY", "no_proxy", "CONSUL_HTTP_TOKEN", "SERF_RPC_AUTH"}
+    removed.add("MAINPID")
     kept = {"CONSUL_BIN", "SERF_BIN", "HAPROXY_BIN"}
     for name in removed | kept:
         monkeypatch.setenv(name, "from the shell")

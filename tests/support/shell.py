@@ -19,4 +19,6 @@ def pytest_configure():
 def _redirects_or_authenticates(name):
     if name == "CONSUL_BIN":  # the path of the real peer
         return False
+    if name == "MAINPID":  # `gossip validate` would check for a reload
+        return True
     return name.startswith(("CONSUL_", "SERF_RPC_")) or name.lower().endswith("_proxy")

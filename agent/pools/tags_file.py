@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from agent.config.files import MAX_FILE, DocumentError, read_document
 from gossip.errors import GossipError
-from gossip.system.files import remove_unfinished, write_private
+from gossip.system.files import remove_unfinished, sync_file, write_private
 from gossip.system.paths import exists
 
 if TYPE_CHECKING:
@@ -106,7 +106,7 @@ def _overwrite(path: Path, data: bytes) -> None:
     with path.open("r+b") as file:
         file.write(data.ljust(path.stat().st_size))  # valid JSON even before the truncation
         file.truncate(len(data))
-        os.fsync(file.fileno())
+        sync_file(file.fileno())
 
 
 def tidy(path: Path) -> None:

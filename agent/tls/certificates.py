@@ -27,6 +27,7 @@ from cryptography.hazmat.primitives.serialization import (
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from gossip.errors import GossipError
+from gossip.system.files import sync_file
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -157,7 +158,7 @@ def _create(path: Path, data: bytes, mode: int) -> None:
         with file:
             file.write(data)
             file.flush()
-            os.fsync(file.fileno())
+            sync_file(file.fileno())
     except OSError:  # as on a full disk
         with suppress(OSError):
             path.unlink()

@@ -36,7 +36,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from gossip.errors import CursorError
 from gossip.serf.event_log.entries import check_cursor
-from gossip.system.files import make_private_folder, sync_folder
+from gossip.system.files import make_private_folder, sync_file, sync_folder
 from gossip.system.log_values import Value
 from gossip.system.machine import machine_of
 from gossip.system.paths import ABSENT
@@ -164,7 +164,7 @@ class _Location:
         with self._guard:
             file = os.open(self._path, os.O_WRONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
         try:
-            os.fsync(file)
+            sync_file(file)
         finally:
             os.close(file)
 

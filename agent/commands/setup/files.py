@@ -13,7 +13,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
 from agent.commands.support.base import CommandError
-from gossip.system.files import create_private, remove_unfinished, sync_folder
+from gossip.system.files import create_private, remove_unfinished, sync_file, sync_folder
 from gossip.system.paths import exists, is_file
 from gossip.system.texts import decode_text
 
@@ -96,7 +96,7 @@ def create(file: File, group: str | None) -> None:
                 temporary.chmod(0o640)
             stream.write(file.text.encode())
             stream.flush()
-            os.fsync(stream.fileno())
+            sync_file(stream.fileno())
         path.hardlink_to(temporary)  # a rename would replace the key of a simultaneous run
     finally:
         temporary.unlink(missing_ok=True)

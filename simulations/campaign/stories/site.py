@@ -70,6 +70,7 @@ def play(story: Story, seed: int) -> Outcome:
         stack.enter_context(replaced(named(VirtualMachine).worker, worker))
         stack.enter_context(replaced(named(VirtualMachine).wall, wall))
         stack.enter_context(patch("os.fsync", site.fsync))
+        stack.enter_context(patch("gossip.system.files.FULL_SYNC", None))
         loop.run_until_complete(site.play())
     return Outcome(site.witness.violations, site.witness.covered, site.log)
 

@@ -17,9 +17,11 @@ import pytest
 
 from agent.model.entries import Deregistration, NodeEntry, Registration
 from agent.store import copies
+from agent.store.catalog_file import CatalogFile
 from agent.store.store import Store
 from simulations.local.wait import eventually
 from tests.support import internals
+from tests.support.etcd import opened
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -233,6 +235,7 @@ import asyncio, os, signal, sys
 from pathlib import Path
 from agent.store import copies
 from agent.model.entries import NodeEntry, Registration
+from agent.store.catalog_file import CatalogFile
 from agent.store.store import Store
 
 def killed(db):
@@ -281,3 +284,10 @@ async def test_a_deleted_catalog_is_reported_without_promising_a_copy(
     said = "the next start will not find it; there is no copy"
     await eventually(lambda: said in caplog.text, within=20, what="the error")
     assert "the last copy is kept" not in caplog.text
+
+
+async def test_sqlite_is_asked_to_flush_the_drive_on_macos(tmp_path: Path) -> None:
+    async with opened(tmp_path / "catalog.db"):
+        pass
+    with closing(CatalogFile(tmp_path / "catalog.db").connect()) as db:
+        assert db.execute("PRAGMA fullfsync").fetchone() == (1,)

@@ -146,3 +146,54 @@ def test_a_write_in_progress_is_not_taken_for_a_left_over_one(
     monkeypatch.setattr(os, "fsync", beside_another_start)
     write_private(tmp_path / "keys", b"new")
     assert (tmp_path / "keys").read_bytes() == b"new"
+
+
+class Mac:
+    """Stands in for the request F_FULLFSYNC, which Linux lacks."""
+
+    REQUEST = 51
+
+    def __init__(self) -> None:
+        self.error = 0
+        self.flushed: list[Path] = []
+
+    def fcntl(self, descriptor: int, request: int) -> None:
+        assert request == self.REQUEST
+        if self.error:
+            raise OSError(self.error, os.strerror(self.error))
+        self.flushed.append(Path(f"/proc/self/fd/{descriptor}").readlink())
+
+
+@pytest.fixture
+def mac(monkeypatch: pytest.MonkeyPatch) -> Mac:
+    mac = Mac()
+    monkeypatch.setattr("gossip.system.files.FULL_SYNC", mac.REQUEST)
+    monkeypatch.setattr("fcntl.fcntl", mac.fcntl)
+    return mac
+
+
+def test_macos_flushes_the_drive_for_a_file_and_its_folder(
+    tmp_path: Path, mac: Mac, synced: list[Path]
+) -> None:
+    write_private(tmp_path / "file", b"x")
+
+    file, folder = mac.flushed
+    assert file.name.startswith(".file.")
+    assert (folder, synced) == (tmp_path, [])
+
+
+def test_macos_syncs_plainly_where_the_file_system_cannot_flush(
+    tmp_path: Path, mac: Mac, synced: list[Path]
+) -> None:
+    mac.error = errno.ENOTSUP
+    write_private(tmp_path / "file", b"x")
+
+    assert len(synced) == 2
+
+
+def test_a_failed_flush_on_macos_fails_the_write(tmp_path: Path, mac: Mac) -> None:
+    mac.error = errno.EIO
+    with pytest.raises(OSError, match="Input/output error"):
+        write_private(tmp_path / "file", b"x")
+
+    assert list(tmp_path.iterdir()) == []

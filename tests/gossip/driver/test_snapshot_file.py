@@ -77,6 +77,7 @@ class FaultyOs:
 def disk(monkeypatch: pytest.MonkeyPatch) -> FaultyOs:
     faulty = FaultyOs()
     monkeypatch.setattr(locked_file, "os", faulty)
+    monkeypatch.setattr(locked_file, "sync_file", faulty.fsync)
     return faulty
 
 

@@ -23,7 +23,8 @@ from agent.pools.absences import BACK_TAG, HOLD_INTERVAL, HOLD_TAG
 from gossip.errors import ConfigError, GossipError
 from gossip.events import MemberStatus
 from gossip.system.files import remove_private, write_private
-from gossip.system.paths import exists
+from gossip.system.paths import ABSENT, exists
+from gossip.system.unreadable import warn_unreadable
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -123,9 +124,11 @@ class OwnAbsence:
             end, length = map(int, (await asyncio.to_thread(self._path.read_bytes)).split())
             # A clock that is not set yet after a reboot must not make it last for years.
             await self._begin(min(end - time.time(), length))
-        except FileNotFoundError:
+        except ABSENT:
             return
-        except (OSError, ValueError, ConfigError) as error:
+        except OSError as error:
+            warn_unreadable("the hold on notifications", self._path, error)
+        except (ValueError, ConfigError) as error:
             log.warning("cannot resume the hold on notifications error=%s", Value(error))
 
     def _save(self, seconds: float) -> None:

@@ -13,6 +13,8 @@ The file ``events/running`` lists the programs that ran when the last one starte
 It needs no sync, because a power cut ends the programs too. Nor does an end need a write, because
 the next start asks the kernel. No run waits for the file, so a program that starts just before a
 kill, or while the disk is full or hangs, is not found again.
+
+A file that cannot be read may list an orphan, so an agent with programs to run does not start.
 """
 
 from __future__ import annotations
@@ -36,12 +38,15 @@ from agent.process.sessions import is_group_running
 from agent.process.table import own_lineage
 from agent.process.watchdog import signal_group
 from agent.watches.identity import describe, fingerprints_of, has_same_filter, predecessors
+from gossip.errors import ConfigError
+from gossip.system.paths import ABSENT
 from gossip.system.stops import run_steps
 from gossip.system.tasks import Tasks
+from gossip.system.unreadable import warn_unreadable
 from gossip.system.writer import Job, Writer
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
+    from collections.abc import Callable, Iterable, Iterator, Sequence
     from pathlib import Path
 
     from agent.model.watches import Plan
@@ -54,6 +59,10 @@ FILE = "running"
 VERSION = 1
 CLOSE_TIMEOUT = 0.5
 """Seconds that a stopping agent waits for a write that has begun."""
+_UNREADABLE = (
+    "cannot read {path}: {why}. Only that file tells whether a handler of a killed agent still runs."
+    " Let this user read the file and enter its folder, or remove the file if no handler runs"
+)
 
 
 class Orphan:
@@ -154,10 +163,22 @@ class Orphans:
         self._is_failing = False
         self._is_closing = False
 
-    async def open(self) -> None:
-        """Find the orphans."""
-        if self._path is not None:
+    async def open(self, plans: Iterable[Plan]) -> None:
+        """Find the orphans. `plans` are those of this start.
+
+        Raises:
+            ConfigError: the file cannot be read, and one of `plans` might overtake its orphan.
+        """
+        if self._path is None:
+            return
+        try:
             self._found = await asyncio.to_thread(_load, self._path)
+        except OSError as error:
+            if any(isinstance(plan.handler, ScriptHandler) for plan in plans):
+                text = _UNREADABLE.format(path=self._path, why=error.strerror or error)
+                raise ConfigError(text) from error
+            warn_unreadable("the list of running handlers", self._path, error)
+            self._path = None
 
     def of(self, plan: Plan, all_plans: Sequence[Plan], former: Sequence[str]) -> list[Orphan]:
         """Begin to wait for the orphans of a plan that starts, and return them.
@@ -260,7 +281,7 @@ def _save(path: Path, text: str) -> None:
 
 
 def _load(path: Path) -> dict[KnownProcess, tuple[str, ...]]:
-    """Return the listed programs that may still run without their agent."""
+    """Return the listed programs that may still run without their agent, or raise `OSError`."""
     try:
         document = json.loads(path.read_bytes())
         if document["version"] != VERSION:
@@ -269,9 +290,9 @@ def _load(path: Path) -> dict[KnownProcess, tuple[str, ...]]:
             KnownProcess(index(pid), started, boot, starter): tuple(map(str, fingerprints))
             for pid, started, boot, starter, fingerprints in document["programs"]
         }
-    except FileNotFoundError:
+    except ABSENT:
         return {}
-    except (OSError, ValueError, TypeError, KeyError, RecursionError) as error:
+    except (ValueError, TypeError, KeyError, RecursionError) as error:
         # A power cut can damage the file, and then no program is left.
         log.info("cannot read which handlers were running error=%s", Value(error))
         return {}

@@ -4,6 +4,7 @@ It may import the core and `recording/`, but does not know the protocol's state,
 `gossip.Cluster`. `loop_calls.py` lets the threads of a `SyncCluster` run work on its loop.
 
 To ask whether a file exists, use `gossip/system/paths.py`, which does not hide errors as `pathlib` does.
+`gossip/system/unreadable.py` has the rule for a stored file that cannot be read.
 
 `Writer` in `gossip/system/writer.py` writes the progress files, each `RecordFile`, the history and
 the waiting notifications. Use it for a new file that follows state in memory. It has one write in

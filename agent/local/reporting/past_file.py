@@ -4,6 +4,7 @@ It is written when a trouble is reported and when it ends. Only its owner can re
 output of a check can hold secrets.
 
 A file that is damaged or has another node's name is ignored, and replaced at the next trouble.
+A file that cannot be read is left as it is.
 """
 
 from __future__ import annotations
@@ -16,7 +17,9 @@ from typing import TYPE_CHECKING, NamedTuple
 from agent.local.reporting.past import MAX_TROUBLES
 from agent.logs.lines import Value
 from gossip.system.files import write_private
+from gossip.system.paths import ABSENT
 from gossip.system.records import from_data, to_data
+from gossip.system.unreadable import warn_unreadable
 from gossip.system.writer import Writer
 from gossip.wire.report import PastTrouble  # noqa: TC001 - `from_data` reads the annotation
 
@@ -66,9 +69,13 @@ class PastFile:
             return ()
         try:
             content = _read(self._path)
-        except FileNotFoundError:
+        except ABSENT:
             return ()
-        except (OSError, ValueError, RecursionError) as error:
+        except OSError as error:
+            warn_unreadable("the past troubles of checks", self._path, error)
+            self._path = None
+            return ()
+        except (ValueError, RecursionError) as error:
             log.warning(
                 "cannot read the past troubles of checks, so explain lacks them file=%s error=%s",
                 *(Value(self._path), Value(error)),

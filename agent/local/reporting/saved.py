@@ -13,15 +13,16 @@ from agent.local.reporting.troubles import Trouble, Troubles
 from agent.logs.lines import Value
 from agent.model.fail_tag import is_key
 from gossip.system.files import remove_private, write_private
-from gossip.system.paths import exists, may_exist
+from gossip.system.paths import ABSENT, exists, may_exist
 from gossip.system.records import from_data, to_data
+from gossip.system.unreadable import warn_unreadable
 
 if TYPE_CHECKING:
     from pathlib import Path
 
     from agent.config.schema import AgentConfig
 
-__all__ = ["SavedKey", "has_outdated_file", "path_of", "restore", "save", "saved_keys"]
+__all__ = ["Restored", "SavedKey", "has_outdated_file", "restore", "save", "saved_keys"]
 
 log = logging.getLogger(__name__)
 
@@ -37,6 +38,13 @@ class SavedKey(NamedTuple):
     is_incomplete: bool = False
 
 
+class Restored(NamedTuple):
+    """The troubles of the last start. `path` is None if this start must not save its own."""
+
+    troubles: Troubles
+    path: Path | None
+
+
 class _Content(NamedTuple):
     """The whole file. A copy of the data directory has another `node`, and takes no incident ID."""
 
@@ -45,7 +53,7 @@ class _Content(NamedTuple):
     keys: tuple[SavedKey, ...]
 
 
-def path_of(config: AgentConfig) -> Path | None:
+def _path_of(config: AgentConfig) -> Path | None:
     """Return the file of an agent with a data directory."""
     return config.local_dir and config.local_dir / "reported-checks"
 
@@ -55,7 +63,7 @@ def has_outdated_file(config: AgentConfig) -> bool:
 
     Left in place, the file would mark the member as unhealthy whenever the setting returns.
     """
-    path = path_of(config)
+    path = _path_of(config)
     return not config.report_checks and path is not None and may_exist(path)
 
 
@@ -76,26 +84,30 @@ def save(path: Path, node: str, keys: tuple[SavedKey, ...]) -> None:
         remove_private(path)
 
 
-def restore(config: AgentConfig) -> Troubles:
+def restore(config: AgentConfig) -> Restored:
     """Return the reported troubles of the last start. An unusable file gives a warning. Blocks."""
     troubles = Troubles()
-    if not config.report_checks or (path := path_of(config)) is None:
-        return troubles
+    path = _path_of(config)
+    if not config.report_checks or path is None:
+        return Restored(troubles, path)
     try:
         content = _read(path)
-    except FileNotFoundError:
-        return troubles
-    except (OSError, ValueError, RecursionError) as error:
+    except ABSENT:
+        return Restored(troubles, path)
+    except OSError as error:
+        warn_unreadable("the incidents of reported checks", path, error)
+        return Restored(troubles, None)
+    except (ValueError, RecursionError) as error:
         log.warning(
             "cannot read which checks were reported, so their incidents close file=%s error=%s",
             *(Value(path), Value(error)),
         )
-        return troubles
+        return Restored(troubles, path)
     for saved in content.keys if content.node == config.node_name else ():
         troubles.by_check |= {one: Trouble(saved.key, is_restored=True) for one in saved.checks}
         if saved.is_incomplete:
             troubles.incomplete.add(saved.key)
-    return troubles
+    return Restored(troubles, path)
 
 
 def _read(path: Path) -> _Content:

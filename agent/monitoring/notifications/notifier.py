@@ -17,6 +17,7 @@ from agent.monitoring.notifications.stored import Stored, load, save
 from agent.monitoring.notifications.webhook_outbox import WebhookOutbox
 from gossip.serf.queries.incoming import NOTIFY_QUERY
 from gossip.system.tasks import Tasks
+from gossip.system.unreadable import warn_unreadable
 from gossip.system.writer import Job, Writer
 
 if TYPE_CHECKING:
@@ -64,9 +65,7 @@ class Notifier:
     async def follow(self) -> None:
         """Deliver to exactly the configured receivers. Queue the open incidents for those that lack them."""
         async with self._following:
-            stored: dict[str, Stored] = {}
-            if self._path and not self._is_loaded:
-                stored = await asyncio.to_thread(load, self._path)
+            stored = await self._load()
             wanted: dict[str, tuple[Receiver, bytes]] = {}
             for receiver in self._agent.config.notify:
                 tag = await asyncio.to_thread(tag_of, receiver.url)
@@ -105,6 +104,17 @@ class Notifier:
         await self._tasks.cancel()
         if not await self._writer.close(SAVE_TIMEOUT):
             log.warning("timed out storing the notifications, so some may be lost or repeated")
+
+    async def _load(self) -> dict[str, Stored]:
+        """Return the outboxes of the previous start, unless they are in use already."""
+        if self._path is None or self._is_loaded:
+            return {}
+        try:
+            return await asyncio.to_thread(load, self._path)
+        except OSError as error:
+            warn_unreadable("the stored notifications", self._path, error)
+            self._path = None
+            return {}
 
     def _start(self, receiver: Receiver, tag: bytes, stored: Stored) -> _Running:
         outbox: Outbox

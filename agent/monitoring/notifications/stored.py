@@ -21,6 +21,7 @@ from agent.logs.lines import Value
 from agent.monitoring.incidents.incident import Ending, Incident, Kind
 from agent.monitoring.notifications.outbox import Waiting
 from gossip.system.files import remove_unfinished, write_private
+from gossip.system.paths import ABSENT
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -44,16 +45,16 @@ class Stored(NamedTuple):
 
 
 def load(path: Path) -> dict[str, Stored]:
-    """Read the file. One that cannot be read gives a warning and nothing. Blocks."""
+    """Read the file, or raise `OSError`. A damaged file gives a warning and nothing. Blocks."""
     try:
         remove_unfinished(path.parent, path.name)
         document = json.loads(path.read_bytes())
         if document["Version"] != VERSION:
             raise ValueError(f"its version is not {VERSION}")
         return {name: _stored(one) for name, one in document["Outboxes"].items()}
-    except FileNotFoundError:
+    except ABSENT:
         return {}
-    except (OSError, ValueError, TypeError, KeyError, AttributeError, RecursionError) as error:
+    except (ValueError, TypeError, KeyError, AttributeError, RecursionError) as error:
         log.warning(
             "cannot read the state of notifications, so some may be lost or repeated file=%s error=%s",
             *(Value(path), Value(error)),

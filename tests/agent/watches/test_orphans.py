@@ -6,16 +6,19 @@ import os
 import signal
 import subprocess
 import threading
-from contextlib import suppress
+import uuid
+from contextlib import asynccontextmanager, suppress
 
 import pytest
 
+from agent.daemon.daemon import Daemon
 from agent.model.watches import event_handler_plans
 from agent.process.known import KnownProcess
 from agent.watches import orphans, plan_runner
 from agent.watches.identity import fingerprints_of
+from gossip import ConfigError
 from tests.support.agent_process import client, started
-from tests.support.agents import eventually, running
+from tests.support.agents import agent_config, eventually, running
 from tests.support.handlers import handling
 from tests.support.processes import is_alive, pid_in
 
@@ -286,3 +289,48 @@ async def test_a_damaged_file_blocks_nothing_and_is_replaced(agent, tmp_path, te
         await eventually(lambda: file.read_text() != text)
 
     assert file.stat().st_mode & 0o777 == 0o600
+
+
+@asynccontextmanager
+async def deploying_daemon(folder):
+    config = agent_config(data_dir=str(folder / "data"), event_handlers=(DEPLOY,))
+    daemon = Daemon(config, str(uuid.UUID(int=1)), client_ports=False)
+    try:
+        yield daemon
+    finally:
+        await daemon.close()
+
+
+@pytest.mark.parametrize("closed", ["data/events/running", "data/events"])
+async def test_an_unreadable_file_fails_the_start_until_its_repair(
+    tmp_path, leave, forbid, caplog, closed
+):
+    (tmp_path / "data").mkdir(0o700)
+    orphan = leave()
+    forbid(tmp_path / closed)
+    refusal = f"cannot read {tmp_path}/data/events/running: Permission denied.* Let this user read"
+    async with deploying_daemon(tmp_path) as daemon:
+        with pytest.raises(ConfigError, match=refusal):
+            await daemon.start()
+
+    (tmp_path / closed).chmod(0o700)
+    async with deploying_daemon(tmp_path) as daemon:
+        await daemon.start()
+        assert f"pid={orphan.pid}" in caplog.text
+
+
+async def test_an_agent_that_starts_without_handlers_leaves_an_unreadable_file(
+    forbid, agent, tmp_path, leave, caplog
+):
+    """`forbid` comes first, or the threads of `agent` would ignore modes under root."""
+    leave()
+    file = tmp_path / "data/events/running"
+    stored = file.read_text()
+    forbid(file)
+    async with handling(agent) as watches:
+        watches.follow(event_handler_plans(AUDIT))
+        await deploy(agent, until="audit")
+
+    file.chmod(0o600)
+    assert file.read_text() == stored
+    assert f"let this user read it, and restart file={file}" in caplog.text

@@ -356,3 +356,17 @@ async def test_the_intact_lines_of_a_damaged_file_count(site, caplog):
     file.write_bytes(b"\xff\0\n" + file.read_bytes() + b"1234")
     assert await site.restart() == ["leave b"]
     assert "damaged records are lost" in caplog.text
+
+
+async def test_an_unreadable_file_is_named_and_counts_after_its_repair(site, forbid, caplog):
+    await site.form()
+    await site.leave("a")
+    await site.leave("b")
+    file = site.folder / "a/events/members"
+    forbid(file)
+    assert await site.restart() == []
+    assert f"let this user read it, and restart file={file}" in caplog.text
+
+    file.chmod(0o600)
+    await site.leave("a")
+    assert await site.restart() == ["leave b"]

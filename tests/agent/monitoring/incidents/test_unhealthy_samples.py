@@ -13,9 +13,9 @@ KEY = "6b3457ef963b"
 
 
 def test_the_reported_checks_open():
-    troubles = restore(agent_config("web-1", data_dir=str(FOLDER), report_checks=60.0))
+    restored = restore(agent_config("web-1", data_dir=str(FOLDER), report_checks=60.0))
 
-    assert saved_keys(troubles) == (SavedKey(KEY, ("disk",)),)
+    assert saved_keys(restored.troubles) == (SavedKey(KEY, ("disk",)),)
 
 
 def test_the_history_opens_whole():

@@ -15,6 +15,7 @@ import sys
 from contextlib import contextmanager
 from importlib import import_module
 from pathlib import Path
+from random import Random
 from typing import TYPE_CHECKING
 
 from gossip.errors import GossipError
@@ -35,10 +36,7 @@ _MAIN_JOB = (
     "agent.http.filters.pacing",  # ?filter=
     "agent.forward.post",  # ?dc=, and a client's lookup of an ACL token
 )
-"""Modules of the main job that the library and the short commands leave unloaded.
-
-``?dc=*`` also needs the catalog's routes, which a client loads as soon as it has a server.
-"""
+"""Modules of the main job that the library and the short commands leave unloaded."""
 _SEALING = ("cryptography.hazmat.primitives.hashes", "cryptography.hazmat.primitives.kdf.hkdf")
 """What `agent.forward.envelope` needs besides the gossip layer's cipher."""
 
@@ -75,6 +73,9 @@ def load_main_job(*, is_encrypted: bool) -> None:
     """Import the rest of what the main job needs. Only an agent with a key loads cryptography."""
     for name in (*_MAIN_JOB, *(_SEALING if is_encrypted else ())):
         import_module(name)
+    Random(
+        ""
+    )  # a text as the seed imports SHA-512, and a fire's ID seeds the choice of members to ask
 
 
 @contextmanager

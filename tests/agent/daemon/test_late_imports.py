@@ -172,6 +172,32 @@ def test_a_client_without_handlers_checks_a_token_although_imports_fail(tmp_path
     assert (statuses, status) == ([200, 403, 403, 200, 200], 0)
 
 
+@pytest.mark.slow
+def test_a_fire_reaches_every_datacenter_although_imports_fail(tmp_path):
+    switch, key = tmp_path / "switch", f"-encrypt={encode_key(b'k' * 32)}"
+    options = {"before": NO_IMPORTS.format(switch=str(switch)), "code": COMMAND}
+    with ExitStack() as stack:
+        web = stack.enter_context(started(*client(tmp_path, key), **options))
+        server = stack.enter_context(started("-dev", "-node=server", key, **options))
+        far = stack.enter_context(started("-dev", "-node=far", "-datacenter=dc2", key, **options))
+        for agent in (web, server, far):
+            agent.until("Log data")
+        (member,) = json.loads(far.get("/v1/agent/members?wan=1")[1])
+        switch.touch()
+
+        server.get(f"/v1/agent/join/127.0.0.1:{member['Port']}?wan=1", "PUT")
+        web.get(f"/v1/agent/join/127.0.0.1:{server.lan_port}", "PUT")
+        statuses = [
+            ask(web, "PUT", "/v1/event/fire/client?dc=*"),
+            ask(web, "PUT", "/v1/event/fire/retained?dc=*&retain&receipts"),
+            ask(server, "PUT", "/v1/event/fire/server?dc=*"),
+        ]
+        arrived = [event["Name"] for event in json.loads(far.get("/v1/event/list")[1])]
+
+    assert statuses == [200, 200, 200]
+    assert arrived == ["client", "retained", "server"]
+
+
 def test_an_error_is_answered_and_logged_although_its_traceback_needs_an_import(tmp_path):
     switch = tmp_path / "switch"
     before = NO_IMPORTS.format(switch=str(switch))

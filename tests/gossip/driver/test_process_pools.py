@@ -180,6 +180,40 @@ def test_children_that_fire_join_under_names_of_their_own_and_leave(program, por
     assert WARNS not in program.log
 
 
+def test_children_that_import_the_module_themselves_join_under_names_of_their_own(program):
+    module = """
+        def child(barrier):
+            cluster.fire("done", b"web-%d" % os.getpid())
+            barrier.wait()  # so that both are members at once
+    """
+    named = "CONFIG = CONFIG.replace(name='web')"
+    program.run(named, STARTS, module, main="run_children(child, 2)", command=("-m", "app"))
+
+    assert len(program.members()) == 3
+    children = {program.events.get(timeout=30).payload.decode() for _ in range(2)}
+    assert program.members() == dict.fromkeys({"web", *children}, MemberStatus.LEFT)
+
+
+@pytest.mark.parametrize("context", ["forkserver", "spawn"])
+def test_every_task_may_call_start_until_the_member_is_closed(program, context):
+    module = """
+        def task(_):
+            cluster.start()
+    """
+    main = f"""
+        with ProcessPoolExecutor(1, multiprocessing.get_context({context!r})) as pool:
+            print(list(pool.map(task, range(3))))
+            pool.submit(close).result()
+            print(pool.submit(task, 3).exception())
+    """
+    assert program.run(STARTS, module, "def close(): cluster.close()", main=main) == [
+        "[None, None, None]",
+        "the cluster is closed; make another one to start again",
+    ]
+
+    assert len(program.members()) == 2
+
+
 def test_a_child_that_calls_start_has_all_that_its_module_set_up(program):
     module = """
         from gossip.consul_events import encode_event

@@ -14,7 +14,7 @@ import ssl
 import stat
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 lazy from cryptography import x509
 
@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from agent.config.schema import AgentConfig
 
 __all__ = [
+    "Authorities",
     "Tls",
     "expiry_remarks",
     "expiry_times",
@@ -41,6 +42,7 @@ __all__ = [
     "new_context",
     "read_authorities",
     "read_pem",
+    "skipped_remarks",
 ]
 
 log = logging.getLogger(__name__)
@@ -55,6 +57,13 @@ MAX_FLIGHTS = 10
 """Limit on the rounds of the in-memory handshake, which needs three."""
 
 
+class Authorities(NamedTuple):
+    """The path and text of each CA file, and why other files of ``ca_path`` were skipped."""
+
+    files: list[tuple[Path, str]]
+    skipped: list[str]
+
+
 @dataclass(frozen=True, slots=True)
 class Tls:
     """The agent's loaded certificates.
@@ -66,6 +75,7 @@ class Tls:
         ends: expiry times, by file.
         doubt: why peers will reject our certificate; empty if they will accept it.
         key_is_public: whether the private key is world-readable.
+        skipped: see `Authorities`.
     """
 
     incoming: ssl.SSLContext | None
@@ -75,6 +85,7 @@ class Tls:
     ends: dict[str, dt.datetime]
     doubt: str
     key_is_public: bool
+    skipped: list[str]
 
     @property
     def proves_servers(self) -> bool:
@@ -90,6 +101,7 @@ class Tls:
         """Yield a log level and a message for each current or imminent certificate problem."""
         if self.doubt:
             yield logging.ERROR, f"agents that verify certificates refuse {self.doubt}"
+        yield from skipped_remarks(self.skipped)
         yield from file_remarks(
             self.ends, self.settings.key_file if self.key_is_public else "", now
         )
@@ -97,6 +109,12 @@ class Tls:
     async def watch(self) -> None:
         """Log certificate problems now and once a day."""
         await log_daily("tls", self.remarks)
+
+
+def skipped_remarks(skipped: list[str]) -> Iterator[tuple[int, str]]:
+    """Yield a log level and a message for each of `Authorities.skipped`."""
+    for reason in skipped:
+        yield logging.WARNING, f"{reason}, so its CA is not trusted"
 
 
 def file_remarks(
@@ -136,7 +154,7 @@ def log_remarks(topic: str, remarks: Callable[[dt.datetime], Iterator[tuple[int,
 def load_tls(config: AgentConfig) -> Tls:
     """Load the configured certificates. Blocks, and raises `ConfigError` for an unusable file."""
     settings = config.tls
-    authorities = list(read_authorities(settings))
+    authorities, skipped = read_authorities(settings)
     outgoing = incoming = None
     if settings.calls:
         outgoing = new_context(ssl.PROTOCOL_TLS_CLIENT, settings, authorities)
@@ -157,7 +175,7 @@ def load_tls(config: AgentConfig) -> Tls:
         settings.calls,
         settings.verify_server_hostname,
     )
-    return Tls(incoming, outgoing, settings, config.domain, ends, doubt, key_is_public)
+    return Tls(incoming, outgoing, settings, config.domain, ends, doubt, key_is_public, skipped)
 
 
 def expiry_times(
@@ -187,30 +205,50 @@ def is_public(path: str) -> bool:
     return bool(Path(path).stat().st_mode & stat.S_IROTH)
 
 
-def read_authorities(settings: TlsSettings | HttpsSettings) -> Iterator[tuple[Path, str]]:
-    """Yield the path and contents of each CA file."""
+def read_authorities(settings: TlsSettings | HttpsSettings) -> Authorities:
+    """Read the CA files, or raise `ConfigError`.
+
+    An unreadable file of ``ca_path`` is skipped, because one CA less admits nobody. At least one
+    must be left.
+    """
+    found = Authorities([], [])
     if settings.ca_file:
         path = Path(settings.ca_file)
-        yield path, read_pem(path)
+        found.files.append((path, read_pem(path)))
     elif settings.ca_path:
         folder = Path(settings.ca_path)
         try:
-            files = sorted(path for path in folder.iterdir() if is_file(path))
+            entries = sorted(folder.iterdir())
         except OSError as error:
-            place = error.filename or folder
-            raise ConfigError(f"cannot read ca_path {place}: {error.strerror or error}") from None
-        if not files:
+            raise ConfigError(f"cannot read ca_path {folder}: {error.strerror or error}") from None
+        for path in entries:
+            try:
+                if is_file(path):
+                    found.files.append((path, _read_ascii(path)))
+            except OSError as error:
+                found.skipped.append(_cannot_read(path, error))
+        if found.skipped and not found.files:
+            raise ConfigError(f"ca_path {folder} has no readable file; {found.skipped[0]}")
+        if not found.files:
             raise ConfigError(f"ca_path {folder} has no files")
-        yield from ((path, read_pem(path)) for path in files)
+    return found
 
 
 def read_pem(path: Path) -> str:
     """Return the ASCII text of a file, or raise `ConfigError`."""
     try:
-        with path.open("rb") as file:
-            data = file.read(MAX_FILE + 1)
+        return _read_ascii(path)
     except OSError as error:
-        raise ConfigError(f"cannot read {path}: {error.strerror or error}") from None
+        raise ConfigError(_cannot_read(path, error)) from None
+
+
+def _cannot_read(path: Path, error: OSError) -> str:
+    return f"cannot read {path}: {error.strerror or error}"
+
+
+def _read_ascii(path: Path) -> str:
+    with path.open("rb") as file:
+        data = file.read(MAX_FILE + 1)
     if len(data) > MAX_FILE:
         raise ConfigError(f"{path} exceeds the limit of {MAX_FILE} bytes")
     return data.decode("ascii", "ignore")  # bundles have comments in UTF-8, which `ssl` rejects

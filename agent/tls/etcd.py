@@ -86,5 +86,5 @@ def _load(settings: EtcdSettings) -> EtcdTls:
     for file in (TlsSettings(ca_file=settings.ca_file), TlsSettings(cert_file=settings.cert_file)):
         # OpenSSL accepts more formats than we can date. Such a file works, without a warning.
         with suppress(ConfigError):
-            ends |= expiry_times(file, list(read_authorities(file)))
+            ends |= expiry_times(file, read_authorities(file).files)
     return EtcdTls(context, settings, ends)

@@ -30,6 +30,7 @@ from agent.tls.contexts import (
     new_context,
     read_authorities,
     read_pem,
+    skipped_remarks,
 )
 from gossip.errors import ConfigError
 
@@ -54,6 +55,7 @@ class Certificate:
         key_is_public: whether the private key is world-readable.
         begins: when it becomes valid.
         is_for_servers: whether its extended key usage lets a server present it.
+        skipped: why files of ``ca_path`` were skipped.
     """
 
     context: ssl.SSLContext
@@ -64,6 +66,7 @@ class Certificate:
     key_is_public: bool
     begins: dt.datetime
     is_for_servers: bool
+    skipped: list[str]
 
     @property
     def has_expired(self) -> bool:
@@ -89,6 +92,7 @@ class Certificate:
         """Yield a log level and a message for each current or imminent problem."""
         if self.flaw and not self.has_expired:  # the expiry follows, with its date
             yield logging.ERROR, f"{self.settings.cert_file} {self.flaw}"
+        yield from skipped_remarks(self.skipped)
         yield from file_remarks(
             self.ends, self.settings.key_file if self.key_is_public else "", now
         )
@@ -142,7 +146,7 @@ def load_certificate(settings: HttpsSettings) -> Certificate:
     """Load the files. Blocks, and raises `ConfigError` for an unusable one."""
     if obstacle := https_obstacle(settings):
         raise ConfigError(obstacle)
-    authorities = list(read_authorities(settings)) if settings.verify_incoming else []
+    authorities, skipped = read_authorities(settings) if settings.verify_incoming else ([], [])
     context = new_context(ssl.PROTOCOL_TLS_SERVER, settings, authorities)
     context.set_alpn_protocols(["http/1.1"])
     if settings.needs_tls_13:
@@ -172,6 +176,7 @@ def load_certificate(settings: HttpsSettings) -> Certificate:
         is_public(settings.key_file),
         leaf.not_valid_before_utc,
         _is_for_servers(leaf),
+        skipped,
     )
 
 

@@ -30,8 +30,11 @@ def tls_context(
     client_cert: str = "",
     client_key: str = "",
     verify: bool = True,
+    skipped: list[str],
 ) -> ssl.SSLContext:
     """Create the context for all connections of a client. `TlsSettings` explains the arguments.
+
+    `skipped` receives each unreadable file or subfolder of `ca_path`, with its error.
 
     Raises:
         TlsFileError: a file cannot be used.
@@ -39,10 +42,11 @@ def tls_context(
     if bool(client_cert) != bool(client_key):
         raise TlsFileError("a client certificate needs its key, and the other way round")
     context = make_context(verify=verify)
-    if ca_file or ca_path:
-        for path in [ca_file] if ca_file else _files(ca_path):
-            with _using(path):
-                _trust(context, path)
+    if ca_file:
+        with _using(ca_file):
+            _trust(context, ca_file)
+    elif ca_path:
+        skipped += _trust_folder(context, ca_path)
     else:
         context.load_default_certs()
     if client_cert:
@@ -67,18 +71,35 @@ def _trust(context: ssl.SSLContext, path: str) -> None:
             raise error from None
 
 
-def _files(folder: str) -> list[str]:
-    """List all files under a directory, recursively and regardless of name, as Consul does."""
+def _trust_folder(context: ssl.SSLContext, folder: str) -> list[str]:
+    """Load all files under a directory, recursively and regardless of name, as Consul does.
 
-    def refuse(error: OSError) -> None:
+    An unreadable entry, such as a subfolder with private keys, is skipped: one CA less makes no agent
+    trusted. Return those entries, each with its error.
+    """
+    skipped = []
+
+    def skip_folder(error: OSError) -> None:
         if not isinstance(error, ABSENT):
-            raise TlsFileError(f"cannot use {error.filename}: {error.strerror}")
+            skipped.append(f"{error.filename}: {error.strerror}")
 
-    folders = os.walk(folder, onerror=refuse)
-    found = sorted(str(Path(top, name)) for top, _, names in folders for name in names)
-    if not found:
+    folders = os.walk(folder, onerror=skip_folder)
+    has_ca = False
+    for path in sorted(str(Path(top, name)) for top, _, names in folders for name in names):
+        with _using(path):
+            try:
+                _trust(context, path)
+            except ssl.SSLError:  # the file was read, and is no certificate
+                raise
+            except OSError as error:
+                skipped.append(f"{path}: {error.strerror}")
+            else:
+                has_ca = True
+    if skipped and not has_ca:
+        raise TlsFileError(f"cannot use {skipped[0]}")
+    if not has_ca:
         raise TlsFileError(f"cannot use {folder}: it is not a directory with certificates")
-    return found
+    return skipped
 
 
 class _using:  # noqa: N801 - used as a statement
@@ -104,10 +125,11 @@ def wrap(context: ssl.SSLContext, connection: socket.socket, name: str) -> ssl.S
     return context.wrap_socket(connection, server_hostname=name)
 
 
-def tls_problem(error: Exception) -> str:
-    """Describe a TLS error; empty for other errors."""
+def tls_problem(error: Exception, skipped: list[str]) -> str:
+    """Describe a TLS error; empty for other errors. `skipped` is that of `tls_context`."""
     if isinstance(error, ssl.SSLCertVerificationError):
-        return f"its certificate is not trusted: {error.verify_message}"
+        remark = f" (-ca-path skipped {', '.join(skipped)})" if skipped else ""
+        return f"its certificate is not trusted: {error.verify_message}{remark}"
     if not isinstance(error, ssl.SSLError):
         return ""
     reason = str(error.reason or "the TLS connection ended")

@@ -199,3 +199,26 @@ def test_a_ca_is_trusted_as_windows_saves_it(files, tmp_path, encoding):
     (trusted,) = TlsSettings(ca_file=str(saved)).context().get_ca_certs()
 
     assert trusted["subject"] == ((("commonName", "Test CA"),),)
+
+
+@pytest.mark.parametrize("closed", ["private", "private/ca.pem"])
+def test_an_unreadable_part_of_a_ca_path_is_skipped_and_named_if_trust_fails(
+    secure: FakeAgent, files: Path, gossip: Any, forbid: Any, tmp_path: Path, *, closed: str
+) -> None:
+    (tmp_path / "private").mkdir()
+    own = tmp_path / "ca.pem"
+    for copy in (own, tmp_path / "private/ca.pem"):
+        copy.write_bytes((files / "ca.pem").read_bytes())
+    forbid(tmp_path / closed)
+    argv = ("members", f"-http-addr=https://{secure.address}", f"-ca-path={tmp_path}")
+    unreadable = f"{tmp_path / closed}: Permission denied"
+    assert gossip(*argv).code == 0
+
+    Authority(tmp_path)  # replaces the readable CA with another
+    code, _, err = gossip(*argv)
+    assert code == 1
+    assert "its certificate is not trusted" in err
+    assert f"(-ca-path skipped {unreadable})" in err
+
+    own.unlink()
+    assert gossip(*argv).err.endswith(f"cannot use {unreadable}\n")

@@ -6,7 +6,9 @@ from pathlib import Path
 import pytest
 
 from agent.commands.keygen import new_key
+from agent.config.blocks import HttpsSettings
 from agent.config.parse import parse
+from agent.config.schema import Ports
 from agent.daemon.reload import Reloader
 from agent.process.startable import obstacle
 from gossip import ConfigError
@@ -82,30 +84,53 @@ async def test_a_reload_keeps_the_services_of_a_file_that_it_cannot_reach(forbid
         assert list((await one.get("/v1/agent/services")).json) == ["web"]
 
 
-def test_no_ca_of_a_ca_path_is_dropped(gossip, forbid, tmp_path):
-    certificates = Certificates(tmp_path / CLOSED)
+@pytest.fixture
+def cas(tmp_path):
+    """Make the folder ``cas``, with the CA ``ca`` and a link to ``other`` in the closed folder."""
+    certificates = Certificates(tmp_path)
     Path("cas").mkdir()
-    Path("cas/other.pem").write_bytes(certificates.path("other").read_bytes())
-    Path("cas/ca.pem").symlink_to(certificates.path("ca"))
+    Path("cas/ca.pem").write_text(certificates.path("ca").read_text())
+    (CLOSED / "other.pem").write_text(certificates.path("other").read_text())
+    Path("cas/other.pem").symlink_to(CLOSED.absolute() / "other.pem")
+    return certificates
+
+
+@pytest.mark.parametrize("closed", ["closed", "closed/other.pem"])
+def test_an_unreadable_ca_is_a_warning_until_none_is_left(gossip, forbid, cas, closed):
     (CONF / "tls.hcl").write_text('ca_path = "cas"')
-    assert gossip("validate", "conf").code == 0
-    forbid(CLOSED)
+    forbid(Path(closed))
 
     code, _, err = gossip("validate", "conf")
+    assert code == 0
+    assert f"Warning: tls: cannot read cas/other.pem: {DENIED}, so its CA is not trusted" in err
 
+    Path("cas/ca.pem").unlink()
+    code, _, err = gossip("validate", "conf")
     assert code == 1
-    assert f"cannot read ca_path cas/ca.pem: {DENIED}" in err
+    assert f"ca_path cas has no readable file; cannot read cas/other.pem: {DENIED}" in err
 
 
-def test_a_command_drops_no_subfolder_of_its_ca_path(gossip, forbid):
-    Path("cas/more").mkdir(parents=True)
-    Path("cas/ca.pem").write_bytes(Certificates(CLOSED).path("ca").read_bytes())
-    forbid(Path("cas/more"))
+async def test_https_admits_only_the_clients_of_its_readable_cas(gossip, forbid, cas, caplog):
+    def pair(name):
+        return str(cas.path(name)), str(cas.path(f"{name}-key"))
 
-    code, _, err = gossip("members", "-http-addr=https://127.0.0.1:1", "-ca-path=cas")
+    cert_file, key_file = pair(cas.make("localhost"))
+    https = HttpsSettings(
+        cert_file=cert_file, key_file=key_file, ca_path="cas", verify_incoming=True
+    )
+    forbid(CLOSED)
+    async with running(ports=Ports(http=0, https=0, serf_lan=0), https=https) as one:
 
-    assert code == 1
-    assert f"cannot use cas/more: {DENIED}" in err
+        async def members(ca):
+            certificate, key = pair(cas.make(f"of-{ca}", ca=ca))
+            flags = [f"-http-addr=https://127.0.0.1:{one.monitor.https_port}", "-ca-path=cas"]
+            flags += ["-tls-server-name=localhost", f"-client-cert={certificate}"]
+            return await asyncio.to_thread(gossip, "members", *flags, f"-client-key={key}")
+
+        assert (await members("ca")).code == 0
+        assert (await members("other")).code == 1
+
+    assert f"https: cannot read cas/other.pem: {DENIED}, so its CA is not trusted" in caplog.text
 
 
 async def test_a_forbidden_catalog_is_not_called_missing(gossip, forbid):

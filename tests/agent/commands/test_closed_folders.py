@@ -9,6 +9,7 @@ from agent.commands.keygen import new_key
 from agent.config.blocks import HttpsSettings
 from agent.config.parse import parse
 from agent.config.schema import Ports
+from agent.daemon.data_dir import data_dir
 from agent.daemon.reload import Reloader
 from agent.process.startable import obstacle
 from gossip import ConfigError
@@ -131,6 +132,42 @@ async def test_https_admits_only_the_clients_of_its_readable_cas(gossip, forbid,
         assert (await members("other")).code == 1
 
     assert f"https: cannot read cas/other.pem: {DENIED}, so its CA is not trusted" in caplog.text
+
+
+async def test_a_file_that_the_agent_may_not_write_needs_no_token(gossip, forbid, tmp_path):
+    (tmp_path / "web.json").write_text('{"service": {"name": "web"}}')
+    async with running(data_dir="data") as one:
+        (tmp_path / "data/services").mkdir(exist_ok=True)
+        forbid(Path("data/services"), 0o500)
+        address = f"-http-addr=127.0.0.1:{one.port}"
+        _, _, err = await asyncio.to_thread(gossip, "services", "register", address, "web.json")
+
+    assert DENIED in err
+    assert "token" not in err
+
+
+@pytest.mark.parametrize("name", ["checks", "agent.lock"])
+def test_the_closed_part_of_a_data_directory_is_named(forbid, name):
+    with data_dir("data"):
+        Path("data/checks").mkdir(0o700)
+    forbid(Path("data", name))
+
+    refusal = f"cannot use data_dir data: data/{name}: {DENIED}. Let this user read and write"
+    with pytest.raises(ConfigError, match=refusal), data_dir("data"):
+        pass
+
+
+def test_validate_fails_if_it_cannot_look_for_the_service_of_a_check(gossip, forbid):
+    (CONF / "agent.hcl").write_text(BASE.replace('"data"', '"closed"'))
+    (CONF / "check.hcl").write_text('check { name = "c", service_id = "web", ttl = "5s" }')
+    forbid(CLOSED)
+
+    code, _, err = gossip("validate", "-quiet", "conf")
+    assert code == 1
+    assert f"cannot look for it among the registered services in closed: {DENIED}" in err
+
+    (CONF / "web.hcl").write_text('service { name = "web" }')
+    assert gossip("validate", "-quiet", "conf") == (0, "", "")
 
 
 async def test_a_forbidden_catalog_is_not_called_missing(gossip, forbid):

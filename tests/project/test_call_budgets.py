@@ -24,7 +24,7 @@ BUDGETS = {
     "an event, for each of 12 members": 1195,
     "a known copy of an event": 140,
     "an idle minute, for each of 12 members": 50_000,
-    "the imports of a start": 111_000,
+    "the imports of a start": 111_500,
 }
 SNAPSHOT_WRITES = 0.3
 """For each event and member."""

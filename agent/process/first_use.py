@@ -73,9 +73,8 @@ def load_main_job(*, is_encrypted: bool) -> None:
     """Import the rest of what the main job needs. Only an agent with a key loads cryptography."""
     for name in (*_MAIN_JOB, *(_SEALING if is_encrypted else ())):
         import_module(name)
-    Random(
-        ""
-    )  # a text as the seed imports SHA-512, and a fire's ID seeds the choice of members to ask
+    # A fire's ID seeds the choice of members to ask, and a text as the seed imports SHA-512.
+    Random("")
 
 
 @contextmanager

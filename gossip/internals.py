@@ -156,13 +156,11 @@ class Internals:
         """Whether it has exchanged its state with another member since its start."""
         return self._pool.node.has_joined
 
-    def log_covers(self) -> float:
-        """Return the last seconds from which the event log has all of the pool's events.
-
-        That is `event_retention`, unless this member has skipped older events at a more recent join.
-        """
-        since_past = self.machine.clock() - self._pool.node.past.ends_at
-        return float(min(since_past, self._pool.config.event_retention))
+    @property
+    def event_gaps_version(self) -> tuple[int, int]:
+        """A value that changes whenever this member skips old events, or gives up missing ones."""
+        node = self._pool.node
+        return node.ring.min_time, node.user_events.ordering.gaps
 
     def failed_names(self) -> list[str]:
         """Return the names of the failed members, in the order in which they failed."""

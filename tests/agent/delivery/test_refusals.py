@@ -149,27 +149,25 @@ def seconds_for(machines, at, command):
     return machines.fleet.now - began
 
 
-def test_silent_members_delay_only_a_newcomer_and_only_an_id_that_may_be_used(pool):
+def test_a_silent_member_delays_only_a_newcomer_and_only_an_id_that_may_be_used(pool):
     pool.gossip("web-1", "event deploy v1")
     add_newcomer(pool)
     pool.pause("db")
 
     assert seconds_for(pool, "new", "event deploy v2") < PATIENCE
     assert seconds_for(pool, "web-1", f"{EVENT} deploy v3") < PATIENCE
-    pool.pause("web-1")
-    pool.pause("web-2")
-    assert seconds_for(pool, "new", "event deploy v4") < PATIENCE
     assert PATIENCE <= seconds_for(pool, "new", f"{EVENT} other") < 2 * PATIENCE
 
 
-def test_an_agent_that_has_run_for_longer_than_the_retention_asks_nobody(pool):
+def test_an_agent_that_has_run_for_longer_than_the_retention_waits_only_once(pool):
     pool.gossip("web-1", "event deploy v1")
     pool.wait(5)
     pool.start("new", join="web-1", event_retention=10.0)
     pool.wait(11)
     pool.pause("db")
 
-    assert seconds_for(pool, "new", f"{EVENT} deploy v2") < PATIENCE
+    assert seconds_for(pool, "new", f"{EVENT} deploy v2") < 2 * PATIENCE
+    assert seconds_for(pool, "new", f"{EVENT} other") < PATIENCE
 
 
 def test_an_ordinary_retry_with_retain_does_not_wait_for_a_silent_member(pool):

@@ -19,8 +19,8 @@ def machines(request, monkeypatch):
     report = Retries.report
 
     def report_less(self, question, given):
-        whole = report(self, question, given)
-        in_log = whole.in_log and whole.in_log._replace(covers=0.0, selector=None)
+        whole = report(self, question._replace(wants_ids=False), given)
+        in_log = whole.in_log and whole.in_log._replace(selector=None)
         return whole._replace(in_log=in_log)
 
     if request.param == "0.9.9":

@@ -18,6 +18,7 @@ from gossip.serf.status.members import describe_member
 from gossip.serf.tags import is_worker
 from gossip.system.waiters import Changes
 from gossip.wire.serf import LeaveIntent
+lazy from gossip.joining.former_workers import FormerWorkers
 lazy from gossip.view.member_index import MemberIndex
 
 if TYPE_CHECKING:
@@ -86,6 +87,7 @@ class Internals:
         reports: what members say about their runs, services and checks.
         last_events: hands the member's last events over at its close.
         ended_siblings: returns the workers of this host whose process is known to have ended.
+        former_workers: finds the workers from before a restart whose process has ended.
         retained_events: keeps the retained events.
         directory: knows whose the files are. The agent adds its own before the start.
         detours: counts the probes that were answered only through a relay or over TCP.
@@ -107,6 +109,7 @@ class Internals:
         lost_address: Callable[[], str],
         is_log_failing: Callable[[], bool],
         ended_siblings: Callable[[], set[str]],
+        former_workers: FormerWorkers,
     ) -> None:
         self._pool = pool
         self._stats = stats
@@ -117,6 +120,7 @@ class Internals:
         self.lost_address = lost_address
         self.is_log_failing = is_log_failing
         self.ended_siblings = ended_siblings
+        self.former_workers = former_workers
         retained = files.event_log and Path(f"{files.event_log}.retained")
         self.retained_events = RetainedEvents(pool, self._capable, reports, retained, stats)
         self.directory = Directory(pool, self.retained_events, files)
@@ -241,19 +245,15 @@ class Internals:
         return self._failures.follows_crash
 
     def awaited(self) -> list[str]:
-        """Return the peers of the previous start that are neither back nor presumed failed yet.
+        """Return the peers of the previous start that are neither back nor presumed failed yet."""
+        return self._failures.awaited
 
-        Former workers are left out. One that still runs is found by the rejoin, and any other never
-        returns under its name.
-        """
-        return [name for name in self._failures.awaited if not self.was_worker(name)]
-
-    def was_worker(self, name: str) -> bool:
-        """Whether a peer of the previous start was a worker."""
-        return self._failures.was_worker(name)
+    def is_ended_worker(self, name: str) -> bool:
+        """Whether a peer of the previous start was a worker, and its port has shown its end."""
+        return self._failures.is_ended_worker(name)
 
     def is_awaited(self, name: str) -> bool:
-        """Whether a name is one of the `awaited` peers, or a former worker that may still answer."""
+        """Whether a name is one of the `awaited` peers."""
         return self._failures.is_awaited(name)
 
     def suspects(self, name: str) -> bool:
@@ -318,7 +318,7 @@ class Internals:
         if self.reports.uptime < age:
             for name in sorted(failures.were_alive):
                 member = self._pool.node.members.get(name)
-                if member and self._fate(name) is Fate.UNHEARD and not self.was_worker(name):
+                if member and self._fate(name) is Fate.UNHEARD:
                     peers.append(member.info)
         return peers
 

@@ -14,8 +14,8 @@ of the pool gets time to find it. Strangers never knew F, so a missing trace cou
 met one of B to E again. F then counts as left, as it does when a running agent misses its events (see
 `gossip.serf.coalesce`). Many handlers take no ``member-reap``.
 
-A former worker needs no such witness. It never returns, and after a power cut no member that knew it
-may be left.
+A former worker needs no such witness if its port has shown its end. After a power cut, no member that
+knew it may be left.
 """
 
 from __future__ import annotations
@@ -91,7 +91,8 @@ class Downtime:
         for name, fate in cluster.internals.fates(self._open).items():
             if fate in {Fate.UNHEARD, Fate.NO_TRACE} and not trusts_silence:
                 continue
-            if fate is Fate.NO_TRACE and not (has_witness or cluster.internals.was_worker(name)):
+            is_witnessed = has_witness or cluster.internals.is_ended_worker(name)
+            if fate is Fate.NO_TRACE and not is_witnessed:
                 continue
             member = self._open.pop(name)
             if fate in {Fate.LEFT, Fate.NO_TRACE}:

@@ -9,6 +9,7 @@ isolation        tells a pool of one from a member that has not reached its pool
 admission        guards the application's `admit` callback
 addresses        accepts the forms in which a program names its seeds
 workers          the same membership for one of several worker processes on a host, with a port each
+former_workers   finds the workers from before a restart whose process has ended
 
 It may import the core, `system/`, `driver/`, `delivery/`, `view/` and `calls/`.
 """

@@ -165,6 +165,7 @@ class _Rotated:
         if not self.ignore_failed:
             await self.cluster.internals.wait_for_failures()
             await self.cluster.internals.wait_for_news_of_awaited()
+            await self.cluster.internals.former_workers.wait_for_ports()
         roster = own_roster(self.cluster)
         # A listed suspect stops a step by its silence. No step waits for an unlisted one.
         if suspects := sorted(one.name for one in roster.suspects()):

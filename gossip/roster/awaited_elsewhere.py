@@ -18,7 +18,6 @@ from typing import TYPE_CHECKING
 from gossip.errors import AskUnsupportedError, GossipError, NoHandlerError, WireError
 from gossip.events import MemberStatus
 from gossip.serf.status.awaited import RETURN_TIMEOUT
-from gossip.serf.tags import is_worker
 from gossip.swim.members import NodeInfo
 from gossip.wire.failures import Failure, FailureAnswer
 from gossip.wire.limits import LIST_MAX
@@ -133,5 +132,5 @@ def _decode(payload: bytes) -> list[NodeInfo]:
     return [
         NodeInfo(one.name, one.addr, one.port, one.meta, one.vsn)
         for one in rows
-        if len(one.addr) in _IP_SIZES and not is_worker(one.meta)  # release 0.9.9 names workers
+        if len(one.addr) in _IP_SIZES
     ]

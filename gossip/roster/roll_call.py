@@ -23,6 +23,7 @@ from gossip.errors import LimitError
 from gossip.events import MemberStatus
 from gossip.roster.look_up import look_up
 from gossip.roster.roster import Roster, remaining_suspects
+from gossip.serf.tags import is_worker
 from gossip.swim.addresses.claims import ID_TAG
 
 if TYPE_CHECKING:
@@ -66,14 +67,19 @@ class SuspectRollCall:
         self._answers: dict[str, _Answer] = {}
         self._turn = asyncio.Lock()
 
-    async def take(self) -> Roster:
+    async def take(self, *, for_keys: bool = False) -> Roster:
         """Return the members as of now. Call this after any wait for the agent's join.
+
+        A worker that only other members await counts only `for_keys`, which could lock it out.
 
         Raises:
             GossipError: the cluster is closed.
         """
         deadline = asyncio.get_running_loop().time() + ROLL_CALL_TIME
         await self._cluster.internals.wait_for_failures(ROLL_CALL_TIME)
+        with suppress(TimeoutError):
+            async with asyncio.timeout_at(deadline):
+                await self._cluster.internals.former_workers.wait_for_ports()
         elsewhere = self._elsewhere
         if elsewhere and elsewhere.is_due():
             with suppress(TimeoutError):
@@ -84,7 +90,9 @@ class SuspectRollCall:
                 async with asyncio.timeout_at(deadline), self._turn:
                     await self._renew_answers()
         vouched = (one for one in self._suspects() if self._answer(one.name).counts)
-        return Roster(self._cluster, vouched, elsewhere.peers() if elsewhere else ())
+        peers = elsewhere.peers() if elsewhere else []
+        told = [one for one in peers if for_keys or not is_worker(one.meta)]
+        return Roster(self._cluster, vouched, told)
 
     def _suspects(self) -> list[Member]:
         """Return the unlisted suspects, except those that have left or were renamed since."""

@@ -9,8 +9,6 @@ The member list is not enough. It lacks some members that may run, and has some 
     is a worker that has left                     no member, as it never
                                                   returns; away for a request
                                                   that names or repeats it
-    is a worker that only a disk recalls          no member, as it never
-                                                  returns
     is a sibling worker whose process has ended   no member, however listed      `ended`
     was suspected by the pool at this one's join  alive if it is vouched for,    `vouched`
                                                   and otherwise away
@@ -25,17 +23,19 @@ answer, just as a member that lists it would treat it.
 
 An awaited peer is sent events like an away member. But the snapshot does not show whether its machine
 is slow or was replaced, so nothing that selects it can be confirmed: see `Roster.not_back`. That ends
-with news of it, or when it is presumed failed (`gossip.serf.status.awaited`).
+with news of it, or when it is presumed failed (`gossip.serf.status.awaited`). For a worker, it also
+ends when its port shows that its process has ended (`gossip.joining.former_workers`).
 
 The agent and the library differ only in the inputs:
 
 * An agent asks other members first (`roll_call`). They vouch for suspects, and tell whom they await.
+  A worker that they await counts only for keys, so that it does not fail the job of a new CI runner.
 * A library member may live for less than a second, so it asks nobody (`own_roster`). The member that
   sent the join's state vouches for every suspect. One that was forced to leave just before the join
   therefore counts until a push/pull brings that news, which is the safe side.
-* For an event, a library member awaits peers only after a crash or a power cut. A short job never
-  outlasts the wait, so a peer that the pool has forgotten would fail its runs for days. A key rotation
-  awaits them after any restart, because it would lock them out.
+* For an event, a library member awaits peers only after a crash or a power cut, and no workers. A short
+  job never outlasts the wait, so a peer that the pool has forgotten would fail its runs for days. A key
+  rotation awaits all of them after any restart, because it would lock them out.
 * A library member excuses a former peer that the join's state lists as left. Serf and Consul tell no
   more than that. An agent awaits that peer too, since the report may be from before its last return.
 * Only a worker has siblings, whose ports show it that they have ended.
@@ -49,7 +49,7 @@ from typing import TYPE_CHECKING
 from gossip.delivery.early_leavers import AWAY
 from gossip.events import MemberStatus
 from gossip.serf.status.members import describe_member
-from gossip.serf.tags import is_capable, is_our_kind
+from gossip.serf.tags import is_capable, is_our_kind, is_worker
 from gossip.swim.addresses.claims import ID_TAG
 from gossip.swim.evidence import State
 
@@ -89,6 +89,7 @@ def own_roster(cluster: Pool, ended_at_firing: set[str] | None = None) -> Roster
         ended = internals.ended_siblings()
     else:
         ended = ended_at_firing | _ended_before_join(cluster)
+        excused.update(name for name in awaited if is_worker(internals.unlisted_meta(name)))
         if not internals.follows_crash:
             excused = set(awaited)
     return Roster(cluster, remaining_suspects(cluster), ended=ended, excused=excused)

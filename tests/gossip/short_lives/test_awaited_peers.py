@@ -10,6 +10,7 @@ from gossip.internals import REJOIN_WAIT
 from gossip.serf.event_log.verdict import BAD_STATE
 from gossip.serf.status.awaited import RETURN_TIMEOUT
 from gossip.serf.status.failures import SharedFailures
+from simulations.replay.replay import Replay
 from tests.gossip.short_lives.test_verdicts import HOST, KEY, KEYED, NEW_KEY, PORTS, rotate
 from tests.support.machines import machines, until
 
@@ -221,18 +222,32 @@ async def test_the_wait_for_the_rejoin_ends(pool, start_job, crash_job):
     assert (await deliver(pool))[0] == NOT_BACK
 
 
-async def test_a_former_worker_is_not_awaited(pool, start_job, cut_the_power):
+async def test_a_former_worker_is_awaited_only_by_a_rotation(pool, start_job, cut_the_power):
     await start_job()
     await pool.start("worker", settings=KEYED | {"bind": HOST}, workers=Workers(PORTS))
     await cut_the_power()
     await start_job()
 
-    assert pool["job"].internals.was_worker("worker")
     assert await deliver(pool) == COMPLETE
+    assert "worker: not seen since this member started" in await rotate(pool, "job")
 
+
+@pytest.mark.parametrize("option", [{}, {"anonymous": True}])
+async def test_a_new_worker_on_the_host_ends_that_wait(pool, start_job, cut_the_power, option):
+    worker = {"settings": KEYED | {"bind": HOST}, "workers": Workers(PORTS)}
+    await start_job()
+    await pool.start("worker", **worker)
+    await cut_the_power()
+    await start_job(settings=KEYED | {"record_size": 1 << 20})
+    await pool.start("successor", **worker)
+    await until(lambda: pool["job"].member("successor"))
+
+    assert await rotate(pool, "job") == ""
     await asyncio.sleep(RETURN_TIMEOUT + 1)
-
-    assert await deliver(pool) == COMPLETE
+    assert await deliver(pool) == ("", dict.fromkeys(("job", "seed", "successor"), "received"))
+    replay = Replay(await pool.call("job", "record", **option), {})
+    replay.run()
+    assert replay.difference is None
 
 
 async def test_a_worker_awaits_no_sibling_that_has_ended(pool, start_job, cut_the_power):

@@ -248,10 +248,29 @@ def test_a_rollout_by_service_omits_a_machine_that_its_other_filters_exclude(sho
     assert "Away" not in shop.gossip("ci", BY_SERVICE.replace("event", "event -where=app=web"))
 
 
-def test_a_rollout_by_service_fails_while_all_its_machines_are_off(shop):
+def test_a_rollout_by_service_waits_while_all_its_machines_are_booting(shop):
     cut_power(shop, stays_off=["web-1", "web-2"])
+    loop = shop.fleet.loop
+    booting = [loop.create_task(start_later(shop.fleet, name)) for name in ("web-1", "web-2")]
 
-    assert "Every selected member is away." in shop.gossip("ci", BY_SERVICE, status=2)
+    output = shop.gossip("ci", BY_SERVICE.replace("event", "event -wait=30s"))
+
+    assert [task.result() for task in booting] == [None, None]
+    assert "Away" not in output
+    assert ran(shop) == {"web-1": ["v2"], "web-2": ["v2"]}
+
+
+def test_a_rollout_by_service_fires_nothing_if_all_its_machines_stay_off(shop):
+    cut_power(shop, stays_off=["web-1", "web-2"])
+    began = shop.fleet.now
+
+    output = shop.gossip("ci", BY_SERVICE.replace("event", "event -wait=10s"), status=1)
+
+    assert "the rollout would miss them: web-1, web-2" in output
+    assert 9 <= shop.fleet.now - began < 15
+    start(shop, "web-1", "web-2")
+    shop.wait(60)
+    assert ran(shop) == {}
 
 
 def test_a_resume_by_service_does_not_excuse_a_machine_that_went_off_after_its_turn(shop):
